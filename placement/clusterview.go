@@ -64,7 +64,7 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 		Store: &internalpb.StoreInfo{
 			StoreId: uint64(m.store()), NodeId: uint64(m.node()), BootEpoch: m.boot,
 		},
-		Node: m.rec.GetNode(), State: nodeState(m.state), LastHeartbeatMsAgo: max(0, now-m.lastMs),
+		Node: m.rec.GetNode(), State: m.nodeState(), LastHeartbeatMsAgo: max(0, now-m.lastMs),
 		Replicas: m.replicas, Leaders: uint32(len(m.led)),
 		UsedBytes: m.used, AvailableBytes: m.available, ClockOffsetMs: clocks.of[m.node()],
 		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk,
@@ -88,7 +88,7 @@ func (m *member) problem(now int64) string {
 	case m.state == schedule.Live:
 		return ""
 	case m.awaited:
-		return fmt.Sprintf("is %s: it has not reported to the placement driver yet", m.state)
+		return "has not reported to the placement driver yet"
 	}
 	text := fmt.Sprintf("is %s: no heartbeat for %d s", m.state, silent)
 	if ms := m.rec.GetDownForMs(); ms > 0 && m.state != schedule.Lost {
@@ -137,12 +137,16 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 	return health, problems
 }
 
-func nodeState(s schedule.StoreState) vipkvpb.NodeState {
-	switch s {
-	case schedule.Live:
+// nodeState returns the state that operators see. The planner treats an awaited store as unreachable, but it may be
+// live.
+func (m *member) nodeState() vipkvpb.NodeState {
+	switch {
+	case m.state == schedule.Live:
 		return vipkvpb.NodeState_NODE_STATE_LIVE
-	case schedule.Lost:
+	case m.state == schedule.Lost:
 		return vipkvpb.NodeState_NODE_STATE_LOST
+	case m.awaited:
+		return vipkvpb.NodeState_NODE_STATE_UNKNOWN
 	}
 	return vipkvpb.NodeState_NODE_STATE_UNREACHABLE
 }

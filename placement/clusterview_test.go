@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -67,7 +68,7 @@ func TestNewDriverDeniesNoQuorumThatItHasNotHeardOf(t *testing.T) {
 		if strings.Contains(problems, "quorum") || v.Health.WithoutQuorum != 0 {
 			t.Fatalf("after %d ms: %q, %v", ms, problems, v.Health)
 		}
-		if v.Health.LiveNodes != 0 || !strings.Contains(problems, "node 2 (n2:7001) is unreachable: it has not reported") {
+		if v.Health.LiveNodes != 0 || !strings.Contains(problems, "node 2 (n2:7001) has not reported") {
 			t.Fatalf("after %d ms nothing is known, and it says %q, %v", ms, problems, v.Health)
 		}
 	}
@@ -76,6 +77,32 @@ func TestNewDriverDeniesNoQuorumThatItHasNotHeardOf(t *testing.T) {
 	if v, problems := c.view(); problems != "" || v.Health.WithoutLeader != 0 {
 		t.Errorf("all have reported: %q, %v", problems, v.Health)
 	}
+}
+
+// After a failover of the driver, vipkv node list called live nodes unreachable until their next heartbeat.
+func TestNewDriverCallsNoLiveNodeUnreachable(t *testing.T) {
+	c := whole(t)
+	c.kill(3)
+	c.driver = active(t, c.state, c.clock, 2)
+	expect := func(want string) {
+		t.Helper()
+		v, _ := c.view()
+		var states []string
+		for _, s := range v.Stores {
+			states = append(states, proto.Word(s.State))
+		}
+		if got := strings.Join(states, " "); got != want {
+			t.Fatalf("the states are %q, want %q", got, want)
+		}
+	}
+	expect("unknown unknown unknown")
+	c.second(1, 2)
+	c.driver.Tick()
+	expect("live live unknown")
+	for range 4 {
+		c.second(1, 2)
+	}
+	expect("live live unreachable")
 }
 
 // A lost quorum is reported as such, by the driver that saw it and by a new one, with the number of ranges.

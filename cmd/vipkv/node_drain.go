@@ -29,8 +29,8 @@ other nodes. For longer maintenance, give the expected time with --down-for.
 const (
 	// drainPoll is the interval at which the progress of a drain is read.
 	drainPoll = 500 * time.Millisecond
-	// drainSilent is the silence after which a node counts as stopped. A shorter one may only mean that a new placement
-	// driver has not heard from the node yet.
+	// drainSilent is the silence after which a node counts as stopped. A shorter one may only mean that a few
+	// heartbeats are late.
 	drainSilent = 5 * time.Second
 )
 
@@ -140,8 +140,10 @@ func (a *app) awaitDrain(
 // drainProgress returns the progress of a node's drain, and whether the node can be stopped.
 func drainProgress(n *vipkvpb.Node) (text string, done bool) {
 	silent := time.Duration(n.LastHeartbeatMsAgo) * time.Millisecond
+	down := n.State == vipkvpb.NodeState_NODE_STATE_UNREACHABLE ||
+		n.State == vipkvpb.NodeState_NODE_STATE_LOST
 	switch {
-	case n.State != vipkvpb.NodeState_NODE_STATE_LIVE && silent > drainSilent:
+	case down && silent > drainSilent:
 		return "is " + proto.Word(n.State) + " and drained", true
 	case n.State != vipkvpb.NodeState_NODE_STATE_LIVE:
 		return "has not reported to the placement driver yet", false

@@ -34,6 +34,7 @@ func TestDrainProgress(t *testing.T) {
 		{&vipkvpb.Node{State: vipkvpb.NodeState_NODE_STATE_LIVE, Needed: 2}, "leads no ranges, but is needed for the quorum of 2 ranges", false},
 		{&vipkvpb.Node{State: vipkvpb.NodeState_NODE_STATE_LIVE}, "leads no ranges and can be stopped", true},
 		{&vipkvpb.Node{State: vipkvpb.NodeState_NODE_STATE_UNREACHABLE, LastHeartbeatMsAgo: 300}, "has not reported to the placement driver yet", false},
+		{&vipkvpb.Node{State: vipkvpb.NodeState_NODE_STATE_UNKNOWN, LastHeartbeatMsAgo: 9000}, "has not reported to the placement driver yet", false},
 		{&vipkvpb.Node{State: vipkvpb.NodeState_NODE_STATE_LOST, LastHeartbeatMsAgo: 90_000}, "is lost and drained", true},
 	} {
 		if text, done := drainProgress(c.node); text != c.text || done != c.done {

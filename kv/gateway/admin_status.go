@@ -15,6 +15,9 @@ import (
 // stateLive is the state of a node that answers, in StoreStatus and Node.
 const stateLive = vipkvpb.NodeState_NODE_STATE_LIVE
 
+// stateUnknown is the state of a node that has not reported to a new placement driver yet.
+const stateUnknown = vipkvpb.NodeState_NODE_STATE_UNKNOWN
+
 // statusWithin is how long Status waits for the placement driver. It is less than the second after which a client tries
 // another endpoint.
 const statusWithin = 600 * time.Millisecond
@@ -76,7 +79,7 @@ func silentNodes(
 	}
 	for _, s := range view.Stores {
 		id := s.Node.GetNodeId()
-		named := s.State != stateLive && view.DriverNode != 0
+		named := s.State != stateLive && s.State != stateUnknown && view.DriverNode != 0
 		if by := askers[id]; len(by) > 0 && !named {
 			slices.Sort(by)
 			problems = append(problems, fmt.Sprintf("node %d (%s) does not answer %s", id,

@@ -80,6 +80,7 @@ const (
 	NodeState_NODE_STATE_LIVE        NodeState = 1
 	NodeState_NODE_STATE_UNREACHABLE NodeState = 2 // no recent heartbeat: nothing new is placed on it
 	NodeState_NODE_STATE_LOST        NodeState = 3 // silent for so long that its replicas are replaced
+	NodeState_NODE_STATE_UNKNOWN     NodeState = 4 // a new placement driver waits for its first heartbeat; its counts are not known yet
 )
 
 // Enum value maps for NodeState.
@@ -89,12 +90,14 @@ var (
 		1: "NODE_STATE_LIVE",
 		2: "NODE_STATE_UNREACHABLE",
 		3: "NODE_STATE_LOST",
+		4: "NODE_STATE_UNKNOWN",
 	}
 	NodeState_value = map[string]int32{
 		"NODE_STATE_UNSPECIFIED": 0,
 		"NODE_STATE_LIVE":        1,
 		"NODE_STATE_UNREACHABLE": 2,
 		"NODE_STATE_LOST":        3,
+		"NODE_STATE_UNKNOWN":     4,
 	}
 )
 
@@ -3010,12 +3013,13 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x1aROOT_KEY_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ROOT_KEY_STATE_ACTIVE\x10\x01\x12\x19\n" +
 	"\x15ROOT_KEY_STATE_NEEDED\x10\x02\x12\x19\n" +
-	"\x15ROOT_KEY_STATE_UNUSED\x10\x03*m\n" +
+	"\x15ROOT_KEY_STATE_UNUSED\x10\x03*\x85\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNODE_STATE_LIVE\x10\x01\x12\x1a\n" +
 	"\x16NODE_STATE_UNREACHABLE\x10\x02\x12\x13\n" +
-	"\x0fNODE_STATE_LOST\x10\x03*\x93\x01\n" +
+	"\x0fNODE_STATE_LOST\x10\x03\x12\x16\n" +
+	"\x12NODE_STATE_UNKNOWN\x10\x04*\x93\x01\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
