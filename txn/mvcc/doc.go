@@ -101,9 +101,9 @@
 //	...   the stored version that a commit writes, without an ahead
 //
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
-// and before all versions. It is stored like a version. The mark of a committed transaction that may have intents
-// left continues with the commit timestamp (8) and its other keys, as in an intent. Garbage collection leaves such a
-// mark, and intents, but has their transactions ended (Walk.Open).
+// and before all versions. It is stored like a version. The mark of a committed transaction continues with the
+// commit timestamp (8) and, while intents may be left, its other keys, as in an intent. Garbage collection leaves a
+// mark with keys, and intents, but has their transactions ended (Walk.Open).
 //
 // # Streams over several ranges
 //

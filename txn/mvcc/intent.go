@@ -159,9 +159,10 @@ func (e *eval) ownIntent(key []byte) (in intent, size int, ok bool, err error) {
 // outcome is the mark that a transaction leaves on its primary key (keys.Mark).
 type outcome struct {
 	size int // of the stored value
-	// committed is 0 if the transaction was aborted or has ended. Otherwise some of its intents may be left, and
-	// others has their keys.
+	// committed is 0 if the transaction was aborted. Otherwise some of its intents may be left, and others has their
+	// keys, until ended is true.
 	committed proto.Timestamp
+	ended     bool
 	others    [][]byte
 }
 
@@ -171,11 +172,14 @@ func (o *outcome) append(start proto.Timestamp) []byte {
 	if o.committed == 0 {
 		return b
 	}
-	return appendKeys(binary.BigEndian.AppendUint64(b, uint64(o.committed)), o.others)
+	if b = binary.BigEndian.AppendUint64(b, uint64(o.committed)); o.ended {
+		return b
+	}
+	return appendKeys(b, o.others)
 }
 
 // open reports whether a mark is that of a committed transaction which may have intents left.
-func (f *found) open() bool { return f.kind == kindOutcome && len(f.rest) > 0 }
+func (f *found) open() bool { return f.kind == kindOutcome && len(f.rest) > 8 }
 
 // outcomeOf returns the mark of the command's transaction on a key. ok is false if there is none.
 func (e *eval) outcomeOf(key []byte) (o outcome, ok bool, err error) {
@@ -203,16 +207,19 @@ func (e *eval) outcomeOf(key []byte) (o outcome, ok bool, err error) {
 		return outcome{}, false, badVersion(v)
 	}
 	o.committed = proto.Timestamp(binary.BigEndian.Uint64(rest))
+	if o.ended = len(rest) == 8; o.ended {
+		return o, true, nil
+	}
 	if o.others, _, ok = parseKeys(rest[8:]); !ok {
 		return outcome{}, false, badVersion(v)
 	}
 	return o, true, nil
 }
 
-// decide writes the mark with the outcome of the command's transaction on a key. A mark without a commit only keeps
-// late prewrites out, which are refused anyway when the transaction is older than the safe point.
+// decide writes the mark with the outcome of the command's transaction on a key. If no intents need the mark and the
+// transaction is older than the safe point, decide writes nothing: late prewrites are refused anyway.
 func (e *eval) decide(key []byte, o outcome) {
-	if o.committed != 0 || e.own > e.SafePoint {
+	if o.committed != 0 && !o.ended || e.own > e.SafePoint {
 		e.set(keys.Mark(key, e.own), o.append(e.own))
 	}
 }
@@ -357,40 +364,14 @@ func (e *eval) settled(
 	if err != nil {
 		return err
 	}
-	if marked && o.committed == 0 && r.Step != internalpb.SettleRequest_STEP_CHECK {
-		if o.committed, err = e.versionOfOwn(key); err != nil {
-			return err
-		}
+	if o.ended && r.Step == internalpb.SettleRequest_STEP_CHECK {
+		o.committed = 0 // the caller has met the intent of a late prewrite, and must remove it
 	}
 	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
 	if !marked && r.Step == internalpb.SettleRequest_STEP_ABORT {
 		e.decide(key, outcome{}) // its prewrite may still be on the way
 	}
 	return nil
-}
-
-// versionOfOwn returns the timestamp of the version that the command's transaction wrote on a key, or 0. The mark of a
-// transaction that has no intents left does not tell whether it was committed.
-func (e *eval) versionOfOwn(key []byte) (proto.Timestamp, error) {
-	it, err := e.iter()
-	if err != nil {
-		return 0, err
-	}
-	prefix := keys.Data(key)
-	for ok := it.SeekGE(keys.Version(key, keys.NewestVersion)); ok; ok = it.Next() {
-		k, v := it.Item()
-		if !bytes.Equal(k[:keys.Split(k)], prefix) {
-			break
-		}
-		f, err := parseItem(k, v)
-		if err != nil || f.ts <= e.own {
-			return 0, err
-		}
-		if f.start == e.own {
-			return f.ts, nil
-		}
-	}
-	return 0, nil
 }
 
 // commitIntent writes the version of an intent at the commit timestamp. If the key has a version at or above it, an
@@ -415,11 +396,11 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 // forget turns the mark of a committed transaction into that of an ended one.
 func (e *eval) forget(key []byte) error {
 	o, _, err := e.outcomeOf(key)
-	if err != nil || o.committed == 0 {
+	if err != nil || o.committed == 0 || o.ended {
 		return err
 	}
 	e.drop(keys.Mark(key, e.own), o.size)
-	e.decide(key, outcome{})
+	e.decide(key, outcome{committed: o.committed, ended: true})
 	return nil
 }
 
