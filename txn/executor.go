@@ -167,6 +167,11 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		if c.NoWait {
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
 		}
+		if c.Kind == mvcc.KindLatest && c.Newest == nil && c.firstWait == 0 {
+			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
+				return nil, err
+			}
+		}
 		if l, err = c.await(ctx, l, met); err != nil {
 			return nil, err
 		}
@@ -255,6 +260,10 @@ type command struct {
 	// otherwise it could meet new ones for ever.
 	moment proto.Timestamp
 	looks  int // how often the command has looked for a failed coordinator: see await
+	// firstWait is the timestamp at which a read of streams first met an intent (mvcc.Env.Began). Without it, a read of
+	// many busy streams could meet new intents for ever.
+	firstWait proto.Timestamp
+	streams   map[string]*mvcc.Window // the windows of Streams, during the evaluation
 }
 
 // begin checks that this store leads the range, in the command's term if it has one.
@@ -363,7 +372,7 @@ func (c *command) evaluate(
 	res, err := mvcc.Evaluate(&mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
 		Start: c.at.Descriptor.GetStart(), End: c.at.Descriptor.GetEnd(), Window: window,
-		Newest:        c.known,
+		Newest: c.known, Streams: c.streams, Began: c.firstWait,
 		SafePoint:     proto.Timestamp(c.at.past.GetSafePoint()),
 		RequestWindow: c.e.requests,
 	}, c.Command)

@@ -39,6 +39,15 @@ func (w *windows) take(name string) *mvcc.Window {
 	return w.removeLocked(e).window
 }
 
+// takeAll is take for several names.
+func (w *windows) takeAll(names []string) map[string]*mvcc.Window {
+	all := make(map[string]*mvcc.Window, len(names))
+	for _, name := range names {
+		all[name] = w.take(name)
+	}
+	return all
+}
+
 // keep puts a window back, unless it is empty. If the cache is full, it evicts the least recently used windows, but
 // never the new one.
 func (w *windows) keep(name string, window *mvcc.Window) {

@@ -99,6 +99,14 @@ func StreamTail(tenant proto.TenantID, name []byte) []byte {
 	return append(StreamPrefix(tenant, name), PartTail)
 }
 
+// RowHead follows PartTail in the key of a stream's head.
+const RowHead = 'h'
+
+// StreamHead is the key of a stream's head, in its tail block. Commands latch it, and transactions lock it.
+func StreamHead(tenant proto.TenantID, name []byte) []byte {
+	return append(StreamPrefix(tenant, name), PartTail, RowHead)
+}
+
 // StreamEnd is the first possible key after all keys of a stream.
 func StreamEnd(tenant proto.TenantID, name []byte) []byte {
 	end := StreamPrefix(tenant, name)

@@ -1,7 +1,9 @@
 package rpcerr
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -21,6 +23,12 @@ func Settles(err error, request any) bool {
 	case *vipkvpb.DeleteRequest:
 		return settlesWrite(err, func(uint32) bool { return r.IfVersion != 0 })
 	case *vipkvpb.CommitRequest:
+		var conflict *StreamConflictError
+		if errors.As(err, &conflict) {
+			return slices.ContainsFunc(r.Appends, func(a *vipkvpb.AppendRequest) bool {
+				return bytes.Equal(a.Stream, conflict.Stream) && Settles(err, a)
+			})
+		}
 		return settlesWrite(err, func(index uint32) bool {
 			i := int(index)
 			if i < len(r.Conditions) {

@@ -35,3 +35,16 @@ func TestSettles(t *testing.T) {
 		}
 	}
 }
+
+// A conflict settles a Commit if it would settle the append to its stream.
+func TestStreamConflictSettlesACommit(t *testing.T) {
+	r := &vipkvpb.CommitRequest{Appends: []*vipkvpb.AppendRequest{
+		{Stream: []byte("passed"), ExpectLastSeq: new(uint64(3))},
+		{Stream: []byte("may grow"), ExpectLastSeq: new(uint64(7))}}}
+	for stream, want := range map[string]bool{"passed": true, "may grow": false, "unknown": false} {
+		err := &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{Stream: []byte(stream), LastSeq: 5}}
+		if got := rpcerr.Settles(err, r); got != want {
+			t.Errorf("%s: %v", stream, got)
+		}
+	}
+}

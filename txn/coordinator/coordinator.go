@@ -24,6 +24,8 @@ const (
 	oneRoundBytes = 16 << 10
 	// primaryBytesMax bounds the bytes of the primary key in all intents of a transaction: each intent has a copy.
 	primaryBytesMax = 12 << 20
+	// recordOverhead is the approximate size of a stored record without its key, client id and body.
+	recordOverhead = 80
 	// drainMax is the time that Drain leaves to the transactions that are being settled.
 	drainMax = time.Second
 	// settlingMax is the number of transactions that are settled in the background. A tenant may have as many of them as
@@ -126,7 +128,7 @@ func (c *Coordinator) Commit(
 			return resp, err
 		}
 		fault.Reached("transaction-again")
-		written += t.bytes + len(req.Mutations)*len(t.primary)
+		written += t.bytes + len(t.locks)*len(t.primary)
 		if written >= attemptsBytes {
 			if attempt >= attemptsMin {
 				return nil, again.cause

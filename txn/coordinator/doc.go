@@ -12,6 +12,10 @@
 //  4. In the background, the intents become versions: first that of the primary key, then all others. A mark on the
 //     primary key keeps the outcome until no intents are left.
 //
+// An append is a mutation of its stream's head. The primary key is that of the first mutation or, without mutations,
+// the head of the first stream. Its range alone says whether the request is a duplicate; then the streams are asked
+// for the numbers of the records (transaction.committedBefore).
+//
 // If a range refuses its part, the transaction is aborted, first on the primary key. If the cause is the intent of
 // another transaction, it starts again, this time range by range in the order of the keys, and waits for other
 // transactions. Only such transactions wait while they have intents, and they wait for intents on greater keys only. So
@@ -39,5 +43,5 @@
 // Goroutines: those of step 4 and of Recover, which Drain waits for. Coordinator.mu guards the lists of recoveries and
 // places, and the mutex of answers guards the fields of answers; no goroutine waits while it holds one of them.
 //
-// To test: go test ./txn/coordinator; the simulator's workloads bank and list-append (chaos/sim).
+// To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 package coordinator

@@ -97,3 +97,12 @@ func group[T any](
 	}
 	return groups, nil
 }
+
+// indexes returns the numbers from 0 to n-1.
+func indexes(n int) []int {
+	all := make([]int, n)
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}

@@ -2,10 +2,13 @@ package coordinator
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
+
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -19,8 +22,12 @@ import (
 // transaction is one attempt to commit a request.
 type transaction struct {
 	settler
-	req    *vipkvpb.CommitRequest
-	others [][]byte // keys of all mutations but the first, in routing form
+	req     *vipkvpb.CommitRequest
+	appends []*vipkvpb.AppendRequest // those of req, with its id
+	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams. The first
+	// is the primary key.
+	locks  [][]byte
+	others [][]byte // all locks but the first, in routing form
 	// conditions has the indexes of the conditions on each key that the transaction changes; elsewhere has those of
 	// the others.
 	conditions map[string][]int
@@ -34,11 +41,14 @@ type answers struct {
 	sync.Mutex
 	written      proto.Timestamp // newest timestamp of the intents
 	duplicate    uint64          // commit timestamp of an earlier attempt of the request, or 0
+	known        bool            // there are no mutations, and the first stream has its records
 	noRecord     bool            // the range of the primary key knows no earlier attempt
 	refusal      error           // the request cannot succeed now or later
 	refusedFirst bool            // refusal is from the range of the primary key
 	again        *againError     // another attempt may succeed
 	expiring     bool            // a value that a condition needs may expire too early
+
+	appended []*vipkvpb.AppendResponse // for each append, without a version
 }
 
 // againError is returned when an attempt was aborted, and another one may succeed.
@@ -60,17 +70,20 @@ func newTransaction(
 ) *transaction {
 	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req,
 		conditions: map[string][]int{}}
+	t.appends = mvcc.WithID(req.Appends, req.RequestId)
+	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
 	size := 0
-	for i, m := range req.Mutations {
-		key := keys.Routing(keys.Plain(tenant, m.Key))
-		if i == 0 {
-			t.primary = key
-		} else {
-			t.others = append(t.others, key)
-		}
+	for _, m := range req.Mutations {
+		t.add(keys.Plain(tenant, m.Key))
 		t.conditions[string(m.Key)] = nil
 		size += len(m.Key)
 		t.bytes += len(m.Key) + len(m.Value)
+	}
+	for _, a := range req.Appends {
+		head := keys.StreamHead(tenant, a.Stream)
+		t.add(head)
+		size += len(head)
+		t.bytes += gproto.Size(a) + len(a.Records)*(len(head)+recordOverhead)
 	}
 	for i, cond := range req.Conditions {
 		if list, changed := t.conditions[string(cond.Key)]; changed && !late {
@@ -84,12 +97,21 @@ func newTransaction(
 	return t
 }
 
+// add adds a key to locks.
+func (t *transaction) add(key []byte) {
+	if t.locks = append(t.locks, key); len(t.locks) == 1 {
+		t.primary = keys.Routing(key)
+	} else {
+		t.others = append(t.others, keys.Routing(key))
+	}
+}
+
 // commit makes the attempt. inOrder makes it wait for other transactions. It fails with an againError if another
 // attempt may succeed.
 func (t *transaction) commit(
 	ctx context.Context, inOrder bool,
 ) (*vipkvpb.CommitResponse, error) {
-	if len(t.req.Mutations) == 0 {
+	if len(t.locks) == 0 {
 		return &vipkvpb.CommitResponse{Version: uint64(t.start)}, t.check(ctx, t.start, false)
 	}
 	commit, err := t.prewrite(ctx, inOrder)
@@ -107,7 +129,10 @@ func (t *transaction) commit(
 			t.commitOthers(ctx, commit, t.others)
 		}
 	})
-	return &vipkvpb.CommitResponse{Version: uint64(commit)}, nil
+	for _, a := range t.answers.appended {
+		a.Version = uint64(commit)
+	}
+	return &vipkvpb.CommitResponse{Version: uint64(commit), Appended: t.answers.appended}, nil
 }
 
 // abort ends an attempt that failed with err, and returns the result for the caller.
@@ -119,8 +144,9 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	}
 	if ended.GetCommitted() != 0 {
 		fault.Reached("committed-after-all")
-		return &vipkvpb.CommitResponse{Version: ended.Committed}, nil
+		return t.committedBefore(ctx, ended.Committed, false)
 	}
+	version, known := t.answers.duplicate, t.answers.known
 	t.c.inBackground(ctx, t.tenant, func(ctx context.Context) {
 		if abortErr != nil {
 			ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
@@ -136,19 +162,47 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	if abortErr != nil {
 		return nil, rpcerr.Ambiguous("a part of the transaction got no answer")
 	}
-	if t.answers.duplicate != 0 {
-		return &vipkvpb.CommitResponse{Version: t.answers.duplicate, Duplicate: true}, nil
+	if version != 0 || known {
+		return t.committedBefore(ctx, version, true)
 	}
 	return nil, err
 }
 
+// committedBefore returns the response of a request that this attempt did not see succeed. It asks the streams for the
+// numbers of the records. version is the commit timestamp, or 0 if only the first stream is known to have its records.
+func (t *transaction) committedBefore(
+	ctx context.Context, version uint64, duplicate bool,
+) (*vipkvpb.CommitResponse, error) {
+	appended := make([]*vipkvpb.AppendResponse, len(t.appends))
+	key := func(i int) []byte { return t.locks[len(t.req.Mutations)+i] }
+	err := InParts(ctx, t.c.cfg.Ranges, indexes(len(appended)), key, func(part []int) error {
+		r := &internalpb.FindAppendsRequest{}
+		for _, i := range part {
+			r.Appends = append(r.Appends, t.appends[i])
+		}
+		resp, err := t.send(ctx, mvcc.Request{Message: r})
+		for n, a := range mvcc.AnswerOf[*internalpb.FindAppendsResponse](resp).GetAppended() {
+			a.Version, a.Duplicate = cmp.Or(version, a.Version), duplicate
+			appended[part[n]] = a
+		}
+		return err
+	})
+	var conflict *rpcerr.StreamConflictError
+	var reused *rpcerr.RequestReusedError
+	switch {
+	case version == 0 && (errors.As(err, &conflict) || errors.As(err, &reused)):
+		return nil, err // another request has appended to the first stream
+	case err != nil: // any other error would tell the caller that nothing was written
+		return nil, rpcerr.Ambiguous("the numbers of the appended records could not be read")
+	case version == 0:
+		version = appended[0].Version
+	}
+	return &vipkvpb.CommitResponse{Version: version, Duplicate: duplicate, Appended: appended}, nil
+}
+
 // prewrite writes all intents and returns the newest of their timestamps.
 func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timestamp, error) {
-	all := make([]int, len(t.req.Mutations))
-	for i := range all {
-		all[i] = i
-	}
-	key := func(i int) []byte { return keys.Plain(t.tenant, t.req.Mutations[i].Key) }
+	all, key := indexes(len(t.locks)), func(i int) []byte { return t.locks[i] }
 	send := func(part []int) error { return t.prewritePart(ctx, part, inOrder) }
 	var err error
 	if inOrder {
@@ -158,7 +212,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	}
 	a := &t.answers
 	switch {
-	case a.duplicate != 0:
+	case a.duplicate != 0 || a.known:
 		return 0, errors.New("an earlier attempt was committed")
 	case a.refusal != nil && a.noRecord:
 		return 0, a.refusal
@@ -168,7 +222,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	return a.written, err
 }
 
-// prewritePart writes the intents of the mutations with some indexes, which were in one range when it was called. It
+// prewritePart writes the intents of the locks with some indexes, which were in one range when it was called. It
 // adds the range's answer to t.answers. It returns an error if the other ranges need not be asked any more.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary,
@@ -178,8 +232,12 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, mvcc.Digest(t.req)
 		r.Part.RequestId = t.req.RequestId
 	}
-	var conditions []int
+	var conditions, appends []int
 	for _, i := range part {
+		if n := i - len(t.req.Mutations); n >= 0 {
+			r.Part.Appends, appends = append(r.Part.Appends, t.appends[n]), append(appends, n)
+			continue
+		}
 		m := t.req.Mutations[i]
 		r.Part.Mutations = append(r.Part.Mutations, m)
 		conditions = append(conditions, t.conditions[string(m.Key)]...)
@@ -202,9 +260,12 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		a.again = &againError{err}
 	case err != nil || p == nil || p.Aborted:
 		a.again, a.expiring = t.c.conflict(), a.expiring || p.GetExpiring()
-	case p.Duplicate != 0:
-		a.duplicate = p.Duplicate
+	case p.Duplicate != 0 || p.Known:
+		a.duplicate, a.known = p.Duplicate, p.Known
 	default:
+		for n, i := range appends {
+			a.appended[i] = p.Appended[n]
+		}
 		a.written = max(a.written, proto.Timestamp(p.Written))
 		a.noRecord = a.noRecord || primary
 		return nil

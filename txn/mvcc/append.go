@@ -16,19 +16,20 @@ import (
 // appender evaluates an Append, Truncate or Retain, which write into a stream's tail block.
 type appender struct {
 	*eval
-	keys streamKeys
-	h    headRow
+	keys   streamKeys
+	h      headRow
+	window *Window // nil until fill if the leader has none
 }
 
 func (e *eval) load(name []byte) (*appender, error) {
-	a := &appender{eval: e, keys: streamKeys{keys.StreamPrefix(e.Tenant, name)}}
+	a := &appender{eval: e, keys: streamKeys{keys.StreamPrefix(e.Tenant, name)}, window: e.Window}
 	var err error
 	a.h, err = e.readHead(a.keys)
 	return a, err
 }
 
-func (a *appender) conflict(reason string) error {
-	c := &vipkvpb.StreamConflict{LastSeq: a.h.last, Reason: reason}
+func (a *appender) conflict(reason string) *rpcerr.StreamConflictError {
+	c := &vipkvpb.StreamConflict{LastSeq: a.h.last, Reason: reason, Stream: streamName(a.keys.prefix)}
 	if a.h.version != 0 {
 		c.Epoch = append(c.Epoch, a.h.epoch[:]...)
 	}
@@ -40,6 +41,14 @@ func (e *eval) append(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error)
 	if err != nil {
 		return nil, err
 	}
+	if dup, err := a.check(r); err != nil || dup != nil {
+		return dup, err
+	}
+	return a.write(r)
+}
+
+// check returns the response of a duplicate if the stream has the records already, and nil if they may be appended.
+func (a *appender) check(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	if err := a.checkTimes(r); err != nil {
 		return nil, err
 	}
@@ -49,10 +58,7 @@ func (e *eval) append(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error)
 	if dup, err := a.duplicate(r); err != nil || dup != nil {
 		return dup, err
 	}
-	if err := a.expectations(r); err != nil {
-		return nil, err
-	}
-	return a.write(r)
+	return nil, a.expectations(r)
 }
 
 // checkTimes refuses request ids and client ids that are older than the stream's memory of ids.
@@ -69,13 +75,6 @@ func (a *appender) checkTimes(r *vipkvpb.AppendRequest) error {
 		}
 	}
 	return nil
-}
-
-func (a *appender) answer(first, last uint64, ts proto.Timestamp, duplicate bool) *vipkvpb.AppendResponse {
-	return &vipkvpb.AppendResponse{
-		FirstSeq: first, LastSeq: last, Epoch: append([]byte(nil), a.h.epoch[:]...),
-		Version: uint64(ts), Duplicate: duplicate,
-	}
 }
 
 func (a *appender) expectations(r *vipkvpb.AppendRequest) error {
@@ -117,7 +116,10 @@ func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 		return nil, nil
 	}
 	fault.Reached("record-known")
-	return a.answer(first.seq, first.seq+uint64(len(r.Records))-1, first.version, true), nil
+	return &vipkvpb.AppendResponse{
+		FirstSeq: first.seq, LastSeq: first.seq + uint64(len(r.Records)) - 1,
+		Epoch: bytes.Clone(a.h.epoch[:]), Version: uint64(first.version), Duplicate: true,
+	}, nil
 }
 
 // different returns the error for a request that repeats some ids of the stream but differs from the request that
@@ -136,7 +138,7 @@ func (a *appender) different(r *vipkvpb.AppendRequest) error {
 // seqOf returns the sequence number of the record with the hash of an id. ok is false if the stream has none or has
 // forgotten it.
 func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
-	return a.Window.find(id.hash(a.h.epoch), a.Now)
+	return a.window.find(id.hash(a.h.epoch), a.Now)
 }
 
 // find returns the record with an id, or nil if the stream has none or has forgotten it.
@@ -177,46 +179,57 @@ func (a *appender) find(id recordID, body []byte) (*known, error) {
 
 // write appends the records and replaces the head.
 func (a *appender) write(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-	if a.h.version == 0 {
-		a.h.floor = 1
-		a.Draw(a.h.epoch[:])
-	}
-	first := a.h.last + 1
-	if !keys.Within(a.keys.record(first), a.Start, a.End) {
-		return nil, fmt.Errorf("next record %d is in another range than the stream's tail", first)
-	}
-	added := make([]windowID, 0, len(r.Records))
-	for i, rec := range r.Records {
-		id := idOf(r, i)
-		size, err := a.writeRecord(first+uint64(i), id, rec.GetBody())
-		if err != nil {
-			return nil, err
-		}
-		a.h.unsaved += uint64(size)
-		added = append(added, windowID{id.hash(a.h.epoch), a.Now.Physical()})
-	}
-	a.h.last, a.h.lastVersion = a.h.last+uint64(len(r.Records)), a.Now
-	if err := a.finish(added, false); err != nil {
+	p, err := a.prepare(r, a.Now)
+	if err != nil {
 		return nil, err
 	}
-	return a.answer(first, a.h.last, a.Now, false), nil
+	return p.answer(a.Now), a.publish(&p, a.Now)
 }
 
-func (a *appender) writeRecord(seq uint64, id recordID, body []byte) (size int64, err error) {
-	key := a.keys.record(seq)
-	h := header{kind: kindRecord, start: a.Now}
-	rec := storedRecord{state: recordAppended, id: id}
-	value, err := a.seal(rec.append(h.append(nil)), &h, key, nil, body)
-	if err != nil {
-		return 0, err
+// prepare numbers and seals the records of a request. It writes nothing. start is the start timestamp of their
+// transaction.
+func (a *appender) prepare(r *vipkvpb.AppendRequest, start proto.Timestamp) (p pending, err error) {
+	if a.h.version == 0 {
+		a.Draw(a.h.epoch[:])
 	}
-	return a.set(keys.Version(key, a.Now), value), nil
+	p = pending{first: a.h.last + 1, epoch: a.h.epoch, records: make([][]byte, len(r.Records))}
+	if !keys.Within(a.keys.record(p.first), a.Start, a.End) {
+		return p, fmt.Errorf("next record %d is in another range than the stream's tail", p.first)
+	}
+	h := header{kind: kindRecord, start: start}
+	for i := range r.Records {
+		key, rec := a.keys.record(p.first+uint64(i)), storedRecord{state: recordAppended, id: idOf(r, i)}
+		p.records[i], err = a.seal(rec.append(h.append(nil)), &h, key, nil, r.Records[i].GetBody())
+		if err != nil {
+			return p, err
+		}
+	}
+	return p, nil
+}
+
+// publish writes prepared records with a commit timestamp, and replaces the head.
+func (a *appender) publish(p *pending, commit proto.Timestamp) error {
+	if a.h.version == 0 {
+		a.h.floor, a.h.epoch = 1, p.epoch
+	}
+	added := make([]windowID, len(p.records))
+	for i, stored := range p.records {
+		key := keys.Version(a.keys.record(p.first+uint64(i)), commit)
+		rec, err := parseRecord(a.keys, key, stored)
+		if err != nil {
+			return err
+		}
+		a.h.unsaved += uint64(a.set(key, stored))
+		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical()}
+	}
+	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit
+	return a.finish(added, false)
 }
 
 // finish writes the head. Before that it saves the ids of the open records in an id block if there are enough of them
 // or saveAll is set, and deletes expired id blocks. It changes the window last, when no step can fail any more.
 func (a *appender) finish(added []windowID, saveAll bool) error {
-	w := a.Window
+	w := a.window
 	open := len(w.from(a.h.saved+1)) + len(added)
 	var block *idBlock
 	blocks := w.blocks
@@ -258,14 +271,14 @@ func (a *appender) finish(added []windowID, saveAll bool) error {
 // merges it into the new one, since each block repeats the stream's name. It returns the new block and the remaining
 // ones.
 func (a *appender) saveIDs(added []windowID) (b *idBlock, others []idBlock) {
-	first, others := a.h.saved+1, a.Window.blocks
+	first, others := a.h.saved+1, a.window.blocks
 	if n := len(others); n > 0 && others[n-1].count < idBlockRecords &&
 		others[n-1].last() == a.h.saved {
 		first = others[n-1].first
 		a.deleteIDs(&others[n-1])
 		others = others[:n-1]
 	}
-	ids := slices.Concat(a.Window.from(first), added)
+	ids := slices.Concat(a.window.from(first), added)
 	for len(ids) > 0 && !remembered(ids[0].at, a.Now) {
 		ids = ids[1:]
 	}
@@ -335,8 +348,8 @@ func (a *appender) replaceHead() error {
 	if err := a.writeHead(a.keys, &a.h); err != nil {
 		return err
 	}
-	if a.Window != nil && a.Window.version == was && a.Window.seqs != nil {
-		a.Window.setVersion(a.Now, a.h.last)
+	if a.window != nil && a.window.version == was && a.window.seqs != nil {
+		a.window.setVersion(a.Now, a.h.last)
 	}
 	return nil
 }

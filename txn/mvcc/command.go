@@ -72,8 +72,8 @@ type Command struct {
 	// Short is true for a read of one value, which needs no turn among the tenant's evaluations.
 	Short bool
 	// Spans are the spans that the command latches: first the written ones, each kind in the order of its keys. They are
-	// never changed, since earlier attempts may still use them. All writes to one stream latch the first key of its tail
-	// block, wherever the changed records lie.
+	// never changed, since earlier attempts may still use them. All writes to one stream latch the key of its head,
+	// wherever the changed records lie.
 	Spans []Span
 	// Route leads to the range that evaluates the command: that of the first span, unless a plan says otherwise, or the
 	// command is a Replace or Redact, which goes to the range of its record.
@@ -86,6 +86,8 @@ type Command struct {
 	// request id in its version. It is nil if the command uses none. That includes a continued Truncate, which runs in
 	// ranges without the stream's tail.
 	Window []byte
+	// Streams are the prefixes of the streams that a transaction's command appends to. It uses the Window of each.
+	Streams []string
 	// Written is the client's message if the command writes for a client, else nil.
 	Written gproto.Message
 	// RequestID points to the request id in a write that can have one, else it is nil.
@@ -166,4 +168,4 @@ func pointSpan(key []byte, write bool) Span {
 }
 
 // tail returns the key that the commands on a stream latch.
-func (c *Command) tail(name []byte) []byte { return keys.StreamTail(c.Tenant, name) }
+func (c *Command) tail(name []byte) []byte { return keys.StreamHead(c.Tenant, name) }

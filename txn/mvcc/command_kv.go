@@ -109,9 +109,15 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	if err := validCommit(r); err != nil {
 		return err
 	}
+	if err := validWithoutIDs(r.Appends); err != nil {
+		return err
+	}
 	c.changes(r)
 	c.Written, c.RequestID = r, &r.RequestId
 	c.run = func(e *eval) (gproto.Message, error) {
+		if len(r.Appends) > 0 {
+			return e.commitAppends(r)
+		}
 		w := commitOf(r)
 		ts, duplicate, err := e.commit(&w)
 		return &vipkvpb.CommitResponse{Version: uint64(ts), Duplicate: duplicate}, err
@@ -119,7 +125,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	return nil
 }
 
-// changes sets the spans and the price of a command that makes the mutations of r under its conditions.
+// changes sets the spans and the price of a command that makes the mutations and appends of r under its conditions.
 func (c *Command) changes(r *vipkvpb.CommitRequest) {
 	c.Kind, c.Together, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
 	c.Spans = make([]Span, 0, len(r.Mutations)+len(r.Conditions)+len(r.Unchanged))
@@ -127,6 +133,7 @@ func (c *Command) changes(r *vipkvpb.CommitRequest) {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, m.Key), true))
 		c.AddsData = c.AddsData || !m.Delete
 	}
+	c.appendsTo(r.Appends)
 	for _, cond := range r.Conditions {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, cond.Key), false))
 	}

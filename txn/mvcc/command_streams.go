@@ -42,6 +42,15 @@ func (c *Command) append(r *vipkvpb.AppendRequest) error {
 	return nil
 }
 
+// appendsTo adds the streams of several appends to the command.
+func (c *Command) appendsTo(appends []*vipkvpb.AppendRequest) {
+	for _, r := range appends {
+		c.Spans = append(c.Spans, pointSpan(c.tail(r.Stream), true))
+		c.Streams = append(c.Streams, string(keys.StreamPrefix(c.Tenant, r.Stream)))
+		c.AddsData = true
+	}
+}
+
 func (c *Command) read(r *vipkvpb.ReadRequest) error {
 	if err := validRead(r); err != nil {
 		return err

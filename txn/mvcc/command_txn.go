@@ -24,13 +24,19 @@ func (c *Command) ofTransactions() error {
 		return c.check(r)
 	case *internalpb.SettleRequest:
 		return c.settle(r)
+	case *internalpb.FindAppendsRequest:
+		return c.findAppends(r)
 	}
 	return c.ofErasure()
 }
 
 func commitOf(r *vipkvpb.CommitRequest) change {
-	return change{conditions: r.Conditions, unchanged: r.Unchanged, mutations: r.Mutations,
-		id: r.RequestId, op: 'c'}
+	c := change{conditions: r.Conditions, unchanged: r.Unchanged, mutations: r.Mutations,
+		appends: r.Appends, id: r.RequestId, op: 'c'}
+	if len(r.Appends) > 0 {
+		c.op = 's'
+	}
+	return c
 }
 
 // Digest returns the fingerprint of a Commit: a request with the same id and another fingerprint is another request.
@@ -40,14 +46,15 @@ func Digest(r *vipkvpb.CommitRequest) []byte {
 }
 
 func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
-	if r.Start == 0 || len(r.Primary) == 0 || len(r.GetPart().GetMutations()) == 0 {
-		return rpcerr.Invalid("prewrite", "needs a start, a primary key and mutations")
+	intents := len(r.GetPart().GetMutations()) + len(r.GetPart().GetAppends())
+	if r.Start == 0 || len(r.Primary) == 0 || intents == 0 {
+		return rpcerr.Invalid("prewrite", "needs a start, a primary key, and mutations or appends")
 	}
 	if err := validCommit(r.Part); err != nil {
 		return err
 	}
 	c.changes(r.Part)
-	c.Price += len(r.Primary) * len(r.Part.Mutations) // each intent has the primary key
+	c.Price += len(r.Primary) * intents // each intent has the primary key
 	for _, k := range r.Others {
 		c.Price += len(k)
 	}
@@ -55,7 +62,7 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 		a, err := e.prewrite(r)
 		if errors.Is(err, errEnded) {
 			e.undo()
-			a.Written, a.Aborted, err = 0, true, nil
+			a.Written, a.Appended, a.Aborted, err = 0, nil, true, nil
 		}
 		return a, err
 	}
@@ -95,8 +102,27 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 		c.Price = alonePrice
 	}
 	for _, k := range r.Keys {
-		c.Spans = append(c.Spans, pointSpan(keys.FromRouting(c.Tenant, k), true))
+		key := keys.FromRouting(c.Tenant, k)
+		c.Spans = append(c.Spans, pointSpan(key, true))
+		if prefix, _, ok := streamPart(key); ok && commits {
+			c.Streams, c.Dated = append(c.Streams, string(prefix)), false // see commitStream
+		}
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.settle(r) }
+	return nil
+}
+
+// findAppends is a write that changes nothing: only a command with the latch of a stream may use its window.
+func (c *Command) findAppends(r *internalpb.FindAppendsRequest) error {
+	part := &vipkvpb.CommitRequest{Appends: r.Appends}
+	if err := validCommit(part); err != nil {
+		return err
+	}
+	c.changes(part)
+	c.AddsData = false
+	c.run = func(e *eval) (gproto.Message, error) {
+		appended, err := e.findAppends(r.Appends)
+		return &internalpb.FindAppendsResponse{Appended: appended}, err
+	}
 	return nil
 }

@@ -100,6 +100,9 @@
 //	      not the primary one, the primary one. Keys are without the tenant
 //	...   the stored version that a commit writes, without an ahead
 //
+// The intent of an append lies on the stream's head row (append_txn.go). In the place of the version it has the first
+// sequence number (8), the stream's epoch (16), and the stored records as a list like that of the keys.
+//
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
 // and before all versions. It is stored like a version. The mark of a committed transaction continues with the
 // commit timestamp (8) and, while intents may be left, its other keys, as in an intent. Garbage collection leaves a
@@ -155,6 +158,9 @@
 //	    version at or below it stays; a tombstone or an expired value goes only together with everything below it.
 //	    Reads below the safe point are refused, and so are request ids with a version that could lie there. The safe
 //	    point is older than every version that I6 and I7 need.
+//	I9. While the head of a stream has an intent, the stream's tail block does not change, and the new records are only
+//	    in the intent. So an abort leaves no gap, no read finds a record before its commit, and the commit succeeds
+//	    with the numbers of the prewrite.
 //
 // To test: go test ./txn/mvcc. It has models of plain keys and of streams, which are split into ranges at random,
 // with a recount after each command and garbage collection in between, and stories of garbage collection in testdata.

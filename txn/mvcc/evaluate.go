@@ -47,8 +47,13 @@ type Env struct {
 	// Draw fills b with random bytes. Only an Append that creates a stream calls it.
 	Draw func(b []byte)
 	// Window is the leader's memory of the stream or key that a command writes (Command.Window); nil if there is none.
-	// It is the only part of Env that an evaluation changes.
+	// Windows are the only parts of Env that an evaluation changes.
 	Window *Window
+	// Streams has the windows of Command.Streams, by prefix. A missing one is read from the range.
+	Streams map[string]*Window
+	// Began, if not 0, is a timestamp that was taken during the call of a read of streams. The read ignores intents that
+	// were written later, and takes effect before their transactions.
+	Began proto.Timestamp
 	// Newest is the newest version of Command.Newest if it is known. Then Reader is not used and may be nil.
 	Newest Version
 }

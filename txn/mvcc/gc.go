@@ -180,7 +180,8 @@ func (s *sweep) run() (done bool, err error) {
 	}
 }
 
-// candidate returns the first plain key at or after next that may have been written since the previous walk, or nil.
+// candidate returns the first plain key or head of a stream at or after next that may have been written since the
+// previous walk, or nil. A head has one version, which stays, but it may have an intent and marks.
 func (s *sweep) candidate() ([]byte, error) {
 	for s.fresh.SeekGE(keys.Data(s.next)) {
 		k, _ := s.fresh.Item()
@@ -190,6 +191,13 @@ func (s *sweep) candidate() ([]byte, error) {
 		}
 		if len(key) > keys.TenantLength && key[keys.TenantLength] == byte(keys.SpacePlain) {
 			return bytes.Clone(key), nil
+		}
+		if prefix, _, ok := streamPart(key); ok {
+			if head := (streamKeys{prefix}).row(rowHead); bytes.Compare(key, head) <= 0 {
+				return head, nil
+			}
+			s.next = prefixEnd(prefix)
+			continue
 		}
 		var more bool
 		if s.next, more = nextPlainSpace(key); !more {

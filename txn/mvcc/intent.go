@@ -26,7 +26,7 @@ type intent struct {
 	// keys has the primary key; in the primary key's own intent, it has all other keys of the transaction. They are
 	// in routing form.
 	keys    [][]byte
-	version []byte // the stored version that a commit writes, except for ahead
+	version []byte // the stored version that a commit writes, except for ahead; on a head, a pending
 }
 
 const (
@@ -121,7 +121,7 @@ func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
 	if err != nil {
 		return err
 	}
-	if in.start == e.own || at != 0 && in.written > at {
+	if in.start == e.own || at != 0 && in.written > at || e.Began != 0 && in.written > e.Began {
 		return nil
 	}
 	return in.met(key)
@@ -237,6 +237,11 @@ func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResp
 		resp.Duplicate = uint64(ts)
 		return resp, err
 	}
+	if len(c.mutations) == 0 && c.id != nil { // the primary key is the head of the first stream
+		if resp.Known, err = e.appendedBefore(r.Part.Appends[0]); err != nil || resp.Known {
+			return resp, err
+		}
+	}
 	if err := e.checkConditions(&c); err != nil {
 		return nil, err
 	}
@@ -253,6 +258,11 @@ func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResp
 			return resp, err
 		}
 		resp.Written = max(resp.Written, uint64(written))
+	}
+	for _, add := range r.Part.Appends {
+		if err := e.lockStream(r, add, resp); err != nil {
+			return resp, err
+		}
 	}
 	return resp, nil
 }
@@ -271,20 +281,12 @@ func (e *eval) lock(
 	if err != nil {
 		return 0, err
 	}
-	in = intent{start: e.own, written: e.Now, untilMillis: r.UntilMs, keys: [][]byte{r.Primary},
-		primary: bytes.Equal(keys.Routing(key), r.Primary)}
-	ended := last.start == e.own
-	if in.primary {
-		in.oneRound, in.keys = r.OneRound, r.Others
-		if _, marked, err := e.outcomeOf(key); err != nil {
-			return 0, err
-		} else if marked {
-			ended = true
-		}
-	}
-	if ended {
+	if last.start == e.own {
 		fault.Reached("prewrite-after-the-end")
 		return 0, errEnded
+	}
+	if in, err = e.newIntent(r, key); err != nil {
+		return 0, err
 	}
 	if last.ts >= e.Now {
 		return 0, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, last.ts)
@@ -295,6 +297,23 @@ func (e *eval) lock(
 	}
 	e.set(keys.Data(key), in.append(nil))
 	return e.Now, nil
+}
+
+// newIntent returns the transaction's intent for a key, without a version. It fails with errEnded if the key has the
+// transaction's mark.
+func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, error) {
+	in := intent{start: e.own, written: e.Now, untilMillis: r.UntilMs, keys: [][]byte{r.Primary},
+		primary: bytes.Equal(keys.Routing(key), r.Primary)}
+	if !in.primary {
+		return in, nil
+	}
+	in.oneRound, in.keys = r.OneRound, r.Others
+	_, marked, err := e.outcomeOf(key)
+	if marked {
+		fault.Reached("prewrite-after-the-end")
+		return in, errEnded
+	}
+	return in, err
 }
 
 // settle takes a step towards the end of a transaction. It is idempotent.
@@ -377,6 +396,9 @@ func (e *eval) settled(
 // commitIntent writes the version of an intent at the commit timestamp. If the key has a version at or above it, an
 // earlier attempt wrote the version, and the intent comes from a prewrite that was delivered late.
 func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) error {
+	if prefix, _, ok := streamPart(key); ok {
+		return e.commitStream(prefix, in, commit)
+	}
 	last, err := e.lookup(key, 0)
 	if err != nil || last.ts >= commit {
 		return err

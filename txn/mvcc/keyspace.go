@@ -119,7 +119,7 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 		return prefixEnd(prefix), nil
 	}
 	tenant := proto.TenantID(binary.BigEndian.Uint32(key))
-	e := &eval{Env: &Env{Reader: r, Tenant: tenant}}
+	e := &eval{Env: &Env{Reader: r, Tenant: tenant, Began: 1}} // no intent changes the result
 	e.Start, e.End = keys.TenantSpan(tenant)
 	at, err := e.splitPoint(streamKeys{prefix}, key, binary.BigEndian.Uint64(rest[1:]))
 	if err := errors.Join(err, e.close()); err != nil {

@@ -13,6 +13,7 @@ const (
 	MaxPageBytes       = 4 << 20 // of a Scan, Read or BatchGet answer: keys, client ids and values
 	maxRequestBytes    = 4 << 20 // of all keys and values of a Commit; of all records of an Append
 	maxCommitMutations = 100_000 // conditions count too
+	maxCommitAppends   = 128
 	maxBatchKeys       = 1000
 	maxUnchanged       = 1000    // spans of one Commit
 	maxUnchangedKeys   = 1 << 18 // keys that one command visits in all of these spans
@@ -126,10 +127,13 @@ func validPut(r *vipkvpb.PutRequest) error {
 func validCommit(r *vipkvpb.CommitRequest) error {
 	if n := len(r.Mutations) + len(r.Conditions); n > maxCommitMutations {
 		return rpcerr.TooLarge("mutations", n, maxCommitMutations)
-	} else if n+len(r.Unchanged) == 0 {
+	} else if n+len(r.Unchanged)+len(r.Appends) == 0 {
 		return rpcerr.Invalid("mutations", "no condition and no mutation")
 	}
-	bytes := 0
+	bytes, err := validAppends(r.Appends, maxCommitAppends)
+	if err != nil {
+		return err
+	}
 	for _, c := range r.Conditions {
 		if err := validKey("conditions.key", c.GetKey()); err != nil {
 			return err
@@ -192,7 +196,7 @@ func validStream(name []byte) error {
 }
 
 func validAppend(r *vipkvpb.AppendRequest) error {
-	if err := validStream(r.Stream); err != nil {
+	if err := validStream(r.GetStream()); err != nil {
 		return err
 	}
 	if len(r.Records) == 0 {
@@ -229,6 +233,40 @@ func validAppend(r *vipkvpb.AppendRequest) error {
 		return rpcerr.TooLarge("stored size of the records and their stream names", price, limit)
 	}
 	return validRequestID(r.RequestId)
+}
+
+// validAppends checks the appends of one request, and returns the bytes of their names and records.
+func validAppends(appends []*vipkvpb.AppendRequest, limit int) (bytes int, err error) {
+	if len(appends) > limit {
+		return 0, rpcerr.TooLarge("appends", len(appends), limit)
+	}
+	records, seen := 0, make(map[string]struct{}, len(appends))
+	for _, r := range appends {
+		if records += len(r.GetRecords()); records > MaxAppendRecords {
+			return 0, rpcerr.TooLarge("records", records, MaxAppendRecords)
+		}
+		if err := validAppend(r); err != nil {
+			return 0, err
+		}
+		if _, ok := seen[string(r.Stream)]; ok {
+			return 0, rpcerr.Invalid("appends.stream", "appears twice")
+		}
+		seen[string(r.Stream)] = struct{}{}
+		bytes += len(r.Stream)
+		for _, rec := range r.Records {
+			bytes += len(rec.GetClientId()) + len(rec.GetBody())
+		}
+	}
+	return bytes, nil
+}
+
+func validWithoutIDs(appends []*vipkvpb.AppendRequest) error {
+	for _, r := range appends {
+		if r.RequestId != nil {
+			return rpcerr.Invalid("appends.request_id", "must be left out: the whole request has one")
+		}
+	}
+	return nil
 }
 
 func validRecord(stream []byte, seq uint64) error {

@@ -40,7 +40,7 @@ func priceConditions(r *vipkvpb.CommitRequest) int {
 }
 
 func priceMutations(r *vipkvpb.CommitRequest) int {
-	n := 0
+	n := priceAppends(r.Appends)
 	for _, m := range r.Mutations {
 		n += len(m.Key) + len(m.Value) + versionOverhead
 	}
@@ -51,6 +51,15 @@ func priceAppend(r *vipkvpb.AppendRequest) int {
 	n := (len(r.Stream) + bytes.Count(r.Stream, []byte{0}) + versionOverhead) * len(r.Records)
 	for _, rec := range r.Records {
 		n += len(rec.GetClientId()) + len(rec.GetBody())
+	}
+	return n
+}
+
+// priceAppends is the price of appends to several streams. Each also deletes a head and writes one.
+func priceAppends(appends []*vipkvpb.AppendRequest) int {
+	n := 0
+	for _, r := range appends {
+		n += priceAppend(r) + 2*(len(r.Stream)+bytes.Count(r.Stream, []byte{0})+versionOverhead)
 	}
 	return n
 }

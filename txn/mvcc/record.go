@@ -12,7 +12,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The states of a stored record. Other values are reserved for records of transactions that are not committed yet.
+// The states of a stored record.
 const (
 	recordAppended = 0
 	recordReplaced = 1

@@ -16,7 +16,7 @@ const (
 	epochBytes = 16
 
 	// The rows of a tail block, after the byte 'z'.
-	rowHead = 'h'
+	rowHead = keys.RowHead
 	rowIDs  = 'w' // by sequence number: an id block
 )
 
@@ -54,7 +54,7 @@ type headRow struct {
 }
 
 const (
-	// headFree is the state of a head that no transaction has locked. Other values are reserved.
+	// headFree is the state of every head. Other values are reserved.
 	headFree = 0
 
 	headPayload = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8

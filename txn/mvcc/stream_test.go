@@ -531,7 +531,7 @@ func TestStreamWritesLatchOneKey(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		spans, want := cmd.Spans, keys.StreamTail(0, name)
+		spans, want := cmd.Spans, keys.StreamHead(0, name)
 		if len(spans) != 1 || !bytes.Equal(spans[0].Start, want) || !bytes.Equal(spans[0].End, append(want, 0)) || !spans[0].Write {
 			t.Errorf("%v latches %v", req, spans)
 		}

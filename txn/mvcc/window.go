@@ -97,10 +97,10 @@ func remembered(at int64, now proto.Timestamp) bool { return at >= now.Physical(
 // fill makes the window match the head's version. It reads the ids from the range only if the window cannot be rolled
 // back to that version.
 func (a *appender) fill() error {
-	if a.Window == nil {
-		a.Window = &Window{}
+	if a.window == nil {
+		a.window = &Window{}
 	}
-	w := a.Window
+	w := a.window
 	if w.seqs != nil && (w.version == a.h.version || w.rollBack(a.h.version)) {
 		return nil
 	}

@@ -23,8 +23,9 @@ type change struct {
 	conditions []*vipkvpb.Condition
 	unchanged  []*vipkvpb.Unchanged
 	mutations  []*vipkvpb.Mutation
+	appends    []*vipkvpb.AppendRequest // only for the digest
 	id         *vipkvpb.RequestId
-	op         byte // distinguishes the three commands in the digest
+	op         byte // distinguishes the three commands, and a Commit with appends, in the digest
 }
 
 // commit checks the conditions and writes the mutations at Env.Now. If an earlier attempt of the request wrote them,
@@ -352,6 +353,9 @@ func (d digester) sum() []byte { return d.h.Sum(nil)[:digestBytes] }
 // disk test guesses of the value.
 func (c *change) digest() []byte {
 	d := newDigester(c.op)
+	if len(c.appends) > 0 {
+		d.appends(c.appends)
+	}
 	d.number(uint64(len(c.conditions)))
 	for _, cond := range c.conditions {
 		d.bytes(cond.Key)

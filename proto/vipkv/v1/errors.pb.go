@@ -912,10 +912,13 @@ func (x *Integrity) GetReason() string {
 // StreamConflict: the stream's end is not as the append expects it, or a client id is in the stream at another
 // position.
 type StreamConflict struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LastSeq       uint64                 `protobuf:"varint,1,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	Epoch         []byte                 `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	LastSeq uint64                 `protobuf:"varint,1,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
+	Epoch   []byte                 `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Reason  string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Stream  []byte                 `protobuf:"bytes,4,opt,name=stream,proto3" json:"stream,omitempty"` // the name
+	// For a Commit that is refused because the stream has all records of its append already: the number of the first one.
+	DuplicateSeq  uint64 `protobuf:"varint,5,opt,name=duplicate_seq,json=duplicateSeq,proto3" json:"duplicate_seq,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -969,6 +972,20 @@ func (x *StreamConflict) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *StreamConflict) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *StreamConflict) GetDuplicateSeq() uint64 {
+	if x != nil {
+		return x.DuplicateSeq
+	}
+	return 0
 }
 
 // RequestOutsideWindow: by the cluster's time, the request id was issued too long ago or lies too far in the future.
@@ -1503,11 +1520,13 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x04R\x05limit\"#\n" +
 	"\tIntegrity\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"Y\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x96\x01\n" +
 	"\x0eStreamConflict\x12\x19\n" +
 	"\blast_seq\x18\x01 \x01(\x04R\alastSeq\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\fR\x05epoch\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa7\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06stream\x18\x04 \x01(\fR\x06stream\x12#\n" +
+	"\rduplicate_seq\x18\x05 \x01(\x04R\fduplicateSeq\"\xa7\x01\n" +
 	"\x14RequestOutsideWindow\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x03R\x05nowMs\x12\x1b\n" +
 	"\tissued_ms\x18\x02 \x01(\x03R\bissuedMs\x12\x1c\n" +

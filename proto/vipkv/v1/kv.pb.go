@@ -21,55 +21,6 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RequestId makes retries of a write safe: for 10 minutes a request with the same id returns the recorded answer. The
-// id is optional. Without it, a write must not be retried after its answer was lost.
-type RequestId struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// A UUID of version 7 (RFC 9562), as 16 bytes in network order. Make one id for each write, with any library, and
-	// send it with every attempt. The id contains the time at which it was issued. If that is more than 10 minutes ago,
-	// or more than a second in the future, the cluster refuses the write (RequestOutsideWindow).
-	Id            []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RequestId) Reset() {
-	*x = RequestId{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RequestId) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RequestId) ProtoMessage() {}
-
-func (x *RequestId) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RequestId.ProtoReflect.Descriptor instead.
-func (*RequestId) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{0}
-}
-
-func (x *RequestId) GetId() []byte {
-	if x != nil {
-		return x.Id
-	}
-	return nil
-}
-
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -80,7 +31,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -92,7 +43,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -105,7 +56,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *GetRequest) GetKey() []byte {
@@ -134,7 +85,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -146,7 +97,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -159,7 +110,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *GetResponse) GetFound() bool {
@@ -200,7 +151,7 @@ type BatchGetRequest struct {
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -212,7 +163,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -225,7 +176,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *BatchGetRequest) GetKeys() [][]byte {
@@ -254,7 +205,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -266,7 +217,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -279,7 +230,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Item) GetKey() []byte {
@@ -320,7 +271,7 @@ type BatchGetResponse struct {
 
 func (x *BatchGetResponse) Reset() {
 	*x = BatchGetResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -332,7 +283,7 @@ func (x *BatchGetResponse) String() string {
 func (*BatchGetResponse) ProtoMessage() {}
 
 func (x *BatchGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -345,7 +296,7 @@ func (x *BatchGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetResponse.ProtoReflect.Descriptor instead.
 func (*BatchGetResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BatchGetResponse) GetItems() []*Item {
@@ -378,7 +329,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +341,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +354,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -473,7 +424,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +436,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +449,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ScanResponse) GetItems() []*Item {
@@ -536,7 +487,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +499,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +512,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PutRequest) GetKey() []byte {
@@ -616,7 +567,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -628,7 +579,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -641,7 +592,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PutResponse) GetVersion() uint64 {
@@ -669,7 +620,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +632,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +645,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteRequest) GetKey() []byte {
@@ -728,7 +679,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -740,7 +691,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -753,7 +704,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteResponse) GetVersion() uint64 {
@@ -781,7 +732,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +744,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +757,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AddRequest) GetKey() []byte {
@@ -841,7 +792,7 @@ type SetMaxRequest struct {
 
 func (x *SetMaxRequest) Reset() {
 	*x = SetMaxRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +804,7 @@ func (x *SetMaxRequest) String() string {
 func (*SetMaxRequest) ProtoMessage() {}
 
 func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +817,7 @@ func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxRequest.ProtoReflect.Descriptor instead.
 func (*SetMaxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetMaxRequest) GetKey() []byte {
@@ -901,7 +852,7 @@ type NumberResponse struct {
 
 func (x *NumberResponse) Reset() {
 	*x = NumberResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -913,7 +864,7 @@ func (x *NumberResponse) String() string {
 func (*NumberResponse) ProtoMessage() {}
 
 func (x *NumberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -926,7 +877,7 @@ func (x *NumberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberResponse.ProtoReflect.Descriptor instead.
 func (*NumberResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NumberResponse) GetValue() int64 {
@@ -960,7 +911,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +923,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +936,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1015,7 +966,7 @@ type Unchanged struct {
 
 func (x *Unchanged) Reset() {
 	*x = Unchanged{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +978,7 @@ func (x *Unchanged) String() string {
 func (*Unchanged) ProtoMessage() {}
 
 func (x *Unchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +991,7 @@ func (x *Unchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unchanged.ProtoReflect.Descriptor instead.
 func (*Unchanged) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Unchanged) GetStart() []byte {
@@ -1076,7 +1027,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1039,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1052,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1133,18 +1084,25 @@ func (x *Mutation) GetDelete() bool {
 }
 
 type CommitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Conditions    []*Condition           `protobuf:"bytes,1,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	Mutations     []*Mutation            `protobuf:"bytes,2,rep,name=mutations,proto3" json:"mutations,omitempty"` // at most one per key; at most 100,000 and 4 MiB in total
-	RequestId     *RequestId             `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Unchanged     []*Unchanged           `protobuf:"bytes,4,rep,name=unchanged,proto3" json:"unchanged,omitempty"` // at most 1,000. In ConditionFailed, their indexes follow those of the conditions
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Conditions []*Condition           `protobuf:"bytes,1,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Mutations  []*Mutation            `protobuf:"bytes,2,rep,name=mutations,proto3" json:"mutations,omitempty"` // at most one per key; at most 100,000 and 4 MiB in total
+	RequestId  *RequestId             `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Unchanged  []*Unchanged           `protobuf:"bytes,4,rep,name=unchanged,proto3" json:"unchanged,omitempty"` // at most 1,000. In ConditionFailed, their indexes follow those of the conditions
+	// At most one per stream, without a request id of its own; at most 128, with 10,000 records in total. Their bytes count
+	// towards the 4 MiB.
+	//
+	// If a stream has the client ids of its append already, the Commit writes nothing. It succeeds as a duplicate if an
+	// earlier attempt with its request id was carried out, or if it has no mutations and all its streams have their records.
+	// Otherwise it fails with StreamConflict. So a client id also keeps the mutations from being made twice.
+	Appends       []*AppendRequest `protobuf:"bytes,5,rep,name=appends,proto3" json:"appends,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1114,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1127,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CommitRequest) GetConditions() []*Condition {
@@ -1200,17 +1158,25 @@ func (x *CommitRequest) GetUnchanged() []*Unchanged {
 	return nil
 }
 
+func (x *CommitRequest) GetAppends() []*AppendRequest {
+	if x != nil {
+		return x.Appends
+	}
+	return nil
+}
+
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // for a duplicate without mutations: the version of its first append, which may be 0
 	Duplicate     bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Appended      []*AppendResponse      `protobuf:"bytes,3,rep,name=appended,proto3" json:"appended,omitempty"` // one for each append of the request, in its order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1188,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1201,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1252,6 +1218,13 @@ func (x *CommitResponse) GetDuplicate() bool {
 	return false
 }
 
+func (x *CommitResponse) GetAppended() []*AppendResponse {
+	if x != nil {
+		return x.Appended
+	}
+	return nil
+}
+
 type LocateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`  // routing form: space byte ('k' or 's'), then the key or the stream's encoded name
@@ -1263,7 +1236,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1248,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1261,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -1322,7 +1295,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1334,7 +1307,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1347,7 +1320,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -1368,9 +1341,7 @@ var File_vipkv_v1_kv_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\",\n" +
-	"\tRequestId\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02idJ\x04\b\x02\x10\x03R\tissued_ms\".\n" +
+	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\".\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
@@ -1454,7 +1425,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x15\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x03R\x05ttlMs\x12\x16\n" +
-	"\x06delete\x18\x04 \x01(\bR\x06delete\"\xdd\x01\n" +
+	"\x06delete\x18\x04 \x01(\bR\x06delete\"\x90\x02\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -1462,10 +1433,12 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\tmutations\x18\x02 \x03(\v2\x12.vipkv.v1.MutationR\tmutations\x122\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x121\n" +
-	"\tunchanged\x18\x04 \x03(\v2\x13.vipkv.v1.UnchangedR\tunchanged\"H\n" +
+	"\tunchanged\x18\x04 \x03(\v2\x13.vipkv.v1.UnchangedR\tunchanged\x121\n" +
+	"\aappends\x18\x05 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"~\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"M\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
+	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"M\n" +
 	"\rLocateRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -1496,67 +1469,71 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_vipkv_v1_kv_proto_goTypes = []any{
-	(*RequestId)(nil),        // 0: vipkv.v1.RequestId
-	(*GetRequest)(nil),       // 1: vipkv.v1.GetRequest
-	(*GetResponse)(nil),      // 2: vipkv.v1.GetResponse
-	(*BatchGetRequest)(nil),  // 3: vipkv.v1.BatchGetRequest
-	(*Item)(nil),             // 4: vipkv.v1.Item
-	(*BatchGetResponse)(nil), // 5: vipkv.v1.BatchGetResponse
-	(*ScanRequest)(nil),      // 6: vipkv.v1.ScanRequest
-	(*ScanResponse)(nil),     // 7: vipkv.v1.ScanResponse
-	(*PutRequest)(nil),       // 8: vipkv.v1.PutRequest
-	(*PutResponse)(nil),      // 9: vipkv.v1.PutResponse
-	(*DeleteRequest)(nil),    // 10: vipkv.v1.DeleteRequest
-	(*DeleteResponse)(nil),   // 11: vipkv.v1.DeleteResponse
-	(*AddRequest)(nil),       // 12: vipkv.v1.AddRequest
-	(*SetMaxRequest)(nil),    // 13: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),   // 14: vipkv.v1.NumberResponse
-	(*Condition)(nil),        // 15: vipkv.v1.Condition
-	(*Unchanged)(nil),        // 16: vipkv.v1.Unchanged
-	(*Mutation)(nil),         // 17: vipkv.v1.Mutation
-	(*CommitRequest)(nil),    // 18: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),   // 19: vipkv.v1.CommitResponse
-	(*LocateRequest)(nil),    // 20: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),   // 21: vipkv.v1.LocateResponse
-	(*RangeRoute)(nil),       // 22: vipkv.v1.RangeRoute
+	(*GetRequest)(nil),       // 0: vipkv.v1.GetRequest
+	(*GetResponse)(nil),      // 1: vipkv.v1.GetResponse
+	(*BatchGetRequest)(nil),  // 2: vipkv.v1.BatchGetRequest
+	(*Item)(nil),             // 3: vipkv.v1.Item
+	(*BatchGetResponse)(nil), // 4: vipkv.v1.BatchGetResponse
+	(*ScanRequest)(nil),      // 5: vipkv.v1.ScanRequest
+	(*ScanResponse)(nil),     // 6: vipkv.v1.ScanResponse
+	(*PutRequest)(nil),       // 7: vipkv.v1.PutRequest
+	(*PutResponse)(nil),      // 8: vipkv.v1.PutResponse
+	(*DeleteRequest)(nil),    // 9: vipkv.v1.DeleteRequest
+	(*DeleteResponse)(nil),   // 10: vipkv.v1.DeleteResponse
+	(*AddRequest)(nil),       // 11: vipkv.v1.AddRequest
+	(*SetMaxRequest)(nil),    // 12: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),   // 13: vipkv.v1.NumberResponse
+	(*Condition)(nil),        // 14: vipkv.v1.Condition
+	(*Unchanged)(nil),        // 15: vipkv.v1.Unchanged
+	(*Mutation)(nil),         // 16: vipkv.v1.Mutation
+	(*CommitRequest)(nil),    // 17: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),   // 18: vipkv.v1.CommitResponse
+	(*LocateRequest)(nil),    // 19: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),   // 20: vipkv.v1.LocateResponse
+	(*RequestId)(nil),        // 21: vipkv.v1.RequestId
+	(*AppendRequest)(nil),    // 22: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),   // 23: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),       // 24: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
-	4,  // 0: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
-	4,  // 1: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	0,  // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	0,  // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	0,  // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	0,  // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
-	15, // 6: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
-	17, // 7: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	0,  // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
-	16, // 9: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	22, // 10: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	1,  // 11: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 12: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 13: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 14: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 15: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 16: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	13, // 17: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	18, // 18: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	20, // 19: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 20: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 21: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 22: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 23: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 24: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	14, // 25: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	14, // 26: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	19, // 27: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	21, // 28: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	20, // [20:29] is the sub-list for method output_type
-	11, // [11:20] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	3,  // 0: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
+	3,  // 1: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
+	21, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	21, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	21, // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	21, // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	14, // 6: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
+	16, // 7: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
+	21, // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	15, // 9: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	22, // 10: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	23, // 11: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	24, // 12: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	0,  // 13: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	2,  // 14: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	5,  // 15: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	7,  // 16: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	9,  // 17: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	11, // 18: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	12, // 19: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	17, // 20: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	19, // 21: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	1,  // 22: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	4,  // 23: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	6,  // 24: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	8,  // 25: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	10, // 26: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 27: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	13, // 28: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	18, // 29: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	20, // 30: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	22, // [22:31] is the sub-list for method output_type
+	13, // [13:22] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -1565,13 +1542,15 @@ func file_vipkv_v1_kv_proto_init() {
 		return
 	}
 	file_vipkv_v1_errors_proto_init()
+	file_vipkv_v1_request_proto_init()
+	file_vipkv_v1_streams_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

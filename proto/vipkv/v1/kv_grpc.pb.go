@@ -47,7 +47,7 @@ type KVClient interface {
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*NumberResponse, error)
 	// SetMax raises such a value to a number, if it is smaller.
 	SetMax(ctx context.Context, in *SetMaxRequest, opts ...grpc.CallOption) (*NumberResponse, error)
-	// Commit checks all conditions and, if they hold, makes all mutations, atomically.
+	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
@@ -168,7 +168,7 @@ type KVServer interface {
 	Add(context.Context, *AddRequest) (*NumberResponse, error)
 	// SetMax raises such a value to a number, if it is smaller.
 	SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error)
-	// Commit checks all conditions and, if they hold, makes all mutations, atomically.
+	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)

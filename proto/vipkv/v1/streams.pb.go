@@ -1262,7 +1262,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x11vipkv/v1/kv.proto\"\xdf\x01\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/request.proto\"\xdf\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -1444,7 +1444,7 @@ func file_vipkv_v1_streams_proto_init() {
 	if File_vipkv_v1_streams_proto != nil {
 		return
 	}
-	file_vipkv_v1_kv_proto_init()
+	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

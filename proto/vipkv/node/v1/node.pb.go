@@ -78,7 +78,7 @@ func (x SettleRequest_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Step.Descriptor instead.
 func (SettleRequest_Step) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6, 0}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8, 0}
 }
 
 type Empty struct {
@@ -329,14 +329,16 @@ func (*Locked) Descriptor() ([]byte, []int) {
 type PrewriteRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Start   uint64                 `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`    // start timestamp of the transaction, which is also its id
-	Primary []byte                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // key of the request's first mutation: its intent decides the outcome
+	Primary []byte                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // key of the first mutation, or else the head of the first stream: its intent decides the outcome
 	Others  [][]byte               `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`   // only with the primary key: all other keys that the transaction changes
 	// Only with the primary key: the transaction is committed as soon as it has all its intents. Otherwise it is committed
 	// when the primary key has its new version.
-	OneRound      bool              `protobuf:"varint,4,opt,name=one_round,json=oneRound,proto3" json:"one_round,omitempty"`
-	UntilMs       int64             `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // until this time of the cluster, only the coordinator may abort the transaction
-	Digest        []byte            `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`                   // of the client's whole request; only with the primary key
-	Part          *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`                       // the mutations in the range, and the conditions on their keys
+	OneRound bool   `protobuf:"varint,4,opt,name=one_round,json=oneRound,proto3" json:"one_round,omitempty"`
+	UntilMs  int64  `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // until this time of the cluster, only the coordinator may abort the transaction
+	Digest   []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`                   // of the client's whole request; only with the primary key
+	// The mutations and appends in the range, and the conditions on their keys. Each append has the request id; the part
+	// itself has it only with the primary key.
+	Part          *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -426,7 +428,9 @@ type PrewriteResponse struct {
 	Duplicate uint64                 `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"` // an earlier attempt of the request was committed at this timestamp; there are no intents
 	Aborted   bool                   `protobuf:"varint,3,opt,name=aborted,proto3" json:"aborted,omitempty"`     // the transaction was aborted by others, or has ended; there are no intents
 	// With aborted: a condition needs a value that may expire before the commit timestamp.
-	Expiring      bool `protobuf:"varint,4,opt,name=expiring,proto3" json:"expiring,omitempty"`
+	Expiring      bool                 `protobuf:"varint,4,opt,name=expiring,proto3" json:"expiring,omitempty"`
+	Appended      []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"` // for each append of the part, without a version
+	Known         bool                 `protobuf:"varint,6,opt,name=known,proto3" json:"known,omitempty"`      // the primary key is the head of a stream that has its records already; there are no intents
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -489,6 +493,110 @@ func (x *PrewriteResponse) GetExpiring() bool {
 	return false
 }
 
+func (x *PrewriteResponse) GetAppended() []*v1.AppendResponse {
+	if x != nil {
+		return x.Appended
+	}
+	return nil
+}
+
+func (x *PrewriteResponse) GetKnown() bool {
+	if x != nil {
+		return x.Known
+	}
+	return false
+}
+
+// FindAppendsRequest asks for the numbers that the records of a committed transaction have got. It writes nothing. If a
+// stream does not have its records: StreamConflict.
+type FindAppendsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Appends       []*v1.AppendRequest    `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // each with the request id
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindAppendsRequest) Reset() {
+	*x = FindAppendsRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindAppendsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindAppendsRequest) ProtoMessage() {}
+
+func (x *FindAppendsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindAppendsRequest.ProtoReflect.Descriptor instead.
+func (*FindAppendsRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FindAppendsRequest) GetAppends() []*v1.AppendRequest {
+	if x != nil {
+		return x.Appends
+	}
+	return nil
+}
+
+type FindAppendsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Appended      []*v1.AppendResponse   `protobuf:"bytes,1,rep,name=appended,proto3" json:"appended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindAppendsResponse) Reset() {
+	*x = FindAppendsResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindAppendsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindAppendsResponse) ProtoMessage() {}
+
+func (x *FindAppendsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindAppendsResponse.ProtoReflect.Descriptor instead.
+func (*FindAppendsResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FindAppendsResponse) GetAppended() []*v1.AppendResponse {
+	if x != nil {
+		return x.Appended
+	}
+	return nil
+}
+
 // SettleRequest takes a step towards the end of a transaction, on some of its keys in one range.
 type SettleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -504,7 +612,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +624,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +637,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SettleRequest) GetStep() SettleRequest_Step {
@@ -588,7 +696,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +708,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +721,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SettleResponse) GetCommitted() uint64 {
@@ -661,7 +769,7 @@ type EraseTenantRequest struct {
 
 func (x *EraseTenantRequest) Reset() {
 	*x = EraseTenantRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +781,7 @@ func (x *EraseTenantRequest) String() string {
 func (*EraseTenantRequest) ProtoMessage() {}
 
 func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +794,7 @@ func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
 func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EraseTenantRequest) GetFrom() []byte {
@@ -707,7 +815,7 @@ type EraseHistoryRequest struct {
 
 func (x *EraseHistoryRequest) Reset() {
 	*x = EraseHistoryRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +827,7 @@ func (x *EraseHistoryRequest) String() string {
 func (*EraseHistoryRequest) ProtoMessage() {}
 
 func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +840,7 @@ func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseHistoryRequest.ProtoReflect.Descriptor instead.
 func (*EraseHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EraseHistoryRequest) GetKey() []byte {
@@ -751,7 +859,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +871,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +884,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EraseResponse) GetBytes() uint64 {
@@ -799,7 +907,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +919,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +932,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CheckRequest) GetConditions() []*v1.Condition {
@@ -863,7 +971,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +983,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +996,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 type AdminRangeRequest struct {
@@ -907,7 +1015,7 @@ type AdminRangeRequest struct {
 
 func (x *AdminRangeRequest) Reset() {
 	*x = AdminRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1027,7 @@ func (x *AdminRangeRequest) String() string {
 func (*AdminRangeRequest) ProtoMessage() {}
 
 func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1040,7 @@ func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeRequest.ProtoReflect.Descriptor instead.
 func (*AdminRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AdminRangeRequest) GetRangeId() uint64 {
@@ -1018,7 +1126,7 @@ type ChangeReplicasStep struct {
 
 func (x *ChangeReplicasStep) Reset() {
 	*x = ChangeReplicasStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1138,7 @@ func (x *ChangeReplicasStep) String() string {
 func (*ChangeReplicasStep) ProtoMessage() {}
 
 func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1151,7 @@ func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasStep.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeReplicasStep) GetAddLearnerStore() uint64 {
@@ -1085,7 +1193,7 @@ type JointStep struct {
 
 func (x *JointStep) Reset() {
 	*x = JointStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1205,7 @@ func (x *JointStep) String() string {
 func (*JointStep) ProtoMessage() {}
 
 func (x *JointStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1218,7 @@ func (x *JointStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JointStep.ProtoReflect.Descriptor instead.
 func (*JointStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JointStep) GetPromoteReplicas() []uint64 {
@@ -1136,7 +1244,7 @@ type TransferLeaderStep struct {
 
 func (x *TransferLeaderStep) Reset() {
 	*x = TransferLeaderStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1256,7 @@ func (x *TransferLeaderStep) String() string {
 func (*TransferLeaderStep) ProtoMessage() {}
 
 func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1269,7 @@ func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderStep.ProtoReflect.Descriptor instead.
 func (*TransferLeaderStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TransferLeaderStep) GetToReplica() uint64 {
@@ -1180,7 +1288,7 @@ type SplitStep struct {
 
 func (x *SplitStep) Reset() {
 	*x = SplitStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1300,7 @@ func (x *SplitStep) String() string {
 func (*SplitStep) ProtoMessage() {}
 
 func (x *SplitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1313,7 @@ func (x *SplitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStep.ProtoReflect.Descriptor instead.
 func (*SplitStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SplitStep) GetKey() []byte {
@@ -1224,7 +1332,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1344,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1357,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -1275,7 +1383,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1395,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1408,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -1369,7 +1477,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1489,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1502,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RootKey) GetId() string {
@@ -1425,7 +1533,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1545,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1558,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -1505,7 +1613,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1625,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1638,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -1563,7 +1671,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1683,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1696,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -1661,7 +1769,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1781,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1794,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -1736,7 +1844,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1856,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1869,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -1816,7 +1924,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1936,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1949,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -1966,7 +2074,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2086,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2099,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -2026,7 +2134,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2146,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2159,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -2125,7 +2233,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2245,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2258,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -2209,7 +2317,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2221,7 +2329,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2234,7 +2342,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -2281,7 +2389,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2401,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2414,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -2325,7 +2433,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2445,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2458,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -2370,7 +2478,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2490,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2503,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -2423,7 +2531,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2543,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2556,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -2483,7 +2591,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2603,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2616,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -2541,7 +2649,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2661,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2674,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -2585,7 +2693,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2705,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2718,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -2628,7 +2736,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2748,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2761,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 type StoreStatus struct {
@@ -2680,7 +2788,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +2800,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +2813,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -2831,7 +2939,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2951,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +2964,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -2894,7 +3002,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +3014,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2919,7 +3027,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -2974,7 +3082,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3094,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3107,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -3025,7 +3133,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3145,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3158,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -3064,7 +3172,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x14vipkv/v1/admin.proto\x1a\x11vipkv/v1/kv.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x14vipkv/v1/admin.proto\x1a\x11vipkv/v1/kv.proto\x1a\x16vipkv/v1/streams.proto\"\a\n" +
 	"\x05Empty\"\xe6\x01\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -3089,12 +3197,18 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tone_round\x18\x04 \x01(\bR\boneRound\x12\x19\n" +
 	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12+\n" +
-	"\x04part\x18\a \x01(\v2\x17.vipkv.v1.CommitRequestR\x04part\"\x80\x01\n" +
+	"\x04part\x18\a \x01(\v2\x17.vipkv.v1.CommitRequestR\x04part\"\xcc\x01\n" +
 	"\x10PrewriteResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\x04R\awritten\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\x04R\tduplicate\x12\x18\n" +
 	"\aaborted\x18\x03 \x01(\bR\aaborted\x12\x1a\n" +
-	"\bexpiring\x18\x04 \x01(\bR\bexpiring\"\x9a\x02\n" +
+	"\bexpiring\x18\x04 \x01(\bR\bexpiring\x124\n" +
+	"\bappended\x18\x05 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12\x14\n" +
+	"\x05known\x18\x06 \x01(\bR\x05known\"G\n" +
+	"\x12FindAppendsRequest\x121\n" +
+	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"K\n" +
+	"\x13FindAppendsResponse\x124\n" +
+	"\bappended\x18\x01 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"\x9a\x02\n" +
 	"\rSettleRequest\x125\n" +
 	"\x04step\x18\x01 \x01(\x0e2!.vipkv.node.v1.SettleRequest.StepR\x04step\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x18\n" +
@@ -3349,7 +3463,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),           // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                     // 1: vipkv.node.v1.Empty
@@ -3358,130 +3472,137 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*Locked)(nil),                    // 4: vipkv.node.v1.Locked
 	(*PrewriteRequest)(nil),           // 5: vipkv.node.v1.PrewriteRequest
 	(*PrewriteResponse)(nil),          // 6: vipkv.node.v1.PrewriteResponse
-	(*SettleRequest)(nil),             // 7: vipkv.node.v1.SettleRequest
-	(*SettleResponse)(nil),            // 8: vipkv.node.v1.SettleResponse
-	(*EraseTenantRequest)(nil),        // 9: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),       // 10: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),             // 11: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),              // 12: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),             // 13: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),         // 14: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),        // 15: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                 // 16: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),        // 17: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                 // 18: vipkv.node.v1.SplitStep
-	(*AdminRangeResponse)(nil),        // 19: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                  // 20: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                   // 21: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                 // 22: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),               // 23: vipkv.node.v1.JoinRequest
-	(*JoinResponse)(nil),              // 24: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),            // 25: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),           // 26: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),          // 27: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),             // 28: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),         // 29: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),             // 30: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),               // 31: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),         // 32: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),        // 33: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),             // 34: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),             // 35: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),            // 36: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),        // 37: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),       // 38: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),        // 39: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),               // 40: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),               // 41: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),       // 42: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),  // 43: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil), // 44: vipkv.node.v1.ServerCertificateResponse
-	nil,                               // 45: vipkv.node.v1.NodeInfo.LocalityEntry
-	(*v1.CommitRequest)(nil),          // 46: vipkv.v1.CommitRequest
-	(*v1.Condition)(nil),              // 47: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),              // 48: vipkv.v1.Unchanged
-	(*Epoch)(nil),                     // 49: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                // 50: vipkv.node.v1.Descriptor
-	(v1.NodeState)(0),                 // 51: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 52: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 53: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 54: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 55: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 56: vipkv.v1.DrainNodeRequest
-	(*SnapshotResponse)(nil),          // 57: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 58: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 59: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 60: vipkv.v1.DrainNodeResponse
+	(*FindAppendsRequest)(nil),        // 7: vipkv.node.v1.FindAppendsRequest
+	(*FindAppendsResponse)(nil),       // 8: vipkv.node.v1.FindAppendsResponse
+	(*SettleRequest)(nil),             // 9: vipkv.node.v1.SettleRequest
+	(*SettleResponse)(nil),            // 10: vipkv.node.v1.SettleResponse
+	(*EraseTenantRequest)(nil),        // 11: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),       // 12: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),             // 13: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),              // 14: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),             // 15: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),         // 16: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),        // 17: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                 // 18: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),        // 19: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                 // 20: vipkv.node.v1.SplitStep
+	(*AdminRangeResponse)(nil),        // 21: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                  // 22: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                   // 23: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                 // 24: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),               // 25: vipkv.node.v1.JoinRequest
+	(*JoinResponse)(nil),              // 26: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),            // 27: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),           // 28: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),          // 29: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),             // 30: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),         // 31: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),             // 32: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),               // 33: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),         // 34: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),        // 35: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),             // 36: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),             // 37: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),            // 38: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),        // 39: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),       // 40: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),        // 41: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),               // 42: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),               // 43: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),       // 44: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),  // 45: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil), // 46: vipkv.node.v1.ServerCertificateResponse
+	nil,                               // 47: vipkv.node.v1.NodeInfo.LocalityEntry
+	(*v1.CommitRequest)(nil),          // 48: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),         // 49: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),          // 50: vipkv.v1.AppendRequest
+	(*v1.Condition)(nil),              // 51: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),              // 52: vipkv.v1.Unchanged
+	(*Epoch)(nil),                     // 53: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),                // 54: vipkv.node.v1.Descriptor
+	(v1.NodeState)(0),                 // 55: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                 // 56: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),             // 57: vipkv.node.v1.SnapshotChunk
+	(*v1.CorrectClockRequest)(nil),    // 58: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),      // 59: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),       // 60: vipkv.v1.DrainNodeRequest
+	(*SnapshotResponse)(nil),          // 61: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 62: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 63: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 64: vipkv.v1.DrainNodeResponse
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	46, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	0,  // 1: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	47, // 2: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	48, // 3: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	49, // 4: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	15, // 5: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	17, // 6: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	18, // 7: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	16, // 8: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	50, // 9: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	45, // 10: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	21, // 11: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	20, // 12: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	20, // 13: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	50, // 14: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	26, // 15: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	20, // 16: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	22, // 17: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	25, // 18: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	28, // 19: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	20, // 20: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	28, // 21: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	14, // 22: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	31, // 23: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	30, // 24: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	50, // 25: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	35, // 26: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	20, // 27: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	22, // 28: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	20, // 29: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	51, // 30: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	25, // 31: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	40, // 32: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	41, // 33: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	30, // 34: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	52, // 35: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	53, // 36: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,  // 37: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	14, // 38: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	23, // 39: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	27, // 40: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	32, // 41: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	34, // 42: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	37, // 43: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	39, // 44: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	43, // 45: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	54, // 46: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	55, // 47: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	56, // 48: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	1,  // 49: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	57, // 50: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 51: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	19, // 52: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	24, // 53: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	29, // 54: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	33, // 55: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	36, // 56: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	38, // 57: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	42, // 58: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	44, // 59: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	58, // 60: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	59, // 61: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	60, // 62: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	49, // [49:63] is the sub-list for method output_type
-	35, // [35:49] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	48, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	49, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	50, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	49, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	0,  // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
+	51, // 5: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	52, // 6: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	53, // 7: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	17, // 8: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	19, // 9: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	20, // 10: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	18, // 11: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	54, // 12: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	47, // 13: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	23, // 14: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	22, // 15: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	22, // 16: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	54, // 17: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	28, // 18: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	22, // 19: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	24, // 20: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	27, // 21: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	30, // 22: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	22, // 23: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	30, // 24: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	16, // 25: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	33, // 26: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	32, // 27: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	54, // 28: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	37, // 29: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	22, // 30: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	24, // 31: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	22, // 32: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	55, // 33: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	27, // 34: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	42, // 35: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	43, // 36: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	32, // 37: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	56, // 38: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	57, // 39: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,  // 40: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	16, // 41: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	25, // 42: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	29, // 43: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	34, // 44: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	36, // 45: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	39, // 46: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	41, // 47: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	45, // 48: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	58, // 49: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	59, // 50: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	60, // 51: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	1,  // 52: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	61, // 53: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 54: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	21, // 55: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	26, // 56: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	31, // 57: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	35, // 58: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	38, // 59: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	40, // 60: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	44, // 61: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	46, // 62: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	62, // 63: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	63, // 64: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	64, // 65: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	52, // [52:66] is the sub-list for method output_type
+	38, // [38:52] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -3490,7 +3611,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_raftstore_proto_init()
-	file_vipkv_node_v1_node_proto_msgTypes[13].OneofWrappers = []any{
+	file_vipkv_node_v1_node_proto_msgTypes[15].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
@@ -3501,7 +3622,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -1,0 +1,257 @@
+package mvcc
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// pending is an append whose records have their numbers and are sealed, but are not in the stream yet. A transaction
+// keeps it in its intent on the stream's head (I9).
+type pending struct {
+	first   uint64 // sequence number of the first record
+	epoch   [epochBytes]byte
+	records [][]byte // stored versions
+}
+
+func (p *pending) append(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, p.first)
+	return appendKeys(append(b, p.epoch[:]...), p.records)
+}
+
+// parsePending is the inverse of pending.append. The result aliases b.
+func parsePending(b []byte) (pending, error) {
+	if len(b) < seqBytes+epochBytes {
+		return pending{}, badRow("pending append", b)
+	}
+	records, rest, ok := parseKeys(b[seqBytes+epochBytes:])
+	if !ok || len(rest) > 0 || len(records) == 0 {
+		return pending{}, badRow("pending append", b)
+	}
+	return pending{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records}, nil
+}
+
+func (p *pending) answer(commit proto.Timestamp) *vipkvpb.AppendResponse {
+	return &vipkvpb.AppendResponse{
+		FirstSeq: p.first, LastSeq: p.first + uint64(len(p.records)) - 1,
+		Epoch: bytes.Clone(p.epoch[:]), Version: uint64(commit),
+	}
+}
+
+// WithID returns copies of appends that have the id of their request. The copies share the records.
+func WithID(appends []*vipkvpb.AppendRequest, id *vipkvpb.RequestId) []*vipkvpb.AppendRequest {
+	out := make([]*vipkvpb.AppendRequest, len(appends))
+	for i, r := range appends {
+		out[i] = &vipkvpb.AppendRequest{Stream: r.Stream, Records: r.Records,
+			ExpectLastSeq: r.ExpectLastSeq, ExpectEpoch: r.ExpectEpoch, RequestId: id}
+	}
+	return out
+}
+
+// loadOneOf is load for one of Command.Streams. It fills the stream's window.
+func (e *eval) loadOneOf(name []byte) (*appender, error) {
+	a, err := e.load(name)
+	if err != nil {
+		return nil, err
+	}
+	a.window = e.Streams[string(a.keys.prefix)]
+	return a, a.fill()
+}
+
+// commitAppends carries out a Commit with appends whose keys and streams all lie in this range.
+func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
+	appends, w := WithID(r.Appends, r.RequestId), commitOf(r)
+	resp, ts, err := &vipkvpb.CommitResponse{}, proto.Timestamp(0), error(nil)
+	if len(r.Mutations) == 0 {
+		resp.Duplicate, err = e.appendedBefore(appends[0])
+	}
+	if err == nil && !resp.Duplicate {
+		ts, resp.Duplicate, err = e.commit(&w)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if resp.Duplicate {
+		resp.Appended, err = e.findAppends(appends)
+	} else {
+		resp.Appended, err = e.writeAppends(appends)
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp.Version = cmp.Or(uint64(ts), resp.Appended[0].Version)
+	return resp, nil
+}
+
+// appendedBefore reports whether the stream has the records of an append. A Commit without mutations has no version
+// for its request id, so its first append says whether it is a duplicate.
+func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
+	a, err := e.loadOneOf(r.Stream)
+	if err != nil {
+		return false, err
+	}
+	if err := a.checkTimes(r); err != nil {
+		return false, err
+	}
+	dup, err := a.duplicate(r)
+	return dup != nil, err
+}
+
+// findAppends returns the responses of appends that were carried out before.
+func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendResponse, error) {
+	out := make([]*vipkvpb.AppendResponse, len(appends))
+	for i, r := range appends {
+		if err := e.checkIssued(r.RequestId); err != nil {
+			return nil, err
+		}
+		a, err := e.loadOneOf(r.Stream)
+		if err != nil {
+			return nil, err
+		}
+		if out[i], err = a.duplicate(r); err != nil {
+			return nil, err
+		}
+		if out[i] == nil {
+			return nil, a.conflict("the first stream of the commit has its records already, " +
+				"but this stream has not")
+		}
+	}
+	return out, nil
+}
+
+func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendResponse, error) {
+	out := make([]*vipkvpb.AppendResponse, len(appends))
+	for i, r := range appends {
+		a, err := e.checkNew(r)
+		if err != nil {
+			return nil, err
+		}
+		if out[i], err = a.write(r); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// checkNew checks an append of a Commit that is no duplicate. If the stream has its records, another request has
+// appended them. That request may have made the mutations too, or not, so the Commit is refused.
+func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
+	a, err := e.loadOneOf(r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	dup, err := a.check(r)
+	if err != nil || dup == nil {
+		return a, err
+	}
+	conflict := a.conflict("another request has appended the records already")
+	conflict.DuplicateSeq = dup.FirstSeq
+	return nil, conflict
+}
+
+// lockStream writes the intent of one append, unless the stream's head has it already, and adds it to the response. It
+// fails with errEnded if the transaction has ended.
+func (e *eval) lockStream(
+	r *internalpb.PrewriteRequest, add *vipkvpb.AppendRequest, resp *internalpb.PrewriteResponse,
+) error {
+	key := keys.StreamHead(e.Tenant, add.Stream)
+	if err := e.checkHolds(key); err != nil {
+		return err
+	}
+	in, _, have, err := e.ownIntent(key)
+	if err != nil {
+		return err
+	}
+	if !have {
+		if in, err = e.newIntent(r, key); err != nil {
+			return err
+		}
+		if in.version, err = e.reserve(add); err != nil {
+			return err
+		}
+		fault.Reached("stream-locked")
+		e.set(keys.Data(key), in.append(nil))
+	}
+	p, err := parsePending(in.version)
+	if err != nil {
+		return err
+	}
+	resp.Written = max(resp.Written, uint64(in.written))
+	resp.Appended = append(resp.Appended, p.answer(0))
+	return nil
+}
+
+// reserve returns the stored form of a pending append. It makes every check that could refuse the append, since the
+// commit must succeed.
+func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
+	a, err := e.checkNew(r)
+	if err != nil {
+		return nil, err
+	}
+	if a.h.version >= e.Now {
+		return nil, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, a.h.version)
+	}
+	if err := a.checkRoom(len(r.Records)); err != nil {
+		return nil, err
+	}
+	p, err := a.prepare(r, e.own)
+	return p.append(nil), err
+}
+
+// checkRoom fails unless the tail block has room for the largest id block that an append of count records can write.
+// That block also has the ids of the open records and of a small block before them (saveIDs).
+func (a *appender) checkRoom(count int) error {
+	const idBytesMax = 8 + binary.MaxVarintLen64
+	size := a.h.blocks + int64(len(a.keys.prefix)+versionOverhead+(2*idBlockRecords+count)*idBytesMax)
+	for blocks := a.window.blocks; size > TailBytesMax; blocks = blocks[1:] {
+		if len(blocks) == 0 || remembered(blocks[0].newest, a.Now) {
+			return a.full(blocks)
+		}
+		size -= int64(blocks[0].size)
+	}
+	return nil
+}
+
+// commitStream appends the records in the intent on a stream's head. The records get the commit timestamp. The rows of
+// the tail block get Env.Now, so that no two evaluations make the same version of a head (Window).
+func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
+	a, err := e.loadOneOf(streamName(prefix))
+	if err != nil || a.h.lastVersion >= commit { // see commitIntent
+		return err
+	}
+	p, err := parsePending(in.version)
+	if err != nil {
+		return err
+	}
+	if p.first != a.h.last+1 {
+		return rpcerr.Integrity("a stream has changed while a transaction had locked it")
+	}
+	return a.publish(&p, commit)
+}
+
+// appends adds the appends of a Commit to its digest.
+func (d digester) appends(list []*vipkvpb.AppendRequest) {
+	d.number(uint64(len(list)))
+	for _, r := range list {
+		d.bytes(r.Stream)
+		d.bytes(r.ExpectEpoch)
+		var expected []byte
+		if r.ExpectLastSeq != nil {
+			expected = encodeSeq(*r.ExpectLastSeq)
+		}
+		d.bytes(expected)
+		d.number(uint64(len(r.Records)))
+		for _, rec := range r.Records {
+			d.bytes([]byte(rec.GetClientId()))
+			d.bytes(rec.GetBody())
+		}
+	}
+}
