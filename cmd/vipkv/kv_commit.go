@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -16,15 +17,17 @@ import (
 
 const commitFileMax = 16 << 20 // bytes: base64 of 4 MiB, and names
 
-const commitHelp = `Changes several keys atomically, if all conditions hold. FILE (or - for
-standard input) has a JSON document such as:
+const commitHelp = `Changes keys and appends to streams atomically, if all conditions hold. FILE
+(or - for standard input) has a JSON document such as:
 
   {"conditions": [{"key": "a", "version": 0}],
-   "mutations":  [{"key": "a", "value": "1", "ttl_ms": 0}, {"key": "b", "delete": true}]}
+   "mutations":  [{"key": "a", "value": "1", "ttl_ms": 0}, {"key": "b", "delete": true}],
+   "appends":    [{"stream": "s", "records": [{"body": "hello", "client_id": "m1"}]}]}
 
 A condition requires that the key has this version; version 0 means that the key does not exist.
-A mutation with "ttl_ms" expires after that time. To give a key or value in base64, add the
-field "key_encoding": "base64" or "value_encoding": "base64". Unknown fields are errors.`
+A mutation with "ttl_ms" expires after that time. An append may have "expect_last_seq".
+To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
+"body_encoding" with the value "base64". Unknown fields are errors.`
 
 type commitFile struct {
 	Conditions []struct {
@@ -38,6 +41,17 @@ type commitFile struct {
 		TTLMillis     int64   `json:"ttl_ms"`
 		Delete        bool    `json:"delete"`
 	} `json:"mutations"`
+	Appends []commitAppend `json:"appends"`
+}
+
+type commitAppend struct {
+	Stream        string  `json:"stream"`
+	ExpectLastSeq *uint64 `json:"expect_last_seq"`
+	Records       []struct {
+		ClientID     string  `json:"client_id"`
+		Body         *string `json:"body"`
+		BodyEncoding string  `json:"body_encoding"`
+	} `json:"records"`
 }
 
 type commitKey struct {
@@ -75,7 +89,7 @@ func newCommit(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.printWritten(w)
+			return a.printCommit(w, t.Appends)
 		},
 	}
 }
@@ -115,10 +129,47 @@ func parseCommit(b []byte) (client.Transaction, error) {
 		}
 		t.Mutations = append(t.Mutations, m)
 	}
-	if len(t.Conditions)+len(t.Mutations) == 0 {
+	for i, x := range file.Appends {
+		add := client.Append{Stream: x.Stream, ExpectLastSeq: x.ExpectLastSeq}
+		for _, r := range x.Records {
+			body, err := fromJSON(r.Body, r.BodyEncoding)
+			if err != nil {
+				return t, fmt.Errorf("append %d: body: %w", i, err)
+			}
+			add.Records = append(add.Records, client.Record{ClientID: r.ClientID, Body: body})
+		}
+		t.Appends = append(t.Appends, add)
+	}
+	if len(t.Conditions)+len(t.Mutations)+len(t.Appends) == 0 {
 		return t, fmt.Errorf("no conditions and no mutations")
 	}
 	return t, nil
+}
+
+func commitJSON(w client.Written, appends []client.Append) object {
+	out, list := object{"version": w.Version, "duplicate": w.Duplicate}, []object(nil)
+	for i, done := range w.Appended {
+		list = append(list, appendedJSON(done).bytes("stream", []byte(appends[i].Stream)))
+	}
+	if list != nil {
+		out["appended"] = list
+	}
+	return out
+}
+
+func (a *app) printCommit(w client.Written, appends []client.Append) error {
+	if a.json {
+		return a.printJSON(commitJSON(w, appends))
+	}
+	return errors.Join(a.printWritten(w), a.printAppended(w, appends))
+}
+
+// printAppended prints the numbers that the records of a transaction have got.
+func (a *app) printAppended(w client.Written, appends []client.Append) (err error) {
+	for i := 0; i < len(w.Appended) && err == nil; i++ {
+		err = a.printf("stream %s: %s\n", quote([]byte(appends[i].Stream)), appendedText(w.Appended[i]))
+	}
+	return err
 }
 
 // fromJSON is the inverse of object.bytes.

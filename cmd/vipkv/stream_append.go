@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/hex"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -56,15 +57,9 @@ func newAppend(a *app) *cobra.Command {
 				return streamError(args[0], err)
 			}
 			if a.json {
-				return a.printJSON(object{
-					"first_seq": done.FirstSeq, "last_seq": done.LastSeq, "duplicate": done.Duplicate,
-					"epoch": hex.EncodeToString(done.Epoch), "version": done.Version,
-				})
+				return a.printJSON(appendedJSON(done))
 			}
-			if done.Duplicate {
-				return a.printf("appended before: %d to %d\n", done.FirstSeq, done.LastSeq)
-			}
-			return a.printf("ok, %d to %d\n", done.FirstSeq, done.LastSeq)
+			return a.printf("%s\n", appendedText(done))
 		},
 	}
 	c.Flags().StringArrayVar(&clientIDs, "client-id", nil,
@@ -72,4 +67,18 @@ func newAppend(a *app) *cobra.Command {
 	c.Flags().Int64Var(&expect, "expect-last-seq", 0,
 		"append only if the stream's last record has this number")
 	return c
+}
+
+func appendedJSON(done client.Appended) object {
+	return object{
+		"first_seq": done.FirstSeq, "last_seq": done.LastSeq, "duplicate": done.Duplicate,
+		"epoch": hex.EncodeToString(done.Epoch), "version": done.Version,
+	}
+}
+
+func appendedText(done client.Appended) string {
+	if done.Duplicate {
+		return fmt.Sprintf("appended before: %d to %d", done.FirstSeq, done.LastSeq)
+	}
+	return fmt.Sprintf("ok, %d to %d", done.FirstSeq, done.LastSeq)
 }

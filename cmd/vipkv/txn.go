@@ -17,16 +17,21 @@ const txnHelp = `Runs the steps as one transaction: all of its writes take effec
 If another client changes what the steps have read, they run again. Each argument is a step;
 - reads the steps from standard input, one a line.
 
-  get KEY          print the value of a key
-  scan PREFIX      print all keys that begin with PREFIX
-  put KEY VALUE    the value is the rest of the line
-  add KEY NUMBER   add to a value that is a whole number; a missing key counts as 0
+  get KEY              print the value of a key; if it does not exist, nothing is written
+  scan PREFIX          print all keys that begin with PREFIX
+  put KEY VALUE        the value is the rest of the line
+  add KEY NUMBER       add to a value that is a whole number; a missing key counts as 0
   delete KEY
-  abort            end without an effect
+  append STREAM BODY   append a record; the body is the rest of the line
+  abort                end without an effect
 
 A key with spaces is written in quotes, as in Go. This moves 5 from one account to another:
 
-  vipkv txn "add account/1 -5" "add account/2 5" "scan account/"`
+  vipkv txn "add account/1 -5" "add account/2 5" "scan account/"
+
+This appends a message only if its sender is a member:
+
+  vipkv txn "get member/1/ada" "append room/1 hello"`
 
 const (
 	txnStepsMax  = 100_000
@@ -60,8 +65,10 @@ func newTxn(a *app) *cobra.Command {
 			}
 			defer cl.Close()
 			var seen []client.Item
+			var appends []client.Append
 			written, err := cl.Txn(c.Context(), func(tx *client.Tx) (err error) {
 				seen, err = runSteps(c.Context(), tx, steps)
+				appends = tx.Appends
 				return err
 			})
 			if err != nil && !errors.Is(err, errAborted) {
@@ -70,7 +77,7 @@ func newTxn(a *app) *cobra.Command {
 			if err != nil {
 				defer a.note("aborted: nothing was written")
 			}
-			return a.printTxn(written, seen)
+			return a.printTxn(written, seen, appends)
 		},
 	}
 }
@@ -122,6 +129,10 @@ func parseStep(line string) (s txnStep, err error) {
 		if !hasKey || hasValue {
 			err = fmt.Errorf("%s takes one key", s.verb)
 		}
+	case "append":
+		if !hasKey || !hasValue {
+			err = errors.New("append takes a stream and a body")
+		}
 	case "put", "add":
 		if !hasKey || !hasValue {
 			err = fmt.Errorf("%s takes a key and a value", s.verb)
@@ -144,6 +155,8 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 			tx.Put(s.key, []byte(s.value))
 		case "delete":
 			tx.Delete(s.key)
+		case "append":
+			tx.Append(string(s.key), client.Record{Body: []byte(s.value)})
 		case "get":
 			item, err := tx.Get(ctx, s.key)
 			if err != nil {
@@ -188,20 +201,22 @@ func addTo(ctx context.Context, tx *client.Tx, s txnStep) error {
 	return nil
 }
 
-func (a *app) printTxn(w client.Written, seen []client.Item) error {
+func (a *app) printTxn(w client.Written, seen []client.Item, appends []client.Append) error {
 	if a.json {
 		items := make([]object, len(seen))
 		for i, item := range seen {
 			items[i] = object{}.bytes("key", item.Key).bytes("value", item.Value)
 		}
-		return a.printJSON(object{"version": w.Version, "duplicate": w.Duplicate, "items": items})
+		out := commitJSON(w, appends)
+		out["items"] = items
+		return a.printJSON(out)
 	}
 	if len(seen) == 0 && w.Version != 0 {
-		return a.printWritten(w)
+		return a.printCommit(w, appends)
 	}
 	rows := [][]string{{"KEY", "VALUE"}}
 	for _, item := range seen {
 		rows = append(rows, []string{quote(item.Key), quote(item.Value)})
 	}
-	return a.table(rows)
+	return errors.Join(a.table(rows), a.printAppended(w, appends))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,6 +30,11 @@ func TestTxn(t *testing.T) {
 		{"", []string{"put x text", "add x 1"}, exitOther, "", "not a whole number"},
 		{"", []string{"add a/1 9223372036854775807"}, exitOther, "", "too large"},
 		{"", []string{"add a/1 one"}, exitUsage, "", "step 1"},
+		{"", []string{"get none", "append s no"}, exitNotFound, "", "key none"},
+		{"", []string{"append s x y", "append t z", "get a/1", "append s z"}, exitOK,
+			"a/1  15\nstream s: ok, 1 to 2\nstream t: ok, 1 to 1\n", ""},
+		{"", []string{"append s x", "--json"}, exitOK, `"first_seq":3,"last_seq":3,"stream":"s"`, ""},
+		{"", []string{"append s"}, exitUsage, "", "takes a stream and a body"},
 		{"", []string{"get"}, exitUsage, "", "takes one key"},
 		{"", []string{"put a"}, exitUsage, "", "takes a key and a value"},
 		{"", []string{"move a b"}, exitUsage, "", "unknown step"},
@@ -40,4 +46,27 @@ func TestTxn(t *testing.T) {
 			t.Errorf("%q: exit %d\n%s%s", c.steps, code, out, errs)
 		}
 	}
+}
+
+// session returns a function that runs a command on one cluster, and checks its exit code and a part of its output.
+func session(t *testing.T) func(in, command string, code int, want string) {
+	cluster := clienttest.Start(t, 1)
+	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t")}
+	return func(in, command string, code int, want string) {
+		t.Helper()
+		got, out, errs := vipkv(t, in, slices.Concat(base, strings.Fields(command))...)
+		if got != code || !strings.Contains(out+errs, want) {
+			t.Errorf("%s: exit %d\n%s%s", command, got, out, errs)
+		}
+	}
+}
+
+func TestCommitAppends(t *testing.T) {
+	run := session(t)
+	const appends = `"appends": [{"stream": "s", "records": [{"body": "hello", "client_id": "m1"}]}]}`
+	run(`{"conditions": [{"key": "a", "version": 1}], `+appends, "kv commit -", exitConflict, "")
+	run("{"+appends, "kv commit -", exitOK, "stream s: ok, 1 to 1")
+	run("{"+appends, "kv commit -", exitOK, "stream s: appended before: 1 to 1")
+	run(`{"mutations": [{"key": "a", "value": "1"}], `+appends, "kv commit -", exitConflict, "another request")
+	run(`{"appends": [{"stream": "s", "records": [{}]}]}`, "kv commit -", exitUsage, "append 0: body")
 }

@@ -23,6 +23,8 @@ type Item struct {
 type Written struct {
 	Version   uint64 // the commit timestamp
 	Duplicate bool   // an earlier attempt had executed the request
+	// Appended has the outcome of each append of a Commit or Txn, in their order.
+	Appended []Appended
 }
 
 // PutOptions of a Put.
@@ -60,11 +62,13 @@ type Mutation struct {
 	Delete bool
 }
 
-// Transaction is a set of conditions and mutations. Commit makes all mutations atomically if all conditions hold.
+// Transaction is a set of conditions, mutations and appends. Commit makes all changes atomically if all conditions
+// hold.
 type Transaction struct {
 	Conditions []Condition
 	Unchanged  []Unchanged // at most 1,000
 	Mutations  []Mutation  // no key twice; at most 100,000 and 4 MiB together
+	Appends    []Append    // no stream twice; at most 128, with 10,000 records together
 	RequestID  RequestID   // zero: a new one
 }
 
@@ -193,6 +197,10 @@ func (c *Client) number(
 }
 
 // Commit executes t as a whole or not at all.
+//
+// If a stream has the client ids of its append already, nothing is written. The result is a duplicate if an earlier
+// attempt with the same request id was executed, or if t has no mutations and all its streams have their records.
+// Otherwise the error is a *rpcerr.StreamConflictError, whose DuplicateSeq is the number of the first known record.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID)}
 	for _, x := range t.Conditions {
@@ -210,10 +218,15 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 		req.Mutations = append(req.Mutations,
 			&vipkvpb.Mutation{Key: m.Key, Value: m.Value, TtlMs: ttl, Delete: m.Delete})
 	}
+	for _, a := range t.Appends {
+		req.Appends = append(req.Appends, a.request())
+	}
 	var route []byte
 	switch {
 	case len(t.Mutations) > 0:
 		route = routeOfKey(t.Mutations[0].Key)
+	case len(t.Appends) > 0:
+		route = routeOfStream(t.Appends[0].Stream)
 	case len(t.Conditions) > 0:
 		route = routeOfKey(t.Conditions[0].Key)
 	case len(t.Unchanged) > 0:
@@ -228,7 +241,11 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	if err != nil {
 		return Written{}, err
 	}
-	return c.clock.written(res), nil
+	w := c.clock.written(res)
+	for _, a := range res.Appended {
+		w.Appended = append(w.Appended, appended(a))
+	}
+	return w, nil
 }
 
 // ScanOptions of a Scan. The zero value reads all keys forward.

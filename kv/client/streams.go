@@ -57,6 +57,28 @@ type AppendOptions struct {
 	RequestID     RequestID // zero: a new one
 }
 
+// Append is one stream's part of a write to several streams or keys.
+type Append struct {
+	Stream        string
+	Records       []Record
+	ExpectLastSeq *uint64 // nil: no condition
+	ExpectEpoch   []byte  // empty: no condition
+}
+
+func (a Append) request() *vipkvpb.AppendRequest {
+	req := &vipkvpb.AppendRequest{
+		Stream: []byte(a.Stream), ExpectLastSeq: a.ExpectLastSeq, ExpectEpoch: a.ExpectEpoch,
+		Records: make([]*vipkvpb.Record, len(a.Records)),
+	}
+	for i, r := range a.Records {
+		req.Records[i] = &vipkvpb.Record{ClientId: r.ClientID, Body: r.Body}
+		if !r.ClientIDTime.IsZero() {
+			req.Records[i].ClientIdMs = r.ClientIDTime.UnixMilli()
+		}
+	}
+	return req
+}
+
 // Appended is the outcome of an Append.
 type Appended struct {
 	FirstSeq  uint64
@@ -94,16 +116,8 @@ type ReadPage struct {
 
 // Append adds records to the end of a stream, all or none. It creates the stream if that does not exist.
 func (c *Client) Append(ctx context.Context, stream string, records []Record, o AppendOptions) (Appended, error) {
-	req := &vipkvpb.AppendRequest{
-		Stream: []byte(stream), ExpectLastSeq: o.ExpectLastSeq, ExpectEpoch: o.ExpectEpoch,
-		RequestId: requestID(o.RequestID), Records: make([]*vipkvpb.Record, len(records)),
-	}
-	for i, r := range records {
-		req.Records[i] = &vipkvpb.Record{ClientId: r.ClientID, Body: r.Body}
-		if !r.ClientIDTime.IsZero() {
-			req.Records[i].ClientIdMs = r.ClientIDTime.UnixMilli()
-		}
-	}
+	req := Append{stream, records, o.ExpectLastSeq, o.ExpectEpoch}.request()
+	req.RequestId = requestID(o.RequestID)
 	var res *vipkvpb.AppendResponse
 	err := c.do(ctx, call{name: "append", key: routeOfStream(stream), writes: true, sent: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
@@ -114,10 +128,14 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, o 
 		return Appended{}, err
 	}
 	c.clock.written(res)
+	return appended(res), nil
+}
+
+func appended(res *vipkvpb.AppendResponse) Appended {
 	return Appended{
 		FirstSeq: res.FirstSeq, LastSeq: res.LastSeq, Epoch: res.Epoch, Version: res.Version,
 		Duplicate: res.Duplicate,
-	}, nil
+	}
 }
 
 // Read returns one page of a stream.

@@ -61,7 +61,7 @@ func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error)
 
 // commit returns at once if there is nothing to write: all reads show the same moment.
 func (tx *Tx) commit(ctx context.Context) (Written, error) {
-	if len(tx.Mutations) == 0 {
+	if len(tx.Mutations)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
 	}
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {
@@ -107,6 +107,18 @@ func (tx *Tx) Write(m Mutation) {
 	}
 	tx.writes[string(m.Key)] = len(tx.Mutations)
 	tx.Mutations = append(tx.Mutations, m)
+}
+
+// Append adds records to the end of a stream. They get their numbers when the transaction commits: Written.Appended has
+// one outcome for each stream, in the order of their first appends. For records that the stream has already, see
+// Client.Commit.
+func (tx *Tx) Append(stream string, records ...Record) {
+	i := slices.IndexFunc(tx.Appends, func(a Append) bool { return a.Stream == stream })
+	if i >= 0 {
+		tx.Appends[i].Records = append(tx.Appends[i].Records, records...)
+	} else if len(records) > 0 {
+		tx.Appends = append(tx.Appends, Append{Stream: stream, Records: slices.Clone(records)})
+	}
 }
 
 // Scan reads the keys in [start, end) in order; an empty end is the end of all keys. Only the part of the span that

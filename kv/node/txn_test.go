@@ -173,3 +173,46 @@ func TestClientsCountOnOneKey(t *testing.T) {
 		t.Errorf("%d different numbers, the last is %d, %v", len(numbers), last, err)
 	}
 }
+
+// A member sends messages and counts them until the permission is deleted. No message comes after the deletion.
+func TestAppendWithAPermission(t *testing.T) {
+	c := newCluster(t, 3)
+	acme, ctx, member := c.tenant("acme"), t.Context(), []byte("member/ada")
+	c.splitAt("acme", "n", "z")
+	if _, err := acme.Put(ctx, member, nil, client.PutOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	var revoked client.Written
+	var revoking sync.WaitGroup
+	sent := 0
+	for ; ; sent++ {
+		if sent == 5 {
+			revoking.Go(func() {
+				var err error
+				if revoked, err = acme.Delete(ctx, member, client.DeleteOptions{}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		w, err := acme.Txn(ctx, func(tx *client.Tx) error {
+			tx.Append("room", client.Record{Body: []byte("hello")})
+			tx.Put([]byte("sent"), fmt.Append(nil, sent+1))
+			_, err := tx.Get(ctx, member)
+			return err
+		})
+		if errors.Is(err, client.ErrNotFound) {
+			break
+		}
+		if err != nil || w.Appended[0].FirstSeq != uint64(sent+1) || t.Failed() {
+			t.Fatalf("message %d: %+v, %v", sent+1, w, err)
+		}
+	}
+	revoking.Wait()
+	h, err := acme.Head(ctx, "room")
+	if err != nil || h.LastSeq != uint64(sent) || h.LastVersion >= revoked.Version {
+		t.Errorf("%d messages, revoked at %d: %+v, %v", sent, revoked.Version, h, err)
+	}
+	if count, err := acme.Get(ctx, []byte("sent")); err != nil || count.Version != h.LastVersion {
+		t.Errorf("the count has another version than the last message: %+v, %v", count, err)
+	}
+}

@@ -141,38 +141,6 @@ func number(ctx context.Context, n *kvServer, r identified, key []byte, change f
 	return res, err
 }
 
-func (n *kvServer) Commit(ctx context.Context, r *vipkvpb.CommitRequest) (res *vipkvpb.CommitResponse, err error) {
-	err = n.data(ctx, func(s *store, t *tenant) (err error) {
-		var dup bool
-		res, dup, err = once(s, t, r, func() (*vipkvpb.CommitResponse, error) {
-			for i, c := range r.Conditions {
-				if have := t.versionOf(c.Key); have != c.Version {
-					return nil, conditionFailed(i, have)
-				}
-			}
-			for i, u := range r.Unchanged {
-				if last := t.changed(u.Start, u.End); last > u.Since {
-					return nil, conditionFailed(len(r.Conditions)+i, last)
-				}
-			}
-			version := s.next()
-			for _, m := range r.Mutations {
-				delete(t.keys, string(m.Key))
-				t.deleted[string(m.Key)] = version
-				if !m.Delete {
-					t.keys[string(m.Key)] = &vipkvpb.Item{Key: m.Key, Value: m.Value, Version: version}
-				}
-			}
-			return &vipkvpb.CommitResponse{Version: version}, nil
-		})
-		if dup {
-			res.Duplicate = true
-		}
-		return err
-	})
-	return res, err
-}
-
 func (n *kvServer) Locate(ctx context.Context, _ *vipkvpb.LocateRequest) (res *vipkvpb.LocateResponse, err error) {
 	err = n.data(ctx, func(s *store, _ *tenant) error {
 		res = &vipkvpb.LocateResponse{NowMs: s.nowMs(), Ranges: []*vipkvpb.RangeRoute{{
@@ -188,12 +156,6 @@ type streamsServer struct {
 	*node
 }
 
-func conflict(s *stream, reason string) error {
-	h := s.head()
-	return &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{
-		LastSeq: h.LastSeq, Epoch: h.Epoch, Reason: reason}}
-}
-
 func (n *streamsServer) Append(ctx context.Context, r *vipkvpb.AppendRequest) (res *vipkvpb.AppendResponse, err error) {
 	err = n.data(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
@@ -206,32 +168,6 @@ func (n *streamsServer) Append(ctx context.Context, r *vipkvpb.AppendRequest) (r
 		return err
 	})
 	return res, err
-}
-
-func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-	if len(r.Records) == 0 || len(r.Stream) == 0 {
-		return nil, rpcerr.Invalid("records", "none")
-	}
-	st := t.streams[string(r.Stream)]
-	h := st.head()
-	if r.ExpectLastSeq != nil && *r.ExpectLastSeq != h.LastSeq {
-		return nil, conflict(st, "the last sequence number is another")
-	}
-	if len(r.ExpectEpoch) > 0 && !bytes.Equal(r.ExpectEpoch, h.Epoch) {
-		return nil, conflict(st, "the epoch is another")
-	}
-	if st == nil {
-		st = &stream{epoch: bytes.Repeat([]byte{byte(len(t.streams) + 1)}, 16), floor: 1}
-		t.streams[string(r.Stream)] = st
-	}
-	version := s.next()
-	for _, rec := range r.Records {
-		st.records = append(st.records, &vipkvpb.Record{
-			Seq: uint64(len(st.records) + 1), ClientId: rec.ClientId, Body: rec.Body, Version: version})
-	}
-	return &vipkvpb.AppendResponse{
-		FirstSeq: h.LastSeq + 1, LastSeq: h.LastSeq + uint64(len(r.Records)), Epoch: st.epoch, Version: version,
-	}, nil
 }
 
 func (n *streamsServer) Read(ctx context.Context, r *vipkvpb.ReadRequest) (res *vipkvpb.ReadResponse, err error) {

@@ -45,7 +45,8 @@ type issued struct {
 type stream struct {
 	epoch   []byte
 	floor   uint64
-	records []*vipkvpb.Record // records[i] has number i+1
+	records []*vipkvpb.Record          // records[i] has number i+1
+	byID    map[string]*vipkvpb.Record // by client id
 }
 
 // request is the recorded answer to a request id, with a hash of the request.

@@ -1,0 +1,140 @@
+package clienttest
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func (n *kvServer) Commit(ctx context.Context, r *vipkvpb.CommitRequest) (res *vipkvpb.CommitResponse, err error) {
+	err = n.data(ctx, func(s *store, t *tenant) (err error) {
+		var dup bool
+		res, dup, err = once(s, t, r, func() (*vipkvpb.CommitResponse, error) { return commit(s, t, r) })
+		if dup {
+			res.Duplicate = true
+			for _, a := range res.Appended {
+				a.Duplicate = true
+			}
+		}
+		return err
+	})
+	return res, err
+}
+
+func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
+	if res := t.appendedBefore(r); res != nil {
+		return res, nil
+	}
+	for i, c := range r.Conditions {
+		if have := t.versionOf(c.Key); have != c.Version {
+			return nil, conditionFailed(i, have)
+		}
+	}
+	for i, u := range r.Unchanged {
+		if last := t.changed(u.Start, u.End); last > u.Since {
+			return nil, conditionFailed(len(r.Conditions)+i, last)
+		}
+	}
+	for _, a := range r.Appends {
+		if dup, err := t.checkAppend(a); err != nil {
+			return nil, err
+		} else if dup != nil {
+			conflict := t.conflict(a, "another request has appended the records already")
+			conflict.DuplicateSeq = dup.FirstSeq
+			return nil, conflict
+		}
+	}
+	res := &vipkvpb.CommitResponse{Version: s.next()}
+	for _, m := range r.Mutations {
+		delete(t.keys, string(m.Key))
+		t.deleted[string(m.Key)] = res.Version
+		if !m.Delete {
+			t.keys[string(m.Key)] = &vipkvpb.Item{Key: m.Key, Value: m.Value, Version: res.Version}
+		}
+	}
+	for _, a := range r.Appends {
+		res.Appended = append(res.Appended, t.append(a, res.Version))
+	}
+	return res, nil
+}
+
+// appendedBefore returns the answer to a Commit without mutations if all its streams have their records, else nil.
+func (t *tenant) appendedBefore(r *vipkvpb.CommitRequest) *vipkvpb.CommitResponse {
+	if len(r.Mutations) > 0 || len(r.Appends) == 0 {
+		return nil
+	}
+	res := &vipkvpb.CommitResponse{Duplicate: true}
+	for _, a := range r.Appends {
+		dup, err := t.checkAppend(a)
+		if err != nil || dup == nil {
+			return nil
+		}
+		res.Appended = append(res.Appended, dup)
+	}
+	res.Version = res.Appended[0].Version
+	return res
+}
+
+func (t *tenant) conflict(r *vipkvpb.AppendRequest, reason string) *rpcerr.StreamConflictError {
+	h := t.streams[string(r.Stream)].head()
+	return &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{
+		LastSeq: h.LastSeq, Epoch: h.Epoch, Reason: reason, Stream: r.Stream}}
+}
+
+func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	if dup, err := t.checkAppend(r); err != nil || dup != nil {
+		return dup, err
+	}
+	return t.append(r, s.next()), nil
+}
+
+// checkAppend returns the answer of a duplicate if the stream has the records, and nil if they may be appended.
+func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	if len(r.Records) == 0 || len(r.Stream) == 0 {
+		return nil, rpcerr.Invalid("records", "none")
+	}
+	st := t.streams[string(r.Stream)]
+	h, first := st.head(), st.find(r.Records[0].ClientId)
+	for i, rec := range r.Records {
+		known := st.find(rec.ClientId)
+		if (known == nil) != (first == nil) ||
+			known != nil && (known.Seq != first.Seq+uint64(i) || !bytes.Equal(known.Body, rec.Body)) {
+			return nil, t.conflict(r, "the stream has some of the client ids already")
+		}
+	}
+	switch {
+	case first != nil:
+		return &vipkvpb.AppendResponse{FirstSeq: first.Seq, LastSeq: first.Seq + uint64(len(r.Records)) - 1,
+			Epoch: h.Epoch, Version: first.Version, Duplicate: true}, nil
+	case r.ExpectLastSeq != nil && *r.ExpectLastSeq != h.LastSeq:
+		return nil, t.conflict(r, "the last sequence number is another")
+	case len(r.ExpectEpoch) > 0 && !bytes.Equal(r.ExpectEpoch, h.Epoch):
+		return nil, t.conflict(r, "the epoch is another")
+	}
+	return nil, nil
+}
+
+// find returns the record with a client id, or nil. The stream may be nil.
+func (s *stream) find(clientID string) *vipkvpb.Record {
+	if s == nil || clientID == "" {
+		return nil
+	}
+	return s.byID[clientID]
+}
+
+func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.AppendResponse {
+	st := t.streams[string(r.Stream)]
+	if st == nil {
+		st = &stream{epoch: bytes.Repeat([]byte{byte(len(t.streams) + 1)}, 16), floor: 1,
+			byID: map[string]*vipkvpb.Record{}}
+		t.streams[string(r.Stream)] = st
+	}
+	first := uint64(len(st.records) + 1)
+	for i, rec := range r.Records {
+		stored := &vipkvpb.Record{Seq: first + uint64(i), ClientId: rec.ClientId, Body: rec.Body, Version: version}
+		st.records, st.byID[rec.ClientId] = append(st.records, stored), stored
+	}
+	return &vipkvpb.AppendResponse{FirstSeq: first, LastSeq: uint64(len(st.records)), Epoch: st.epoch, Version: version}
+}
