@@ -102,10 +102,10 @@ func (h *operator) splitAccounts() {
 	if len(h.latest) > accountRangesMax {
 		return
 	}
-	for _, workload := range []string{"bank/", "list-append/"} {
+	plain, streams := string(keys.SpacePlain), string(keys.SpaceStreams)
+	for _, prefix := range []string{plain + "bank/", plain + "list-append/", streams} {
 		for _, l := range h.c.leaders() {
-			prefix := append([]byte{byte(keys.SpacePlain)}, workload...)
-			if key := h.key(l, prefix); key != nil && l.store.front.joined && h.r.IntN(2) == 0 {
+			if key := h.key(l, []byte(prefix)); key != nil && l.store.front.joined && h.r.IntN(2) == 0 {
 				h.splitAt(l, key)
 				return
 			}

@@ -27,7 +27,7 @@ const listSeparator = " "
 //	read, write    Get, Put
 //	cas            Get, and a Put on condition that the value (Expect) is unchanged. Values are unique, so the
 //	               version identifies the value
-//	append, stream an Append of one record with Arg as its client id; a Read of all records
+//	append, stream an Append of one record with Arg as its client id, or a Commit (With); a Read of all records
 //	add, set       a Put under a key of its own for each element; a scan of all of them at one timestamp
 //	incr, count    Get, and a Put of the sum on condition that the key is unchanged; Get
 //	txn            BatchGet of its keys at one timestamp (At, if Past), and, if it writes, a Commit on condition
@@ -127,7 +127,7 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	records := []client.Record{{ClientID: op.Arg, Body: mark(op, body(op.Arg))}}
 	unknown := false
 	for range appendAttempts {
-		done, err := s.Append(ctx, op.Key, records, client.AppendOptions{})
+		done, err := appendOnce(ctx, s, op, records)
 		if op.Type, op.Err = outcome(err); op.Type == history.OK {
 			op.Result, op.Version = strconv.FormatUint(done.FirstSeq, 10), done.Version
 		}
@@ -139,6 +139,32 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	if unknown && op.Type == history.Fail {
 		op.Type = history.Info // an earlier attempt may have taken effect
 	}
+}
+
+// appendOnce appends the records, in a transaction if op.With is set. The transaction requires that the plain key with
+// the stream's name does not exist, or deletes it. So either the stream or the key decides the outcome, and no value
+// is left that the history would have to explain.
+func appendOnce(
+	ctx context.Context, s Store, op *history.Op, records []client.Record,
+) (client.Appended, error) {
+	t := client.Transaction{Appends: []client.Append{{Stream: op.Key, Records: records}}}
+	switch op.With {
+	case history.PartRead:
+		t.Conditions = []client.Condition{{Key: []byte(op.Key)}}
+	case history.PartWrite:
+		t.Mutations = []client.Mutation{{Key: []byte(op.Key), Delete: true}}
+	default:
+		return s.Append(ctx, op.Key, records, client.AppendOptions{})
+	}
+	done, err := s.Commit(ctx, t)
+	var known *rpcerr.StreamConflictError
+	if errors.As(err, &known) && known.DuplicateSeq != 0 {
+		return client.Appended{FirstSeq: known.DuplicateSeq}, nil
+	}
+	if err != nil {
+		return client.Appended{}, err
+	}
+	return done.Appended[0], nil
 }
 
 func execStream(ctx context.Context, s Store, op *history.Op) error {

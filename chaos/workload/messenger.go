@@ -123,11 +123,11 @@ func (w *messenger) send(r *rand.Rand, place, c int) history.Op {
 	t := w.tenant(place)
 	if t.sent.Key != "" && w.drawn-t.at <= resendWithin && r.IntN(resendOneIn) == 0 {
 		op := w.op(history.Append, t.sent.Key)
-		op.Arg = t.sent.Arg
+		op.Arg, op.With = t.sent.Arg, drawWith(r)
 		return op
 	}
 	op := w.op(history.Append, w.stream(c))
-	op.Arg = w.value(place)
+	op.Arg, op.With = w.value(place), drawWith(r)
 	return op
 }
 

@@ -13,7 +13,7 @@ const (
 )
 
 // streams: clients append records under unique ids, retry while the outcome is unknown, and read whole streams.
-// Record numbers must have no gaps, and each id must occur once.
+// Record numbers must have no gaps, and each id must occur once. A third of the appends are transactions.
 type streams struct{ groups }
 
 func newStreams(o Options) Workload {
@@ -29,6 +29,11 @@ func (w *streams) Draw(r *rand.Rand, place int) history.Op {
 		return w.op(history.Stream, s.pick(r))
 	}
 	op := w.op(history.Append, s.keyForWrite())
-	op.Arg = w.value(place)
+	op.Arg, op.With = w.value(place), drawWith(r)
 	return op
+}
+
+// drawWith draws the field With of an append.
+func drawWith(r *rand.Rand) history.Part {
+	return [6]history.Part{history.PartRead, history.PartWrite}[r.IntN(6)]
 }

@@ -134,6 +134,9 @@ func (t *tenant) Commit(
 			}
 		}
 		done = client.Written{Version: now}
+		for _, a := range x.Appends {
+			done.Appended = append(done.Appended, t.appendLocked(a.Stream, a.Records, now, how))
+		}
 		if how.dry {
 			return nil
 		}
@@ -161,37 +164,41 @@ func (t *tenant) Append(
 	ctx context.Context, name string, records []client.Record, _ client.AppendOptions,
 ) (done client.Appended, err error) {
 	err = t.write(ctx, func(how manner) error {
-		s := t.streams[name]
-		if s == nil {
-			s = &stream{ids: map[string]uint64{}}
-			t.streams[name] = s
-		}
-		now := t.c.nextLocked()
-		for _, r := range records {
-			seq := s.ids[r.ClientID]
-			if seq != 0 && !how.again && !t.c.hitLocked(t.c.faults.Forgetful) {
-				done = client.Appended{FirstSeq: seq, LastSeq: seq, Duplicate: true,
-					Version: s.records[seq-1].Version}
-				continue
-			}
-			r.Seq, r.Version = uint64(len(s.records))+1, now
-			done = client.Appended{FirstSeq: r.Seq, LastSeq: r.Seq, Version: now}
-			if how.dry {
-				continue
-			}
-			s.ids[r.ClientID] = r.Seq
-			s.records = append(s.records, r)
-			if n := len(s.records); n > 1 && t.c.hitLocked(t.c.faults.Swapped) {
-				a, b := &s.records[n-2], &s.records[n-1]
-				a.ClientID, a.Body, b.ClientID, b.Body = b.ClientID, b.Body, a.ClientID, a.Body
-			}
-		}
+		done = t.appendLocked(name, records, t.c.nextLocked(), how)
 		return nil
 	})
 	if err != nil {
 		return client.Appended{}, err
 	}
 	return done, nil
+}
+
+func (t *tenant) appendLocked(name string, records []client.Record, now uint64, how manner) (done client.Appended) {
+	s := t.streams[name]
+	if s == nil {
+		s = &stream{ids: map[string]uint64{}}
+		t.streams[name] = s
+	}
+	for _, r := range records {
+		seq := s.ids[r.ClientID]
+		if seq != 0 && !how.again && !t.c.hitLocked(t.c.faults.Forgetful) {
+			done = client.Appended{FirstSeq: seq, LastSeq: seq, Duplicate: true,
+				Version: s.records[seq-1].Version}
+			continue
+		}
+		r.Seq, r.Version = uint64(len(s.records))+1, now
+		done = client.Appended{FirstSeq: r.Seq, LastSeq: r.Seq, Version: now}
+		if how.dry {
+			continue
+		}
+		s.ids[r.ClientID] = r.Seq
+		s.records = append(s.records, r)
+		if n := len(s.records); n > 1 && t.c.hitLocked(t.c.faults.Swapped) {
+			a, b := &s.records[n-2], &s.records[n-1]
+			a.ClientID, a.Body, b.ClientID, b.Body = b.ClientID, b.Body, a.ClientID, a.Body
+		}
+	}
+	return done
 }
 
 // staleAt returns an old timestamp for stale reads.
