@@ -182,3 +182,23 @@ func TestTxnsCount(t *testing.T) {
 		t.Errorf("%d increments, %v", len(item.Value), err)
 	}
 }
+
+// A commit got no answer, and its retry was refused because a key existed. The first attempt could still take effect
+// after a deletion of that key, but Txn ran the function again.
+func TestTxnIsNotRepeatedWhileItsOutcomeIsUnknown(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	cl, ctx, runs := open(t, cluster, client.Options{}), t.Context(), 0
+	cluster.Before(first("Commit", 1, answer(rpcerr.Ambiguous("in flight"))))
+	_, err := cl.Txn(ctx, func(tx *client.Tx) (err error) {
+		runs++
+		tx.Append("s", client.Record{})
+		if _, err = tx.Get(ctx, []byte("a")); errors.Is(err, client.ErrNotFound) {
+			_, err = cl.Put(ctx, []byte("a"), nil, client.PutOptions{})
+		}
+		return err
+	})
+	var unknown *rpcerr.AmbiguousError
+	if !errors.As(err, &unknown) || runs != 1 {
+		t.Errorf("%d runs, %v", runs, err)
+	}
+}
