@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -25,7 +26,8 @@ const commitHelp = `Changes keys and appends to streams atomically, if all condi
    "appends":    [{"stream": "s", "records": [{"body": "hello", "client_id": "m1"}]}]}
 
 A condition requires that the key has this version; version 0 means that the key does not exist.
-A mutation with "ttl_ms" expires after that time. An append may have "expect_last_seq".
+A mutation with "ttl_ms" expires after that time. One with "add": N or "set_max": N in the place
+of a value changes a whole number. An append may have "expect_last_seq".
 To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
 "body_encoding" with the value "base64". Unknown fields are errors.`
 
@@ -40,6 +42,8 @@ type commitFile struct {
 		ValueEncoding string  `json:"value_encoding"`
 		TTLMillis     int64   `json:"ttl_ms"`
 		Delete        bool    `json:"delete"`
+		Add           *int64  `json:"add"`
+		SetMax        *int64  `json:"set_max"`
 	} `json:"mutations"`
 	Appends []commitAppend `json:"appends"`
 }
@@ -118,6 +122,13 @@ func parseCommit(b []byte) (client.Transaction, error) {
 		if err != nil {
 			return t, fmt.Errorf("mutation %d: key: %w", i, err)
 		}
+		if n := cmp.Or(x.Add, x.SetMax); n != nil {
+			if x.Value != nil || x.Delete || x.TTLMillis != 0 || x.Add != nil && x.SetMax != nil {
+				return t, fmt.Errorf(`mutation %d: "add" or "set_max" goes only with a key`, i)
+			}
+			t.Numbers = append(t.Numbers, client.NumberChange{Key: key, N: *n, SetMax: x.Add == nil})
+			continue
+		}
 		m := client.Mutation{Key: key, Delete: x.Delete, TTL: time.Duration(x.TTLMillis) * time.Millisecond}
 		if x.Delete != (x.Value == nil) {
 			return t, fmt.Errorf(`mutation %d: needs either "value" or "delete": true`, i)
@@ -140,7 +151,7 @@ func parseCommit(b []byte) (client.Transaction, error) {
 		}
 		t.Appends = append(t.Appends, add)
 	}
-	if len(t.Conditions)+len(t.Mutations)+len(t.Appends) == 0 {
+	if len(t.Conditions)+len(file.Mutations)+len(t.Appends) == 0 {
 		return t, fmt.Errorf("no conditions and no mutations")
 	}
 	return t, nil

@@ -70,3 +70,11 @@ func TestCommitAppends(t *testing.T) {
 	run(`{"mutations": [{"key": "a", "value": "1"}], `+appends, "kv commit -", exitConflict, "another request")
 	run(`{"appends": [{"stream": "s", "records": [{}]}]}`, "kv commit -", exitUsage, "append 0: body")
 }
+
+func TestCommitNumbers(t *testing.T) {
+	run := session(t)
+	run(`{"mutations": [{"key": "a", "add": 3}, {"key": "b", "set_max": 7}]}`, "kv commit -", exitOK, "ok")
+	run(`{"mutations": [{"key": "a", "add": 3}, {"key": "b", "set_max": 5}]}`, "kv commit -", exitOK, "ok")
+	run("get a\nget b", "txn -", exitOK, "a    6\nb    7\n")
+	run(`{"mutations": [{"key": "a", "add": 3, "value": "1"}]}`, "kv commit -", exitUsage, "only with a key")
+}

@@ -62,14 +62,23 @@ type Mutation struct {
 	Delete bool
 }
 
+// NumberChange is a mutation of a Transaction that adds N to the number in a key, or with SetMax raises the number to
+// N, as Client.Add and Client.SetMax do. It needs no read, so other changes of the key do not make it fail.
+type NumberChange struct {
+	Key    []byte
+	N      int64
+	SetMax bool
+}
+
 // Transaction is a set of conditions, mutations and appends. Commit makes all changes atomically if all conditions
 // hold.
 type Transaction struct {
 	Conditions []Condition
-	Unchanged  []Unchanged // at most 1,000
-	Mutations  []Mutation  // no key twice; at most 100,000 and 4 MiB together
-	Appends    []Append    // no stream twice; at most 128, with 10,000 records together
-	RequestID  RequestID   // zero: a new one
+	Unchanged  []Unchanged    // at most 1,000
+	Mutations  []Mutation     // no key twice; at most 100,000 and 4 MiB together
+	Numbers    []NumberChange // they count as mutations
+	Appends    []Append       // no stream twice; at most 128, with 10,000 records together
+	RequestID  RequestID      // zero: a new one
 }
 
 // Get returns the newest value of key, or ErrNotFound.
@@ -218,13 +227,20 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 		req.Mutations = append(req.Mutations,
 			&vipkvpb.Mutation{Key: m.Key, Value: m.Value, TtlMs: ttl, Delete: m.Delete})
 	}
+	for _, n := range t.Numbers {
+		m := &vipkvpb.Mutation{Key: n.Key, Number: &vipkvpb.Mutation_Add{Add: n.N}}
+		if n.SetMax {
+			m.Number = &vipkvpb.Mutation_SetMax{SetMax: n.N}
+		}
+		req.Mutations = append(req.Mutations, m)
+	}
 	for _, a := range t.Appends {
 		req.Appends = append(req.Appends, a.request())
 	}
 	var route []byte
 	switch {
-	case len(t.Mutations) > 0:
-		route = routeOfKey(t.Mutations[0].Key)
+	case len(req.Mutations) > 0:
+		route = routeOfKey(req.Mutations[0].Key)
 	case len(t.Appends) > 0:
 		route = routeOfStream(t.Appends[0].Stream)
 	case len(t.Conditions) > 0:

@@ -23,7 +23,7 @@ const (
 
 // Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its
 // writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
-// that got it has returned.
+// that got it has returned. Changes that the caller adds to Numbers are committed too, but reads do not show them.
 type Tx struct {
 	c    *Client
 	at   uint64            // timestamp of the reads; 0: nothing was read yet
@@ -62,7 +62,7 @@ func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error)
 
 // commit returns at once if there is nothing to write: all reads show the same moment.
 func (tx *Tx) commit(ctx context.Context) (Written, error) {
-	if len(tx.Mutations)+len(tx.Appends) == 0 {
+	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
 	}
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {

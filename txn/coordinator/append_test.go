@@ -55,6 +55,15 @@ func run[A gproto.Message](w *world, m gproto.Message) (none A, err error) {
 	return mvcc.AnswerOf[A](resp), err
 }
 
+// try carries out a Commit as a gateway does: with a coordinator only if its keys lie in several ranges.
+func (w *world) try(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
+	resp, err := run[*vipkvpb.CommitResponse](w, r)
+	if errors.Is(err, mvcc.ErrApart) {
+		return w.whole.Commit(w.t.Context(), tenant, r)
+	}
+	return resp, err
+}
+
 // bodies returns the bodies of a stream's records. A Read fails if their numbers have a gap.
 func (w *world) bodies(stream string) (all string) {
 	w.t.Helper()
@@ -123,10 +132,7 @@ func TestAppendsInCommits(t *testing.T) {
 					w.splitBefore("s")
 					w.splitBefore("t")
 				}
-				resp, err := run[*vipkvpb.CommitResponse](w, c.r)
-				if errors.Is(err, mvcc.ErrApart) {
-					resp, err = w.whole.Commit(t.Context(), tenant, c.r)
-				}
+				resp, err := w.try(c.r)
 				if got := told(resp, err); got != c.want {
 					t.Errorf("split before step %d: step %d: %s, want %s (%v)", splitAt, i, got, c.want, err)
 				}

@@ -33,6 +33,7 @@ type transaction struct {
 	conditions map[string][]int
 	elsewhere  []int
 	oneRound   bool
+	late       bool // see newTransaction
 	answers    answers
 }
 
@@ -46,7 +47,8 @@ type answers struct {
 	refusal      error           // the request cannot succeed now or later
 	refusedFirst bool            // refusal is from the range of the primary key
 	again        *againError     // another attempt may succeed
-	expiring     bool            // a value that a condition needs may expire too early
+	expiring     bool            // a value that the transaction needs may expire too early
+	expires      int64           // earliest expiry of such values; 0: none expires
 
 	appended []*vipkvpb.AppendResponse // for each append, without a version
 }
@@ -63,13 +65,14 @@ func (c *Coordinator) conflict() *againError {
 	return &againError{rpcerr.Throttled(reason, c.cfg.BackoffMax)}
 }
 
-// newTransaction returns an attempt. late has all conditions checked at the commit timestamp, not at the prewrites.
+// newTransaction returns an attempt. late has all conditions, and the expiry of numbers, checked at the commit
+// timestamp, not at the prewrites.
 func newTransaction(
 	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, start proto.Timestamp,
 	late bool,
 ) *transaction {
 	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req,
-		conditions: map[string][]int{}}
+		conditions: map[string][]int{}, late: late}
 	t.appends = mvcc.WithID(req.Appends, req.RequestId)
 	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
 	size := 0
@@ -92,7 +95,7 @@ func newTransaction(
 			t.elsewhere = append(t.elsewhere, i)
 		}
 	}
-	t.oneRound = len(t.elsewhere)+len(req.Unchanged) == 0 &&
+	t.oneRound = !late && len(t.elsewhere)+len(req.Unchanged) == 0 &&
 		len(t.others) < oneRoundKeys && size <= oneRoundBytes
 	return t
 }
@@ -218,6 +221,8 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 		return 0, a.refusal
 	case a.again != nil:
 		return 0, a.again
+	case a.expires != 0 && a.expires <= a.written.Physical():
+		return 0, t.c.conflict()
 	}
 	return a.written, err
 }
@@ -226,7 +231,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 // adds the range's answer to t.answers. It returns an error if the other ranges need not be asked any more.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary,
-		UntilMs: t.start.Physical() + lockMillis, Part: &vipkvpb.CommitRequest{}}
+		UntilMs: t.start.Physical() + lockMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
 	primary := part[0] == 0
 	if primary {
 		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, mvcc.Digest(t.req)
@@ -265,6 +270,9 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	default:
 		for n, i := range appends {
 			a.appended[i] = p.Appended[n]
+		}
+		if p.ExpiresMs != 0 && (a.expires == 0 || p.ExpiresMs < a.expires) {
+			a.expires = p.ExpiresMs
 		}
 		a.written = max(a.written, proto.Timestamp(p.Written))
 		a.noRecord = a.noRecord || primary

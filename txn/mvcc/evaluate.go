@@ -103,7 +103,7 @@ type eval struct {
 	batch   storage.Batch
 	delta   int64
 	own     proto.Timestamp     // start timestamp of the transaction that the command belongs to; 0: none
-	expires int64               // earliest expiry of the values that conditions need; 0: none expires
+	expires int64               // earliest expiry of the values that the command needs; 0: none
 	dropped map[string]struct{} // engine keys that the batch deletes
 	checked int                 // keys visited in spans that must be unchanged
 	it      storage.Iter        // over the range's span, made on first use

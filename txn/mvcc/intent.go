@@ -245,9 +245,6 @@ func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResp
 	if err := e.checkConditions(&c); err != nil {
 		return nil, err
 	}
-	if resp.Expiring = e.expires != 0 && e.expires <= r.UntilMs; resp.Expiring {
-		return resp, errEnded
-	}
 	for i, m := range c.mutations {
 		id := c.id
 		if i > 0 {
@@ -258,6 +255,10 @@ func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResp
 			return resp, err
 		}
 		resp.Written = max(resp.Written, uint64(written))
+	}
+	resp.ExpiresMs = e.expires
+	if resp.Expiring = e.expires != 0 && e.expires <= r.UntilMs && !r.ChecksExpiry; resp.Expiring {
+		return resp, errEnded
 	}
 	for _, add := range r.Part.Appends {
 		if err := e.lockStream(r, add, resp); err != nil {
@@ -274,8 +275,16 @@ func (e *eval) lock(
 ) (written proto.Timestamp, err error) {
 	key := keys.Plain(e.Tenant, m.Key)
 	in, _, have, err := e.ownIntent(key)
+	if have && m.Number != nil { // the answer must be that of the first delivery
+		h, _, err := parseVersion(in.version)
+		e.needsValue(h.expiry)
+		return in.written, err
+	}
 	if err != nil || have {
 		return in.written, err
+	}
+	if in, err = e.newIntent(r, key); err != nil {
+		return 0, err
 	}
 	last, err := e.lookup(key, 0)
 	if err != nil {
@@ -285,14 +294,17 @@ func (e *eval) lock(
 		fault.Reached("prewrite-after-the-end")
 		return 0, errEnded
 	}
-	if in, err = e.newIntent(r, key); err != nil {
-		return 0, err
-	}
 	if last.ts >= e.Now {
 		return 0, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, last.ts)
 	}
-	h := e.header(m, id, e.own)
-	if in.version, err = e.sealVersion(&h, key, r.Digest, m.Value); err != nil {
+	h, value := e.header(m, id, e.own), m.Value
+	if m.Number != nil {
+		if value, h.expiry, err = e.numberAfter(m, key, &last); err != nil {
+			return 0, err
+		}
+		e.needsValue(h.expiry)
+	}
+	if in.version, err = e.sealVersion(&h, key, r.Digest, value); err != nil {
 		return 0, err
 	}
 	e.set(keys.Data(key), in.append(nil))

@@ -182,6 +182,9 @@ func validMutation(m *vipkvpb.Mutation) error {
 	if m.Delete && (len(m.Value) > 0 || m.TtlMs != 0) {
 		return rpcerr.Invalid("mutations.delete", "must not have a value or a time to live")
 	}
+	if m.Number != nil && (m.Delete || len(m.Value) > 0 || m.TtlMs != 0) {
+		return rpcerr.Invalid("mutations.number", "must not have a value, a time to live or delete")
+	}
 	return validTTL(m.TtlMs)
 }
 

@@ -30,17 +30,24 @@ func numberDigest(op byte, key []byte, operand int64) []byte {
 	return d.sum()
 }
 
+func adding(by int64) func(int64) (int64, bool) {
+	return func(was int64) (now int64, ok bool) {
+		now = was + by
+		return now, (now >= was) == (by >= 0)
+	}
+}
+
+func raising(to int64) func(int64) (int64, bool) {
+	return func(was int64) (now int64, ok bool) { return max(was, to), true }
+}
+
 func (c *Command) add(r *vipkvpb.AddRequest) error {
-	return c.number(&numberChange{r.Key, &r.RequestId, numberDigest('a', r.Key, r.By),
-		func(was int64) (now int64, ok bool) {
-			now = was + r.By
-			return now, (now >= was) == (r.By >= 0)
-		}})
+	return c.number(&numberChange{r.Key, &r.RequestId, numberDigest('a', r.Key, r.By), adding(r.By)})
 }
 
 func (c *Command) setMax(r *vipkvpb.SetMaxRequest) error {
 	return c.number(&numberChange{r.Key, &r.RequestId, numberDigest('m', r.Key, r.Value),
-		func(was int64) (now int64, ok bool) { return max(was, r.Value), true }})
+		raising(r.Value)})
 }
 
 func (c *Command) number(n *numberChange) error {
@@ -73,12 +80,8 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	resp := &vipkvpb.NumberResponse{Duplicate: ts != 0}
 	exists := resp.Duplicate || last.exists(e.Now.Physical())
 	if exists {
-		_, value, err := e.open(&last.header, key, last.rest)
-		if err != nil {
+		if resp.Value, err = e.numberIn(key, &last); err != nil {
 			return nil, err
-		}
-		if resp.Value, err = strconv.ParseInt(string(value), 10, 64); err != nil {
-			return nil, errNotNumber("the value of the key is not a whole number")
 		}
 		resp.Version = uint64(last.ts)
 	}
@@ -87,7 +90,7 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	case resp.Duplicate || now == resp.Value:
 		return resp, nil
 	case !ok:
-		return nil, errNotNumber("the result does not fit into 64 bits")
+		return nil, errOverflow()
 	}
 	h := header{kind: kindPut, start: e.Now}
 	if exists {
@@ -99,6 +102,42 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	resp.Value, resp.Version = now, uint64(e.Now)
 	return resp, e.write(key, &last, &h, n.digest, strconv.AppendInt(nil, now, 10))
 }
+
+// numberIn returns the number in a version of a key.
+func (e *eval) numberIn(key []byte, f *found) (int64, error) {
+	_, value, err := e.open(&f.header, key, f.rest)
+	if err != nil {
+		return 0, err
+	}
+	n, err := strconv.ParseInt(string(value), 10, 64)
+	if err != nil {
+		return 0, errNotNumber("the value of the key is not a whole number")
+	}
+	return n, nil
+}
+
+// numberAfter returns the value and the expiry of a key after a mutation of its number. last is its newest version.
+func (e *eval) numberAfter(
+	m *vipkvpb.Mutation, key []byte, last *found,
+) (value []byte, expiry int64, err error) {
+	was, change := int64(0), adding(m.GetAdd())
+	if to, ok := m.Number.(*vipkvpb.Mutation_SetMax); ok {
+		change = raising(to.SetMax)
+	}
+	if last.exists(e.Now.Physical()) {
+		if was, err = e.numberIn(key, last); err != nil {
+			return nil, 0, err
+		}
+		expiry = last.expiry
+	}
+	now, ok := change(was)
+	if !ok {
+		return nil, 0, errOverflow()
+	}
+	return strconv.AppendInt(nil, now, 10), expiry, nil
+}
+
+func errOverflow() error { return errNotNumber("the result does not fit into 64 bits") }
 
 func errNotNumber(reason string) error {
 	return &rpcerr.NotNumberError{NotNumber: &vipkvpb.NotNumber{Reason: reason}}

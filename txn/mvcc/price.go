@@ -43,6 +43,9 @@ func priceMutations(r *vipkvpb.CommitRequest) int {
 	n := priceAppends(r.Appends)
 	for _, m := range r.Mutations {
 		n += len(m.Key) + len(m.Value) + versionOverhead
+		if m.Number != nil {
+			n += numberBytes
+		}
 	}
 	return n
 }

@@ -149,10 +149,17 @@ func (e *eval) condition(index int, c *vipkvpb.Condition) error {
 			Index: uint32(index), ActualVersion: actual,
 		}}
 	}
-	if actual != 0 && f.expiry != 0 && (e.expires == 0 || f.expiry < e.expires) {
-		e.expires = f.expiry
+	if actual != 0 {
+		e.needsValue(f.expiry)
 	}
 	return nil
+}
+
+// needsValue notes the expiry of a value on which the command depends.
+func (e *eval) needsValue(expiry int64) {
+	if expiry != 0 && (e.expires == 0 || expiry < e.expires) {
+		e.expires = expiry
+	}
 }
 
 func (e *eval) mutate(m *vipkvpb.Mutation, id *vipkvpb.RequestId, digest []byte) error {
@@ -161,8 +168,13 @@ func (e *eval) mutate(m *vipkvpb.Mutation, id *vipkvpb.RequestId, digest []byte)
 	if err != nil {
 		return err
 	}
-	h := e.header(m, id, e.Now)
-	return e.write(key, &last, &h, digest, m.Value)
+	h, value := e.header(m, id, e.Now), m.Value
+	if m.Number != nil {
+		if value, h.expiry, err = e.numberAfter(m, key, &last); err != nil {
+			return err
+		}
+	}
+	return e.write(key, &last, &h, digest, value)
 }
 
 // write adds a version at Env.Now after a key's newest version. It completes the header.
@@ -366,7 +378,13 @@ func (c *change) digest() []byte {
 		d.bytes(m.Key)
 		d.bytes(m.Value)
 		d.number(uint64(m.TtlMs))
-		if m.Delete {
+		if n, ok := m.Number.(*vipkvpb.Mutation_Add); ok {
+			d.number(2)
+			d.number(uint64(n.Add))
+		} else if m.Number != nil {
+			d.number(3)
+			d.number(uint64(m.GetSetMax()))
+		} else if m.Delete {
 			d.number(1)
 		} else {
 			d.number(0)

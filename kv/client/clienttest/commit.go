@@ -3,6 +3,7 @@ package clienttest
 import (
 	"bytes"
 	"context"
+	"strconv"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -46,18 +47,47 @@ func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitRespo
 			return nil, conflict
 		}
 	}
+	values := make([][]byte, len(r.Mutations))
+	for i, m := range r.Mutations {
+		var err error
+		if values[i], err = t.valueAfter(m); err != nil {
+			return nil, err
+		}
+	}
 	res := &vipkvpb.CommitResponse{Version: s.next()}
-	for _, m := range r.Mutations {
+	for i, m := range r.Mutations {
 		delete(t.keys, string(m.Key))
 		t.deleted[string(m.Key)] = res.Version
 		if !m.Delete {
-			t.keys[string(m.Key)] = &vipkvpb.Item{Key: m.Key, Value: m.Value, Version: res.Version}
+			t.keys[string(m.Key)] = &vipkvpb.Item{Key: m.Key, Value: values[i], Version: res.Version}
 		}
 	}
 	for _, a := range r.Appends {
 		res.Appended = append(res.Appended, t.append(a, res.Version))
 	}
 	return res, nil
+}
+
+// valueAfter returns the value that a mutation gives its key.
+func (t *tenant) valueAfter(m *vipkvpb.Mutation) ([]byte, error) {
+	if m.Number == nil {
+		return m.Value, nil
+	}
+	n, err := t.number(m.Key)
+	if to, ok := m.Number.(*vipkvpb.Mutation_SetMax); ok {
+		n = max(n, to.SetMax)
+	}
+	return strconv.AppendInt(nil, n+m.GetAdd(), 10), err
+}
+
+// number returns the number in a key, or 0 if the key does not exist.
+func (t *tenant) number(key []byte) (n int64, err error) {
+	if item := t.keys[string(key)]; item != nil {
+		if n, err = strconv.ParseInt(string(item.Value), 10, 64); err != nil {
+			return 0, &rpcerr.NotNumberError{NotNumber: &vipkvpb.NotNumber{Reason: "not a number"}}
+		}
+	}
+	return n, nil
 }
 
 // appendedBefore returns the answer to a Commit without mutations if all its streams have their records, else nil.

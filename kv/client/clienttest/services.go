@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -122,11 +121,9 @@ func number(ctx context.Context, n *kvServer, r identified, key []byte, change f
 	err = n.data(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.NumberResponse, error) {
-			was := int64(0)
-			if item := t.keys[string(key)]; item != nil {
-				if was, err = strconv.ParseInt(string(item.Value), 10, 64); err != nil {
-					return nil, &rpcerr.NotNumberError{NotNumber: &vipkvpb.NotNumber{Reason: "not a number"}}
-				}
+			was, err := t.number(key)
+			if err != nil {
+				return nil, err
 			}
 			now := change(was)
 			value := strconv.AppendInt(nil, now, 10)

@@ -1016,11 +1016,19 @@ func (x *Unchanged) GetSince() uint64 {
 }
 
 type Mutation struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	TtlMs         int64                  `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	Delete        bool                   `protobuf:"varint,4,opt,name=delete,proto3" json:"delete,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Key    []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value  []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	TtlMs  int64                  `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	Delete bool                   `protobuf:"varint,4,opt,name=delete,proto3" json:"delete,omitempty"`
+	// In the place of value, ttl_ms and delete: a change of the key's number as by Add or SetMax. The key gets a new version
+	// even if the number stays the same. NotNumber refuses the whole Commit.
+	//
+	// Types that are valid to be assigned to Number:
+	//
+	//	*Mutation_Add
+	//	*Mutation_SetMax
+	Number        isMutation_Number `protobuf_oneof:"number"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1082,6 +1090,47 @@ func (x *Mutation) GetDelete() bool {
 	}
 	return false
 }
+
+func (x *Mutation) GetNumber() isMutation_Number {
+	if x != nil {
+		return x.Number
+	}
+	return nil
+}
+
+func (x *Mutation) GetAdd() int64 {
+	if x != nil {
+		if x, ok := x.Number.(*Mutation_Add); ok {
+			return x.Add
+		}
+	}
+	return 0
+}
+
+func (x *Mutation) GetSetMax() int64 {
+	if x != nil {
+		if x, ok := x.Number.(*Mutation_SetMax); ok {
+			return x.SetMax
+		}
+	}
+	return 0
+}
+
+type isMutation_Number interface {
+	isMutation_Number()
+}
+
+type Mutation_Add struct {
+	Add int64 `protobuf:"zigzag64,5,opt,name=add,proto3,oneof"`
+}
+
+type Mutation_SetMax struct {
+	SetMax int64 `protobuf:"zigzag64,6,opt,name=set_max,json=setMax,proto3,oneof"`
+}
+
+func (*Mutation_Add) isMutation_Number() {}
+
+func (*Mutation_SetMax) isMutation_Number() {}
 
 type CommitRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1420,12 +1469,15 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\tUnchanged\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
-	"\x05since\x18\x03 \x01(\x04R\x05since\"a\n" +
+	"\x05since\x18\x03 \x01(\x04R\x05since\"\x9a\x01\n" +
 	"\bMutation\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x15\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x03R\x05ttlMs\x12\x16\n" +
-	"\x06delete\x18\x04 \x01(\bR\x06delete\"\x90\x02\n" +
+	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
+	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
+	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
+	"\x06number\"\x90\x02\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -1544,6 +1596,10 @@ func file_vipkv_v1_kv_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
+	file_vipkv_v1_kv_proto_msgTypes[16].OneofWrappers = []any{
+		(*Mutation_Add)(nil),
+		(*Mutation_SetMax)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -339,6 +339,7 @@ type PrewriteRequest struct {
 	// The mutations and appends in the range, and the conditions on their keys. Each append has the request id; the part
 	// itself has it only with the primary key.
 	Part          *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
+	ChecksExpiry  bool              `protobuf:"varint,8,opt,name=checks_expiry,json=checksExpiry,proto3" json:"checks_expiry,omitempty"` // the coordinator compares expires_ms with the commit timestamp before it commits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,15 +423,23 @@ func (x *PrewriteRequest) GetPart() *v1.CommitRequest {
 	return nil
 }
 
+func (x *PrewriteRequest) GetChecksExpiry() bool {
+	if x != nil {
+		return x.ChecksExpiry
+	}
+	return false
+}
+
 type PrewriteResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Written   uint64                 `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"`     // newest timestamp of the intents: the transaction commits at this timestamp or later
 	Duplicate uint64                 `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"` // an earlier attempt of the request was committed at this timestamp; there are no intents
 	Aborted   bool                   `protobuf:"varint,3,opt,name=aborted,proto3" json:"aborted,omitempty"`     // the transaction was aborted by others, or has ended; there are no intents
-	// With aborted: a condition needs a value that may expire before the commit timestamp.
+	// With aborted: a condition or the change of a number needs a value that may expire before the commit timestamp.
 	Expiring      bool                 `protobuf:"varint,4,opt,name=expiring,proto3" json:"expiring,omitempty"`
-	Appended      []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"` // for each append of the part, without a version
-	Known         bool                 `protobuf:"varint,6,opt,name=known,proto3" json:"known,omitempty"`      // the primary key is the head of a stream that has its records already; there are no intents
+	Appended      []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"`                     // for each append of the part, without a version
+	Known         bool                 `protobuf:"varint,6,opt,name=known,proto3" json:"known,omitempty"`                          // the primary key is the head of a stream that has its records already; there are no intents
+	ExpiresMs     int64                `protobuf:"varint,7,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // earliest expiry of the values that the part needs; 0: none expires
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -505,6 +514,13 @@ func (x *PrewriteResponse) GetKnown() bool {
 		return x.Known
 	}
 	return false
+}
+
+func (x *PrewriteResponse) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
 }
 
 // FindAppendsRequest asks for the numbers that the records of a committed transaction have got. It writes nothing. If a
@@ -3189,7 +3205,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12\x14\n" +
 	"\x05tired\x18\x04 \x01(\bR\x05tired\"\b\n" +
-	"\x06Locked\"\xd6\x01\n" +
+	"\x06Locked\"\xfb\x01\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\fR\aprimary\x12\x16\n" +
@@ -3197,14 +3213,17 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tone_round\x18\x04 \x01(\bR\boneRound\x12\x19\n" +
 	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12+\n" +
-	"\x04part\x18\a \x01(\v2\x17.vipkv.v1.CommitRequestR\x04part\"\xcc\x01\n" +
+	"\x04part\x18\a \x01(\v2\x17.vipkv.v1.CommitRequestR\x04part\x12#\n" +
+	"\rchecks_expiry\x18\b \x01(\bR\fchecksExpiry\"\xeb\x01\n" +
 	"\x10PrewriteResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\x04R\awritten\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\x04R\tduplicate\x12\x18\n" +
 	"\aaborted\x18\x03 \x01(\bR\aaborted\x12\x1a\n" +
 	"\bexpiring\x18\x04 \x01(\bR\bexpiring\x124\n" +
 	"\bappended\x18\x05 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12\x14\n" +
-	"\x05known\x18\x06 \x01(\bR\x05known\"G\n" +
+	"\x05known\x18\x06 \x01(\bR\x05known\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\a \x01(\x03R\texpiresMs\"G\n" +
 	"\x12FindAppendsRequest\x121\n" +
 	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"K\n" +
 	"\x13FindAppendsResponse\x124\n" +
