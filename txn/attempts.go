@@ -59,17 +59,21 @@ func (l *lane) leave(w *write) (dropped bool) {
 	return true
 }
 
-// end reports the outcome to the write's callers. Later attempts run as new writes and find the version that this one
-// wrote.
-func (l *lane) end(w *write) {
+// answer reports the outcomes of writes to their callers. err is the error of their whole group. It replaces every
+// response that rests on the state that the group read or wrote. Later attempts run as new writes and find the versions
+// that these wrote.
+func (l *lane) answer(err error, writes ...*write) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()
-	if w.callers == 0 {
-		l.attempts.left -= w.bytes
-	}
-	if w.id != "" {
+	for _, w := range writes {
+		if err != nil && isAnswer(w.err) {
+			w.resp, w.err = nil, err
+		}
+		if w.callers == 0 {
+			l.attempts.left -= w.bytes
+		}
 		delete(l.attempts.byID, w.id)
+		w.ended = true
+		close(w.done)
 	}
-	w.ended = true
-	close(w.done)
 }

@@ -10,7 +10,7 @@
 //  2. lane.enter: the write latches the spans of its command, in order of arrival. Each tenant has its own lane on each
 //     range. When the write has all its latches, it is ready. If a caller times out and sends the same request again,
 //     the retry waits for the write in flight (attempts).
-//  3. lane.take: a runner makes a group of the ready writes, and of those that wait only for writes of the group.
+//  3. lane.take makes a group of the ready writes, and of those that wait only for writes of the group.
 //  4. group.evaluate: Begin again, since the writes may have waited; one call to the oracle for all timestamps; a
 //     turn of the tenant; Engine.NewView; Begin again, in the same term, so that the view shows the span of this
 //     epoch. Then mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a chain:
@@ -59,9 +59,9 @@
 //	    first. Values in memory are sealed.
 //
 // Goroutines: one for each group, which ends with its outcome (Executor.Drain waits for all). Locks, none of them
-// held while waiting: Executor.mu guards the map of lanes in use; Latches.mu guards one lane's latches; lane.queue,
-// taken under it, the ready writes; lane.attempts the callers of writes; windows.mu the
-// windows of streams; newestShard.mu cached versions; Executor.locks the commands that wait for intents.
+// held while waiting: Executor.mu guards the map of lanes; Latches.mu guards one lane's latches and ready writes;
+// lane.attempts the callers of writes; windows.mu the windows of streams; newestShard.mu cached versions;
+// Executor.locks the commands that wait for intents.
 //
 // To test: go test ./txn/... has the latches against a model (latch_test.go), groups (group_test.go), executors over
 // txntest.Engine with lost proposals and responses (executor_test.go), and txntest.RunEngine for any engine.

@@ -57,3 +57,10 @@ func (l *Latches) Acquire(ctx context.Context, spans []mvcc.Span) (*Guard, error
 	}
 	return nil, ctx.Err()
 }
+
+// Release releases a guard that Acquire has returned.
+func (l *Latches) Release(g *Guard) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.releaseLocked([]*Guard{g})
+}

@@ -1,7 +1,7 @@
 package txn
 
 import (
-	"sync"
+	"slices"
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto"
@@ -27,7 +27,7 @@ type write struct {
 	id    string // id of the client's request; empty: retries cannot join this write
 	guard *Guard
 	state atomic.Int32 // writeWaiting, then writeTaken or writeLeft; changed by evaluate and leave
-	alone func()       // carries out the write without a group; nil: the write joins groups
+	alone bool         // the write needs a log entry of its own
 	done  chan struct{}
 
 	callers int  // number of callers that wait for the outcome; guarded by lane.attempts
@@ -57,13 +57,13 @@ type lane struct {
 	id    laneID
 	users int // commands that use the lane; guarded by Executor.mu
 
-	queue struct { // its mutex is taken under that of Latches, never the other way round
-		sync.Mutex
-		ready  []*write // writes with all their latches, in the order in which they got them
-		groups int      // groups in flight
-		bytes  int      // price of the groups in flight
-		runner bool     // a goroutine makes groups of ready
-	}
+	// Guarded by Latches.mu.
+	ready  []*write // writes with all their latches, in the order in which they got them
+	groups int      // groups in flight, without the writes that are alone
+	bytes  int      // price of these groups
+
+	// evaluating is true from take until the group is evaluated. Meanwhile ready writes gather for the next group.
+	evaluating atomic.Bool
 
 	attempts attempts
 }
@@ -76,97 +76,66 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 
 // enter queues the write for its latches. The write becomes ready when it has all of them.
 func (l *lane) enter(w *write) error {
-	w.guard = &Guard{spans: w.c.Spans, turn: func() { l.add(w) }}
-	if w.alone == nil {
+	w.guard = &Guard{spans: w.c.Spans, turn: func() { l.ready = append(l.ready, w) }}
+	if !w.alone {
 		w.guard.write = w
 	}
 	return l.Enter(w.guard)
-}
-
-func (l *lane) add(w *write) {
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	l.queue.ready = append(l.queue.ready, w)
-}
-
-// claimRunner reports whether the caller must start a runner: the lane has ready writes and room for a group, but no
-// runner. From then on the lane counts as having one.
-func (l *lane) claimRunner() bool {
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	if l.queue.runner || len(l.queue.ready) == 0 || l.queue.groups >= groupsMax ||
-		l.queue.bytes >= groupBytesMax {
-		return false
-	}
-	l.queue.runner = true
-	return true
 }
 
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
 	writes []*write
 	guards []*Guard // guards of the writes, and of abandoned writes between them
+	alone  bool     // it is one write that must be alone; other groups do not wait for it
 	chain  bool     // some of the writes touch the same keys
 	users  int      // users of the lane that end with the group
 	bytes  int      // price of the writes
 }
 
 // take makes a group of the ready writes and of those that wait only for writes of the group, or of one write that must
-// be alone. Only the runner calls it. If no write is ready, take returns nil and the caller is no longer the runner.
+// be alone. It returns nil if no write is ready or the lane has no room for another group.
 func (l *lane) take() *group {
-	g, writes := &group{}, 0
-	fits := func(w *write) bool {
-		if writes > 0 && (writes == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
-			return false
-		}
-		writes, g.bytes = writes+1, g.bytes+w.bytes
-		return true
-	}
-	l.queue.Lock()
-	ready, n := l.queue.ready, 0
-	for n < len(ready) && (n == 0 || ready[n].alone == nil) && fits(ready[n]) {
-		g.writes, g.guards = append(g.writes, ready[n]), append(g.guards, ready[n].guard)
-		if n++; ready[0].alone != nil {
-			break
-		}
-	}
-	if l.queue.ready = ready[n:]; n == len(ready) {
-		l.queue.ready = nil
-	}
-	alone := n > 0 && ready[0].alone != nil
-	l.queue.runner = n > 0
-	l.queue.Unlock()
-	if n == 0 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.ready) == 0 || l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
 		return nil
 	}
-	if alone {
-		return g
+	if w := l.ready[0]; w.alone {
+		l.ready = slices.Delete(l.ready, 0, 1)
+		return &group{writes: []*write{w}, guards: []*Guard{w.guard}, users: 1, alone: true}
 	}
-	g.guards = l.Join(g.guards, fits)
-	for _, joined := range g.guards[n:] {
-		if !joined.gone {
-			g.writes, g.chain = append(g.writes, joined.write), true
+	g := &group{}
+	add := func(w *write) bool {
+		if g.users > 0 && (g.users == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
+			return false
 		}
+		g.writes, g.users, g.bytes = append(g.writes, w), g.users+1, g.bytes+w.bytes
+		return true
 	}
-	g.users = len(g.writes)
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	l.queue.groups++
-	l.queue.bytes += g.bytes
+	for _, w := range l.ready {
+		if w.alone || !add(w) {
+			break
+		}
+		g.guards = append(g.guards, w.guard)
+	}
+	ready := len(g.writes)
+	l.ready = slices.Delete(l.ready, 0, ready)
+	g.guards = l.joinLocked(g.guards, add)
+	g.chain = len(g.writes) > ready
+	l.groups++
+	l.bytes += g.bytes
+	l.evaluating.Store(true)
 	return g
 }
 
-// handOver lets another runner take over the lane while the last group is replicated.
-func (l *lane) handOver() {
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	l.queue.runner = false
-}
-
-// finish removes a finished group from the counts of groups in flight.
+// finish releases the latches of a group and its room in the lane.
 func (l *lane) finish(g *group) {
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	l.queue.groups--
-	l.queue.bytes -= g.bytes
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.releaseLocked(g.guards)
+	if !g.alone {
+		l.groups--
+		l.bytes -= g.bytes
+	}
 }

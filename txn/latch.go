@@ -18,7 +18,7 @@ import (
 // Latches orders the commands of one tenant on one range: commands that touch the same keys run one after the other. A
 // command takes all its spans at once and waits only for commands that came before it. So there is no deadlock, and the
 // order is first come, first served. Reads of a key share it; a write holds it alone. Writes of one group hold their
-// latches together (Join).
+// latches together (joinLocked).
 type Latches struct {
 	waitersMax int
 	wait       wait.Scheduler
@@ -42,8 +42,8 @@ type point struct {
 }
 
 // Guard is a command's place in the order of the latches. A guard waits until all conflicting guards that came before
-// it are released. Then its turn has come: it holds its latches until Release. Its fields are guarded by the mutex of
-// its Latches; write does not change any more when the guard holds its latches.
+// it are released. Then its turn has come: it holds its latches until it is released. Its fields are guarded by the
+// mutex of its Latches; write does not change any more when the guard holds its latches.
 type Guard struct {
 	spans  []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
 	writes int         // number of written spans
@@ -54,7 +54,7 @@ type Guard struct {
 	turn     func()
 	write    *write        // the write, if it can join groups; nil after Abandon
 	waits    int           // number of guards that it waits for
-	inside   int           // used by Join: how many of these are in the group
+	inside   int           // used by joinLocked: how many of these are in the group
 	blocks   []*Guard      // guards that wait for this one, each once
 	held     bool          // it holds its latches
 	gone     bool          // it was abandoned while it waited
@@ -78,7 +78,7 @@ const waiterSpans = 256
 const throttledRetry = 20 * time.Millisecond
 
 // Enter queues the guard behind all guards that conflict with its spans. If there are none, its turn comes at once. The
-// caller must call Release after the guard's turn, or Abandon before it. Enter fails with *rpcerr.ThrottledError if the
+// caller must release the guard after its turn, or Abandon before it. Enter fails with *rpcerr.ThrottledError if the
 // guard would have to wait and too many commands wait already.
 func (l *Latches) Enter(g *Guard) error {
 	for g.writes < len(g.spans) && g.spans[g.writes].Write {
@@ -91,7 +91,8 @@ func (l *Latches) Enter(g *Guard) error {
 	}
 	l.enterLocked(g)
 	if g.waits == 0 {
-		l.grantLocked(g)
+		l.holdLocked(g)
+		g.turn()
 		return nil
 	}
 	fault.Reached("latch-conflict")
@@ -130,12 +131,10 @@ func (l *Latches) Abandon(g *Guard) bool {
 	return true
 }
 
-// Join extends a group by the guards that wait only for members of the group, and returns it. Each guard comes after
-// those that it waits for. The added guards hold their latches too, so the whole group must be released together. fits
-// reports whether the group has room for a write.
-func (l *Latches) Join(group []*Guard, fits func(*write) bool) []*Guard {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// joinLocked extends a group by the guards that wait only for members of the group, and returns it. Each guard comes
+// after those that it waits for. The added guards hold their latches too, so the whole group must be released together.
+// add gets the write of each such guard, and returns false if the group has no room for it.
+func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	var touched []*Guard
 	first := len(group)
 	for i := 0; i < len(group); i++ {
@@ -144,7 +143,7 @@ func (l *Latches) Join(group []*Guard, fits func(*write) bool) []*Guard {
 			if b.inside++; b.inside < b.waits || b.write == nil && !b.gone {
 				continue
 			}
-			if b.gone || fits(b.write) {
+			if b.gone || add(b.write) {
 				b.held = true
 				group = append(group, b)
 			}
@@ -339,17 +338,9 @@ func (g *Guard) after(o *Guard) {
 	o.blocks = append(o.blocks, g)
 }
 
-// grantLocked gives the guard its latches and calls turn, unless the guard was abandoned.
-func (l *Latches) grantLocked(g *Guard) {
-	g.held = true
-	l.holdLocked(g)
-	if !g.gone {
-		g.turn()
-	}
-}
-
-// holdLocked makes the guard the holder of the keys that it writes.
+// holdLocked gives the guard its latches, and makes it the holder of the keys that it writes.
 func (l *Latches) holdLocked(g *Guard) {
+	g.held = true
 	if g.writes == 0 {
 		return
 	}
@@ -362,8 +353,12 @@ func (l *Latches) holdLocked(g *Guard) {
 	l.mu.holders = append(l.mu.holders, g)
 }
 
-// dropLocked removes the guard from the holders and tells the callers of Wait.
+// dropLocked removes the latches that the guard holds, and tells the callers of Wait.
 func (l *Latches) dropLocked(g *Guard) {
+	l.leavePointsLocked(g, 0)
+	if g.long {
+		l.mu.spans = slices.DeleteFunc(l.mu.spans, func(o *Guard) bool { return o == g })
+	}
 	if g.released != nil {
 		close(g.released)
 	}
@@ -377,39 +372,24 @@ func (l *Latches) dropLocked(g *Guard) {
 	l.mu.holders = l.mu.holders[:n]
 }
 
-// Release releases the guards' latches. It must be called once for each guard.
-func (l *Latches) Release(guards ...*Guard) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, g := range guards {
-		l.releaseLocked(g)
-	}
-}
-
-// releaseLocked releases a guard. If that gives an abandoned guard its turn, the guard is released, too.
-func (l *Latches) releaseLocked(g *Guard) {
-	for queue := []*Guard{g}; len(queue) > 0; queue = queue[1:] {
+// releaseLocked releases guards, each once. If that gives an abandoned guard its turn, that guard is released, too.
+func (l *Latches) releaseLocked(guards []*Guard) {
+	for queue := slices.Clip(guards); len(queue) > 0; queue = queue[1:] {
 		done := queue[0]
-		l.leaveLocked(done)
+		l.dropLocked(done)
 		for _, b := range done.blocks {
 			if b.waits--; b.waits > 0 {
 				continue
 			}
 			l.proceedLocked(b)
-			l.grantLocked(b)
+			l.holdLocked(b)
 			if b.gone {
 				queue = append(queue, b)
+			} else {
+				b.turn()
 			}
 		}
 		done.blocks = nil
-	}
-}
-
-func (l *Latches) leaveLocked(g *Guard) {
-	l.dropLocked(g)
-	l.leavePointsLocked(g, 0)
-	if g.long {
-		l.mu.spans = slices.DeleteFunc(l.mu.spans, func(o *Guard) bool { return o == g })
 	}
 }
 

@@ -24,7 +24,8 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err // a retry may have been answered already
 	}
-	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{})}
+	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{}),
+		alone: c.At != 0 || c.Term != 0 || c.Alone}
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -33,21 +34,13 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		c.e.releaseLane(l, 1)
 		return l.outcome(ctx, earlier)
 	}
-	if c.At != 0 || c.Term != 0 || c.Alone { // the write needs a log entry of its own
-		ctx := context.WithoutCancel(ctx)
-		w.alone = func() {
-			c.e.carryOut(ctx, l, &group{writes: []*write{w}, guards: []*Guard{w.guard},
-				users: 1}, func() {})
-		}
-	}
-	// Once the write has entered, a runner may evaluate it and set w.err at any moment.
+	// Once the write has entered, a group may evaluate it and set w.err at any moment.
 	if err := l.enter(w); err != nil {
-		w.err = err
-		l.end(w)
+		l.answer(err, w)
 		c.e.releaseLane(l, 1)
 		return nil, err
 	}
-	c.e.ensureRunner(ctx, l)
+	c.e.startGroups(context.WithoutCancel(ctx), l)
 	return l.outcome(ctx, w)
 }
 
@@ -68,52 +61,33 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 	return w.resp, w.err
 }
 
-// ensureRunner starts a runner for the lane if it needs one.
-func (e *Executor) ensureRunner(ctx context.Context, l *lane) {
-	if !l.claimRunner() {
-		return
+// startGroups starts the groups that the lane has ready and has room for.
+func (e *Executor) startGroups(ctx context.Context, l *lane) {
+	for g := l.take(); g != nil; g = l.take() {
+		e.runners.Add(1)
+		e.cfg.Wait.Go(func() {
+			defer e.runners.Done()
+			e.carryOut(ctx, l, g)
+		})
 	}
-	e.runners.Add(1)
-	e.cfg.Wait.Go(func() {
-		defer e.runners.Done()
-		ctx := context.WithoutCancel(ctx)
-		for g := l.take(); g != nil; g = l.take() {
-			if alone := g.writes[0].alone; alone != nil {
-				e.runners.Add(1)
-				e.cfg.Wait.Go(func() {
-					defer e.runners.Done()
-					alone()
-					e.ensureRunner(ctx, l)
-				})
-				continue
-			}
-			handedOver := false
-			e.carryOut(ctx, l, g, func() {
-				handedOver = true
-				l.handOver()
-				e.ensureRunner(ctx, l)
-			})
-			l.finish(g)
-			if handedOver {
-				e.ensureRunner(ctx, l)
-				return
-			}
-		}
-	})
 }
 
 // carryOut evaluates a group, proposes its writes, and reports the outcomes. The latches are held until the outcome of
-// the proposal is known (I5). carryOut calls proposing before the proposal.
-func (e *Executor) carryOut(ctx context.Context, l *lane, g *group, proposing func()) {
+// the proposal is known (I5). The next group is evaluated while this one is replicated.
+func (e *Executor) carryOut(ctx context.Context, l *lane, g *group) {
 	cmd, err := g.evaluate(ctx)
+	if !g.alone {
+		l.evaluating.Store(false)
+		e.startGroups(ctx, l)
+	}
 	if err == nil && cmd != nil {
-		proposing()
 		ended := e.newest.change(cmd.GetWrite().GetBatch())
 		err = e.cfg.Engine.Propose(ctx, l.id.id, cmd)
 		ended()
 	}
-	l.Release(g.guards...)
-	g.answer(l, err)
+	l.finish(g)
+	l.answer(err, g.writes...)
+	e.startGroups(ctx, l)
 	e.releaseLane(l, g.users)
 }
 
@@ -244,17 +218,6 @@ func (g *group) confirm(ctx context.Context) error {
 		return w.c.checkEpoch()
 	}
 	return nil
-}
-
-// answer reports the outcomes to the callers. err is the error of the whole group. It replaces every response that
-// rests on the state that the group read or wrote.
-func (g *group) answer(l *lane, err error) {
-	for _, w := range g.writes {
-		if err != nil && isAnswer(w.err) {
-			w.resp, w.err = nil, err
-		}
-		l.end(w)
-	}
 }
 
 // isAnswer reports whether the outcome of an evaluation rests on the stored state. That is so for every error that ends

@@ -29,7 +29,7 @@ func ofTxn() []Mutant {
 			Killers: []string{sizes, history, invariant},
 			Edits: []Edit{
 				{"txn.lane.enter",
-					"if w.alone == nil", "if MUTANT { w.guard.spans = nil }; if w.alone == nil"},
+					"if !w.alone", "if MUTANT { w.guard.spans = nil }; if !w.alone"},
 			},
 		},
 		{
