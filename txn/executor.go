@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,7 +129,8 @@ type Executor struct {
 
 	mu struct {
 		sync.Mutex
-		lanes map[laneID]*lane // only those in use
+		lanes   map[laneID]*lane
+		sweepAt int // the number of lanes at which the idle ones are removed
 	}
 }
 
@@ -226,12 +228,19 @@ func (c *command) timestamps(ctx context.Context, count int) (first proto.Timest
 	}
 }
 
+// idleLanes is how many lanes are kept for their next commands, besides one for each lane in use.
+const idleLanes = 64
+
 // lane returns a tenant's lane on a range. The caller must call releaseLane afterwards.
 func (e *Executor) lane(id laneID) *lane {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.mu.lanes[id]
 	if l == nil {
+		if len(e.mu.lanes) >= e.mu.sweepAt {
+			maps.DeleteFunc(e.mu.lanes, func(_ laneID, l *lane) bool { return l.users == 0 })
+			e.mu.sweepAt = 2*len(e.mu.lanes) + idleLanes
+		}
 		l = newLane(id, e.cfg.LatchWaitersMax, e.cfg.Wait)
 		e.mu.lanes[id] = l
 	}
@@ -242,9 +251,7 @@ func (e *Executor) lane(id laneID) *lane {
 func (e *Executor) releaseLane(l *lane, users int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if l.users -= users; l.users == 0 {
-		delete(e.mu.lanes, l.id)
-	}
+	l.users -= users
 }
 
 // command is one command in flight.

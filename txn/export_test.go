@@ -31,10 +31,15 @@ func CountComparisons(l *Latches) *int {
 func WaitingFor(g *Guard) int { return len(g.blocks) }
 
 // LanesInUse returns the number of lanes with commands in flight.
-func LanesInUse(e *Executor) int {
+func LanesInUse(e *Executor) (n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return len(e.mu.lanes)
+	for _, l := range e.mu.lanes {
+		if l.users != 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // NewLatches returns latches without an executor.
