@@ -185,7 +185,7 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 	if c.Newest != nil {
 		c.began = c.e.newest.now(c.Newest) // before begin: see newest
 	}
-	err := c.begin(ctx)
+	err := c.begin(ctx, c.Term)
 	if err == nil {
 		err = c.checkEpoch()
 	}
@@ -273,13 +273,18 @@ type command struct {
 	streams   map[string]*mvcc.Window // the windows of Streams, during the evaluation
 }
 
-// begin checks that this store leads the range, in the command's term if it has one.
-func (c *command) begin(ctx context.Context) (err error) {
-	c.at, err = c.e.cfg.Engine.Begin(ctx, c.Range)
-	if err == nil && c.Term != 0 && c.at.Term != c.Term {
-		err = c.notLeader()
+// begin checks that this store leads the range, in the given term unless that is 0, and renews c.at. A command begins
+// again in the same term after it has taken a view or a cached version: then the span there belongs to c.at.
+func (c *command) begin(ctx context.Context, term uint64) error {
+	at, err := c.e.cfg.Engine.Begin(ctx, c.Range)
+	if err != nil {
+		return err
 	}
-	return err
+	if term != 0 && at.Term != term {
+		return c.notLeader()
+	}
+	c.at = at
+	return nil
 }
 
 // notLeader returns the error that sends the caller to the range's leader.
@@ -318,7 +323,7 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 	var err error
 	if c.known = c.e.newest.find(c); c.known.At == 0 {
 		err = c.withView(ctx, evaluate)
-	} else if err = c.beginAgain(ctx); err == nil {
+	} else if err = c.begin(ctx, c.at.Term); err == nil {
 		err = evaluate(nil)
 	}
 	if err != nil {
@@ -345,7 +350,7 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 			err = fmt.Errorf("range %d: close a view: %w", c.Range, closeErr)
 		}
 	}()
-	if err := c.beginAgain(ctx); err != nil {
+	if err := c.begin(ctx, c.at.Term); err != nil {
 		return err
 	}
 	if c.Kind != mvcc.KindLatest { // a read of the newest state needs no safe point (I7)
@@ -356,19 +361,6 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 		c.at.past = state.GetPast()
 	}
 	return f(view)
-}
-
-// beginAgain calls Begin after the command has taken a view or a cached version, to ensure that the range's span there
-// belongs to this epoch and to the term in which the command began.
-func (c *command) beginAgain(ctx context.Context) error {
-	at, err := c.e.cfg.Engine.Begin(ctx, c.Range)
-	if err == nil && at.Term != c.at.Term {
-		err = c.notLeader()
-	}
-	if err == nil {
-		c.at = at
-	}
-	return err
 }
 
 // evaluate evaluates the command on r, which shows the range at c.at. window belongs to the stream or key that the

@@ -67,14 +67,15 @@ func newNewest(bytesMax int64) *newest {
 	return n
 }
 
-func (n *newest) changesOf(key []byte) *atomic.Uint64 {
-	return &n.changes[crc32.ChecksumIEEE(key)%newestCounters]
+// place returns the shard of a key and the counter of its changes.
+func (n *newest) place(key []byte) (*newestShard, *atomic.Uint64) {
+	hash := crc32.ChecksumIEEE(key)
+	return &n.shards[hash/newestCounters%newestShards], &n.changes[hash%newestCounters]
 }
 
-func (n *newest) now(key []byte) moment { return moment{n.changesOf(key).Load(), n.spans.Load()} }
-
-func (n *newest) shard(key []byte) *newestShard {
-	return &n.shards[crc32.ChecksumIEEE(key)/newestCounters%newestShards]
+func (n *newest) now(key []byte) moment {
+	_, changes := n.place(key)
+	return moment{changes.Load(), n.spans.Load()}
 }
 
 // find returns the newest version of the key that a Get reads, if it was read in this term of the range, and otherwise
@@ -83,7 +84,7 @@ func (n *newest) find(c *command) mvcc.Version {
 	if c.Newest == nil {
 		return mvcc.Version{}
 	}
-	s := n.shard(c.Newest)
+	s, _ := n.place(c.Newest)
 	s.mu.Lock()
 	e := s.byKey[string(c.Newest)]
 	s.mu.Unlock()
@@ -98,7 +99,7 @@ func (n *newest) find(c *command) mvcc.Version {
 // keep adds the version that a Get has read, unless the key may have changed since the Get began. If the cache is full,
 // it evicts any other versions.
 func (n *newest) keep(c *command, v mvcc.Version) {
-	s := n.shard(c.Newest)
+	s, _ := n.place(c.Newest)
 	size := len(c.Newest) + len(v.Stored) + newestOverhead
 	if uint32(c.began.key) != 0 || uint32(c.began.spans) != 0 || size > s.bytesMax/8 {
 		return
@@ -147,8 +148,8 @@ func (n *newest) change(batch []byte) (ended func()) {
 		case op.Kind == storage.OpDeleteRange:
 			begin(&n.spans)
 		default:
-			begin(n.changesOf(key))
-			s := n.shard(key)
+			s, changes := n.place(key)
+			begin(changes)
 			s.mu.Lock()
 			s.dropLocked(string(key))
 			s.mu.Unlock()

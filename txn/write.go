@@ -102,7 +102,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	c := g.writes[0].c // its state of the range (at) is used for the whole group
 	ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, evaluationMax)
 	defer cancel()
-	err := c.begin(ctx)
+	err := c.begin(ctx, c.Term)
 	if err != nil {
 		return nil, err
 	}
@@ -212,7 +212,7 @@ func (g *group) confirm(ctx context.Context) error {
 		if err := w.c.confirm(ctx); err != nil {
 			return err
 		}
-		if err := w.c.begin(ctx); err != nil {
+		if err := w.c.begin(ctx, w.c.Term); err != nil {
 			return err
 		}
 		return w.c.checkEpoch()
