@@ -7,6 +7,7 @@ import (
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore"
@@ -28,6 +29,21 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation,
 		at.FullDisks = st.FullDisks
 	}
 	return at, nil
+}
+
+// timestamps implements txn.Oracle. The batcher lets requests share round trips, so a node whose own oracle serves does
+// not need it.
+type timestamps struct {
+	own     tso.Fetch
+	batcher *tso.Batcher
+}
+
+// Timestamps implements txn.Oracle.
+func (t *timestamps) Timestamps(ctx context.Context, count int) (proto.Timestamp, error) {
+	if first, err := t.own(ctx, uint32(count)); err == nil {
+		return first, nil
+	}
+	return t.batcher.Timestamps(ctx, count)
 }
 
 func draw(b []byte) { _, _ = rand.Read(b) } // never fails

@@ -11,7 +11,8 @@
 //  1. Router finds the range's leader in the answers of the placement driver (placementClient.lookup).
 //  2. reach.Execute runs the command here, or sends it to the leader's rangesServer. If that node does not answer
 //     pings, conn.Invoke sends it through a third node.
-//  3. txn.Executor gets a timestamp: the batcher asks the placementServer of the node that leads the system range.
+//  3. txn.Executor gets a timestamp from this node's oracle if that serves. Otherwise the batcher asks the
+//     placementServer of the node that leads the system range.
 //  4. The executor evaluates the command and proposes the result through replication, its view of the raftstore.
 //
 // Beside that, each member sends heartbeats and carries out the steps in the answers (reporter), pings the others

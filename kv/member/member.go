@@ -89,7 +89,7 @@ type Member struct {
 
 	// Set by Assemble.
 	executor *txn.Executor
-	batcher  *tso.Batcher
+	stamps   timestamps
 	ranges   *rangesServer
 	server   *placementServer
 	router   *route.Router
@@ -128,6 +128,9 @@ func Open(cfg Config) (*Member, error) {
 	}
 	if cfg.Removed != nil {
 		p.removed = cfg.Removed
+	}
+	if cfg.Fetch == nil {
+		cfg.Fetch = func(f tso.Fetch) tso.Fetch { return f }
 	}
 	cfg.Wait = wait.Or(cfg.Wait)
 	l := &links{peers: p, dial: cfg.Connect, self: cfg.Address, wait: cfg.Wait, log: cfg.Logger}
@@ -168,11 +171,11 @@ func (m *Member) Assemble(
 	id := store.Identity
 	bc := tso.DefaultBatcherConfig()
 	bc.Wait = m.cfg.Wait
-	if m.batcher, err = tso.NewBatcher(bc); err != nil {
+	if m.stamps.batcher, err = tso.NewBatcher(bc); err != nil {
 		return err
 	}
 	ec := txn.DefaultConfig()
-	ec.Engine, ec.Oracle = replication{calls}, m.batcher
+	ec.Engine, ec.Oracle = replication{calls}, &m.stamps
 	ec.SealerFor, ec.Draw, ec.Wait = m.cfg.SealerFor, m.cfg.Draw, m.cfg.Wait
 	if m.cfg.History > 0 {
 		ec.History = m.cfg.History
@@ -230,15 +233,14 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 		links: m.links}
 	oc := m.cfg.Oracle
 	oc.EvenMs, oc.Logger, oc.Wait = m.cfg.EvenMs, m.cfg.Logger, m.cfg.Wait
-	oc.Confirm = func(ctx context.Context, term uint64) error {
-		return calls.Confirm(ctx, proto.SystemRange, term)
-	}
+	oc.Confirm = calls.Confirm
 	oc.Self = func() tso.Reading { return m.time.reading(id.NodeID) }
 	oc.Members = func() []proto.NodeID { return m.server.driver.Members() }
 	oc.HeardWithin = max(oc.HeardWithin, 3*m.cfg.HeartbeatInterval)
 	if m.server.oracle, err = tso.New(oc, oracleState{system}); err != nil {
 		return err
 	}
+	m.stamps.own = m.cfg.Fetch(m.server.oracle.Timestamps)
 	pc := m.cfg.Placement
 	pc.NodeID, pc.ClusterID, pc.Logger, pc.Wait = id.NodeID, id.ClusterID[:], m.cfg.Logger, m.cfg.Wait
 	pc.NowMs, pc.ClockOffsets = m.cfg.EvenMs, m.server.oracle.Offsets
@@ -251,11 +253,8 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 
 // Loops returns the functions that must run while the member is in use. Each returns nil when its context ends.
 func (m *Member) Loops() []func(context.Context) error {
-	fetch := tso.Fetch(m.client.timestamps)
-	if m.cfg.Fetch != nil {
-		fetch = m.cfg.Fetch(fetch)
-	}
-	answer := func(ctx context.Context) error { return m.batcher.Run(ctx, fetch) }
+	fetch := m.cfg.Fetch(m.client.timestamps)
+	answer := func(ctx context.Context) error { return m.stamps.batcher.Run(ctx, fetch) }
 	return []func(context.Context) error{answer, m.server.oracle.Run, m.server.driver.Run,
 		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run}
 }

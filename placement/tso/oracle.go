@@ -63,7 +63,7 @@ type Config struct {
 	Members func() []proto.NodeID
 	// Confirm returns nil if this node is known to have led the system range in this term at some moment after the call
 	// began. Otherwise Timestamps returns its error.
-	Confirm func(ctx context.Context, term uint64) error
+	Confirm func(ctx context.Context, system proto.RangeID, term uint64) error
 	// Logger: nil logs nothing.
 	Logger *slog.Logger
 	// Wait schedules the waits of requests for a higher bound, and of Run between its checks. Default wait.Real.
@@ -218,7 +218,7 @@ func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Time
 		}
 		if changed == nil {
 			// I5: if this node was paused, another one may have handed out later timestamps meanwhile.
-			if err := o.cfg.Confirm(ctx, term); err != nil {
+			if err := o.cfg.Confirm(ctx, proto.SystemRange, term); err != nil {
 				return 0, err
 			}
 			return first, nil

@@ -66,7 +66,7 @@ func testConfig(leading func(uint64) bool) Config {
 	cfg.EvenMs = func() int64 { return time.Now().UnixMilli() }
 	cfg.Self = func() Reading { return Reading{Node: 1, WallMs: time.Now().UnixMilli()} }
 	cfg.Members = func() []proto.NodeID { return []proto.NodeID{1} }
-	cfg.Confirm = func(_ context.Context, term uint64) error {
+	cfg.Confirm = func(_ context.Context, _ proto.RangeID, term uint64) error {
 		if !leading(term) {
 			return errNotLeader
 		}
