@@ -110,8 +110,7 @@ func (c *Client) attempt(ctx context.Context, op call, p *progress) (addr string
 		ctx = limited
 	}
 	if p.ownID && len(op.sent.GetRequestId().Id) == 0 {
-		now, _ := c.clock.nowMs() // after preferred, which may learn the time from Locate
-		id := newID(now)
+		id, _ := c.clock.newID() // after preferred, which may learn the time from Locate
 		op.sent.GetRequestId().Id = id[:]
 	}
 	var to peer.Peer
@@ -226,7 +225,7 @@ func (c *Client) judge(ctx context.Context, op call, addr string, err error, p *
 		fault.Sometimes("request-id-kept", p.ownID && p.unknown)
 		if p.ownID && !p.unknown && !outside.ClientId { // (I1)
 			fault.Reached("request-id-renewed")
-			id := newID(outside.NowMs)
+			id, _ := c.clock.newID()
 			op.sent.GetRequestId().Id = id[:]
 			v.again, v.reroute, p.hint = true, true, addr
 			p.tried[addr]--

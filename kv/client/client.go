@@ -132,9 +132,9 @@ type RequestID [16]byte
 // write fails with *rpcerr.RequestOutsideWindowError if its id is ten minutes old, or was made elsewhere by a wrong
 // clock.
 func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
-	now, known := c.clock.nowMs()
+	id, known := c.clock.newID()
 	if known {
-		return newID(now), nil
+		return RequestID(id), nil
 	}
 	req := &vipkvpb.LocateRequest{Limit: 1}
 	err := c.do(ctx, call{name: "make a request id",
@@ -146,8 +146,8 @@ func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
 	if err != nil {
 		return RequestID{}, err
 	}
-	now, _ = c.clock.nowMs()
-	return newID(now), nil
+	id, _ = c.clock.newID()
+	return RequestID(id), nil
 }
 
 // requestID returns the message for a caller's id. Without one the message is empty, and the first attempt fills it

@@ -34,16 +34,17 @@ func (c *clusterClock) answer(nowMs int64) {
 	c.mu.answered, c.mu.at = nowMs, c.machine()
 }
 
-// nowMs returns the estimate, in milliseconds since 1970. Until an answer has had the cluster's time, known is false
-// and the estimate is the machine's time.
-func (c *clusterClock) nowMs() (ms int64, known bool) {
+// newID makes a request id with the estimated time. Until an answer has had the cluster's time, known is false and the
+// id has the machine's time.
+func (c *clusterClock) newID() (id reqid.ID, known bool) {
+	_, _ = rand.Read(id[:]) // never fails
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.machine()
 	if c.mu.answered == 0 {
-		return now.UnixMilli(), false
+		return reqid.New(now.UnixMilli(), id), false
 	}
-	return c.mu.answered + now.Sub(c.mu.at).Milliseconds(), true
+	return reqid.New(c.mu.answered+now.Sub(c.mu.at).Milliseconds(), id), true
 }
 
 // writeAnswer is the answer to a write. Its version is a commit timestamp.
@@ -59,11 +60,4 @@ func (c *clusterClock) written(a writeAnswer) Written {
 		c.answer(proto.Timestamp(a.GetVersion()).Physical())
 	}
 	return Written{Version: a.GetVersion(), Duplicate: a.GetDuplicate()}
-}
-
-// newID makes a request id. issuedMs is the cluster's time in milliseconds since 1970.
-func newID(issuedMs int64) RequestID {
-	var random [reqid.Length]byte
-	_, _ = rand.Read(random[:]) // never fails
-	return RequestID(reqid.New(issuedMs, random))
 }

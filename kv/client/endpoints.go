@@ -201,18 +201,6 @@ func (p *pool) evictLocked() {
 func (p *pool) pick(first []string, tried map[string]int) (addr string, others bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	candidates := make([]string, 0, len(first)+len(p.seeds))
-	add := func(a string) {
-		if a != "" && !slices.Contains(candidates, a) && p.allowed(a) {
-			candidates = append(candidates, a)
-		}
-	}
-	for _, a := range first {
-		add(a)
-	}
-	for i := range p.seeds {
-		add(p.seeds[(p.mu.preferred+i)%len(p.seeds)])
-	}
 	now := p.world.Now()
 	avoided := func(a string) int {
 		if e := p.mu.endpoints[a]; e != nil && now.Before(e.avoid) {
@@ -220,10 +208,22 @@ func (p *pool) pick(first []string, tried map[string]int) (addr string, others b
 		}
 		return 0
 	}
-	best := slices.MinFunc(candidates, func(a, b string) int {
-		return cmp.Or(cmp.Compare(tried[a], tried[b]), cmp.Compare(avoided(a), avoided(b)))
-	})
-	return best, len(candidates) > 1
+	consider := func(a string) {
+		if a == addr || p.mu.endpoints[a] == nil && !p.allowed(a) {
+			return
+		}
+		others = addr != ""
+		if addr == "" || cmp.Or(tried[a]-tried[addr], avoided(a)-avoided(addr)) < 0 {
+			addr = a
+		}
+	}
+	for _, a := range first {
+		consider(a)
+	}
+	for i := range p.seeds {
+		consider(p.seeds[(p.mu.preferred+i)%len(p.seeds)])
+	}
+	return addr, others
 }
 
 // answered records whether addr gave an answer.
