@@ -78,12 +78,12 @@ func TestRules(t *testing.T) {
 		want[m] = Rule{roles: RoleTenant | RoleAdmin}
 	}
 	for _, m := range append(methods("vipkv.v1"), methods("vipkv.node.v1")...) {
-		if got := RuleOf(m); got != want[m] {
+		if got := Rules()[m]; got != want[m] {
 			t.Errorf("%s: %+v", m, got)
 		}
 	}
 	for m, rule := range want {
-		if got := RuleOf(m); got != rule || rule == (Rule{}) {
+		if got := Rules()[m]; got != rule || rule == (Rule{}) {
 			t.Errorf("%s: %+v, want %+v", m, got, rule)
 		}
 	}
@@ -115,7 +115,7 @@ func TestCheck(t *testing.T) {
 		{tenant, "/vipkv.v1.KV/Drop", "no such method"},
 		{admin, "/vipkv.node.v1.Ranges/Execute", "no such method"},
 	} {
-		err := RuleOf(c.method).Check(c.p, c.method)
+		err := Rules()[c.method].Check(c.p, c.method)
 		if c.want == "" {
 			if err != nil {
 				t.Errorf("%v %s: %v", c.p, c.method, err)

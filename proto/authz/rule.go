@@ -1,8 +1,6 @@
 package authz
 
 import (
-	"strings"
-
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 
@@ -19,52 +17,36 @@ type Rule struct {
 	roles   Role // the roles that may call it
 }
 
-// RuleOf returns the rule of a method on the port for clients, by its full name, such as "/vipkv.v1.KV/Get". Tenants
-// may call the services KV and Streams, administrators the service Admin, and both the service Pipe. All of their
-// methods write, except those with the option NO_SIDE_EFFECTS in the .proto file. A method that does not exist there
-// has the zero rule (I1).
-func RuleOf(method string) Rule {
-	slash := strings.LastIndexByte(method, '/')
-	if slash < 0 {
-		return Rule{}
-	}
-	var file protoreflect.FileDescriptor
-	role := RoleTenant
-	switch method[:slash] {
-	case "/vipkv.v1.KV":
-		file = vipkvpb.File_vipkv_v1_kv_proto
-	case "/vipkv.v1.Streams":
-		file = vipkvpb.File_vipkv_v1_streams_proto
-	case "/vipkv.v1.Pipe":
-		if method == vipkvpb.Pipe_Connect_FullMethodName {
-			return Rule{Writes: true, Carries: true, roles: RoleTenant | RoleAdmin}
-		}
-		return Rule{}
-	case "/vipkv.v1.Admin":
-		file, role = vipkvpb.File_vipkv_v1_admin_proto, RoleAdmin
-	default:
-		return ruleOfOthers(method)
-	}
-	m := file.Services().Get(0).Methods().ByName(protoreflect.Name(method[slash+1:]))
-	if m == nil {
-		return Rule{}
-	}
-	options, _ := m.Options().(*descriptorpb.MethodOptions)
-	writes := options.GetIdempotencyLevel() != descriptorpb.MethodOptions_NO_SIDE_EFFECTS
-	return Rule{Writes: writes, Manages: writes && role == RoleAdmin, roles: role}
-}
+// Rules returns the rules of the methods on the port for clients, by their full names, such as "/vipkv.v1.KV/Get".
+// Tenants may call the services KV and Streams, administrators the service Admin, and both the service Pipe. All of
+// their methods write, except those with the option NO_SIDE_EFFECTS in the .proto file. A method that does not exist
+// there has the zero rule (I1).
+func Rules() map[string]Rule {
+	const both = RoleTenant | RoleAdmin
+	rules := map[string]Rule{
+		vipkvpb.Pipe_Connect_FullMethodName: {Writes: true, Carries: true, roles: both},
 
-// ruleOfOthers returns the rule of a method that gRPC brings along.
-func ruleOfOthers(method string) Rule {
-	switch method {
-	case "/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/List",
-		"/grpc.health.v1.Health/Watch":
-		return Rule{Public: true}
-	case "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-		"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo":
-		return Rule{roles: RoleTenant | RoleAdmin}
+		"/grpc.health.v1.Health/Check": {Public: true},
+		"/grpc.health.v1.Health/List":  {Public: true},
+		"/grpc.health.v1.Health/Watch": {Public: true},
+
+		"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      {roles: both},
+		"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": {roles: both},
 	}
-	return Rule{}
+	add := func(file protoreflect.FileDescriptor, role Role) {
+		service := file.Services().Get(0)
+		for i := range service.Methods().Len() {
+			m := service.Methods().Get(i)
+			options, _ := m.Options().(*descriptorpb.MethodOptions)
+			writes := options.GetIdempotencyLevel() != descriptorpb.MethodOptions_NO_SIDE_EFFECTS
+			name := "/" + string(service.FullName()) + "/" + string(m.Name())
+			rules[name] = Rule{Writes: writes, Manages: writes && role == RoleAdmin, roles: role}
+		}
+	}
+	add(vipkvpb.File_vipkv_v1_kv_proto, RoleTenant)
+	add(vipkvpb.File_vipkv_v1_streams_proto, RoleTenant)
+	add(vipkvpb.File_vipkv_v1_admin_proto, RoleAdmin)
+	return rules
 }
 
 // Check returns a *DeniedError unless the principal may call the method of the rule.

@@ -15,14 +15,11 @@ type Answer struct {
 // releases the charge.
 func (a *Answer) wait() {
 	a.from.mu.Lock()
+	a.moved, a.from.mu.answers[a] = time.Now(), struct{}{}
 	ended := a.from.mu.closed
-	if !ended {
-		a.moved = time.Now()
-		a.from.mu.answers[a] = struct{}{}
-	}
 	a.from.mu.Unlock()
 	if ended {
-		a.release()
+		a.Gone()
 	}
 }
 
@@ -40,8 +37,6 @@ func (a *Answer) Gone() {
 	delete(a.from.mu.answers, a)
 	a.from.mu.Unlock()
 	if waits {
-		a.release()
+		a.pool.add(a.party, unsent, -a.bytes)
 	}
 }
-
-func (a *Answer) release() { a.pool.add(a.party, unsent, -a.bytes) }

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"maps"
 	"net"
 	"net/netip"
 	"sync"
@@ -170,11 +171,11 @@ func (c *Connection) Close() error {
 			by.pool.add(by.party, connections, -1)
 		}
 		c.mu.Lock()
-		answers := c.mu.answers
-		c.mu.answers, c.mu.closed = nil, true
+		answers := maps.Clone(c.mu.answers)
+		c.mu.closed = true
 		c.mu.Unlock()
 		for a := range answers {
-			a.release()
+			a.Gone()
 		}
 	})
 	return c.Conn.Close()

@@ -99,7 +99,8 @@ func DefaultConfig() Config {
 
 // Control admits calls and tracks the resources that they hold.
 type Control struct {
-	cfg Config
+	cfg   Config
+	rules map[string]authz.Rule // by method
 	// Each call is charged to one pool: tenants for calls with a tenant's credential, operators for all other roles, and
 	// strangers for calls without a credential and for credentials that are being looked up.
 	tenants, operators, strangers *pool
@@ -118,7 +119,7 @@ type Control struct {
 // New returns a Control with empty pools.
 func New(cfg Config) *Control {
 	cfg.Wait = wait.Or(cfg.Wait)
-	c := &Control{cfg: cfg,
+	c := &Control{cfg: cfg, rules: authz.Rules(), usage: newUsage(),
 		tenants: newPool(amounts{places: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
 			pipes: int64(min(cfg.ConnectionsMax, pipesMax))}),
@@ -134,7 +135,6 @@ func New(cfg Config) *Control {
 			Name: "vipkv_gateway_refusals_total",
 			Help: "Refused calls and connections, by resource; stalled: clients did not read answers.",
 		}, []string{"resource"})}
-	c.usage = newUsage(func() int64 { return time.Now().UnixMilli() })
 	c.mu.connections = map[*Connection]struct{}{}
 	c.mu.strangers = map[string][]*Connection{}
 	cfg.Registerer.MustRegister(c.latency, c.refused, c.gauge(received), c.gauge(unsent),
@@ -175,7 +175,7 @@ type Work func(context.Context, *Share) error
 // program can act on it, a typed detail of package rpcerr. The message of a refused call is never read.
 func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	began := time.Now()
-	s := &Share{control: c, call: call, Rule: authz.RuleOf(call.Method)}
+	s := &Share{control: c, call: call, Rule: c.rules[call.Method]}
 	defer func() {
 		if p := recover(); p != nil {
 			c.cfg.Logger.Error("a request panicked", "method", call.Method, "panic", p,
@@ -200,8 +200,8 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	if s.Rule.Manages {
 		c.audit(s, err)
 	}
-	if s.Principal.Role() == authz.RoleTenant && !s.Rule.Carries {
-		c.usage.add(s.Principal.Tenant(), s.receivedBytes, s.sentBytes)
+	if s.pool == c.tenants && !s.Rule.Carries {
+		c.usage.add(time.Now(), s.party.tenant, s.receivedBytes, s.sentBytes)
 	}
 	return err
 }

@@ -114,6 +114,9 @@ func (p *pool) room(by party, r resource) int64 {
 
 // add changes the amount that the party holds by n, without checking its share.
 func (p *pool) add(by party, r resource, n int64) {
+	if n == 0 {
+		return // without the lock: most calls release charges that they never made
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.addLocked(by, r, n)

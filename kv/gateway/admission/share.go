@@ -103,7 +103,7 @@ func (s *Share) takePlace(by owner) error {
 func (s *Share) end() {
 	if s.entered {
 		s.Received()
-		s.releaseExpected()
+		s.pool.add(s.party, unsent, -s.expected)
 		s.pool.add(s.party, s.place, -1)
 		s.entered = false
 	}
@@ -215,27 +215,21 @@ func (s *Share) Page(n int) (int, error) {
 	return n, s.Expect(n)
 }
 
-// releaseExpected releases the charge of Expect.
-func (s *Share) releaseExpected() {
-	s.pool.add(s.party, unsent, -s.expected)
-	s.expected = 0
-}
-
 // Answer charges an answer of n bytes. If the party's share does not allow it, the answer to a read is refused; the
 // answer to a write is always sent (I2).
 func (s *Share) Answer(n int) (*Answer, error) {
-	s.releaseExpected()
 	if s.unsized {
 		s.pool.read(s.party, n)
 		s.unsized = false
 	}
 	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, from: s.call.From}
-	switch {
+	switch more := a.bytes - s.expected; {
 	case s.Rule.Writes:
-		a.pool.add(a.party, unsent, a.bytes)
-	case !a.pool.take(a.party, unsent, a.bytes):
+		a.pool.add(a.party, unsent, more)
+	case !a.pool.take(a.party, unsent, more):
 		return nil, s.control.throttled(unsent)
 	}
+	s.expected = 0
 	a.wait()
 	s.sentBytes += n
 	return a, nil

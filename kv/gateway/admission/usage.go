@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -27,7 +28,6 @@ const (
 // one to two minutes. It implements prometheus.Collector. When an evicted tenant returns, its counters start at 0
 // again, which Prometheus treats as a restart.
 type usage struct {
-	nowMs                    func() int64
 	requests, received, sent *prometheus.Desc
 
 	mu      sync.Mutex
@@ -44,12 +44,12 @@ type use struct {
 	now, before uint64
 }
 
-func newUsage(nowMs func() int64) *usage {
+func newUsage() *usage {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("vipkv_tenant_"+name+"_total",
 			help+" Only the 20 largest tenants of the last minutes are shown.", []string{"tenant"}, nil)
 	}
-	return &usage{nowMs: nowMs, tenants: map[proto.TenantID]*use{},
+	return &usage{tenants: map[proto.TenantID]*use{},
 		requests: desc("requests", "Requests of a tenant to this node, by the tenant's number."),
 		received: desc("received_bytes", "Bytes of these requests."),
 		sent:     desc("sent_bytes", "Bytes of the answers."),
@@ -57,8 +57,8 @@ func newUsage(nowMs func() int64) *usage {
 }
 
 // add counts a request and its answer, in bytes.
-func (u *usage) add(t proto.TenantID, received, sent int) {
-	minute := u.nowMs() / minuteMs
+func (u *usage) add(now time.Time, t proto.TenantID, received, sent int) {
+	minute := now.UnixMilli() / minuteMs
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	one := u.tenants[t]
@@ -103,8 +103,8 @@ func (u *usage) forgetLocked(minute int64) {
 }
 
 // largest returns copies of the largest tenants, at most usageShown.
-func (u *usage) largest() []use {
-	minute := u.nowMs() / minuteMs
+func (u *usage) largest(now time.Time) []use {
+	minute := now.UnixMilli() / minuteMs
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	all := make([]use, 0, len(u.tenants))
@@ -127,7 +127,7 @@ func (u *usage) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (u *usage) Collect(out chan<- prometheus.Metric) {
-	for _, one := range u.largest() {
+	for _, one := range u.largest(time.Now()) {
 		id := strconv.FormatUint(uint64(one.tenant), 10)
 		for desc, n := range map[*prometheus.Desc]uint64{
 			u.requests: one.requests, u.received: one.received, u.sent: one.sent,
