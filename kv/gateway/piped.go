@@ -23,7 +23,7 @@ func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Respon
 	}
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		ctx = withPrincipal(ctx, s.Principal)
-		answer, err := method.Call(ctx, func(into any) error {
+		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			err := s.Receive(len(q.Request))
 			q.Taken()
 			if err != nil {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -379,7 +380,7 @@ func FuzzClient(f *testing.F) {
 		l := newLine()
 		l.opened(t.Context())
 		c := &call{done: make(chan struct{})}
-		l.begin(&vipkvpb.Call{Method: "x"}, c, nil)
+		l.begin(&vipkvpb.Call{Method: "x"}, c, new(peer.Peer))
 		l.take()
 		err := l.receive(in)
 		l.end(io.EOF)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -61,9 +62,20 @@ func (c *Conn) Invoke(
 ) error {
 	in, isMessage := request.(proto.Message)
 	out, isToo := response.(proto.Message)
-	if isMessage && isToo && ctx.Err() == nil && proto.Size(in) <= requestBytesMax {
-		if l := c.line(ctx, opts); l != nil {
-			if sent, err := l.invoke(ctx, method, in, out, opts); sent {
+	fits := isMessage && isToo && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
+	to := new(peer.Peer)
+	for _, o := range opts {
+		switch o := o.(type) {
+		case grpc.PeerCallOption:
+			to = o.PeerAddr
+		case grpc.StaticMethodCallOption: // generated clients add it
+		default:
+			fits = false
+		}
+	}
+	if fits {
+		if l := c.line(ctx); l != nil {
+			if sent, err := l.invoke(ctx, method, in, out, to); sent {
 				return err
 			}
 		}
@@ -73,14 +85,7 @@ func (c *Conn) Invoke(
 
 // line returns the pipe for a call, or nil if the call needs none or there is none yet. In that case it starts to open
 // one.
-func (c *Conn) line(ctx context.Context, opts []grpc.CallOption) *line {
-	for _, o := range opts {
-		switch o.(type) {
-		case grpc.PeerCallOption, grpc.StaticMethodCallOption: // generated clients add the latter
-		default:
-			return nil
-		}
-	}
+func (c *Conn) line(ctx context.Context) *line {
 	headers, _ := metadata.FromOutgoingContext(ctx)
 	credential := headers[credentialHeader]
 	if len(headers) != 1 || len(credential) != 1 {

@@ -144,9 +144,10 @@ func (l *line) end(err error) {
 	l.mu.calls, l.mu.queue = nil, nil
 }
 
-// invoke makes a call. sent is false if the pipe did not take it, so that it must go another way.
+// invoke makes a call, and stores the server in to. sent is false if the pipe did not take the call, so that it must go
+// another way.
 func (l *line) invoke(
-	ctx context.Context, method string, request, response proto.Message, opts []grpc.CallOption,
+	ctx context.Context, method string, request, response proto.Message, to *peer.Peer,
 ) (sent bool, err error) {
 	encoded, err := proto.Marshal(request)
 	if err != nil {
@@ -154,7 +155,7 @@ func (l *line) invoke(
 	}
 	out, c := &vipkvpb.Call{Method: method, Request: encoded}, &call{done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
-	if !l.begin(out, c, opts) {
+	if !l.begin(out, c, to) {
 		return false, nil
 	}
 	select {
@@ -164,7 +165,7 @@ func (l *line) invoke(
 		return true, status.FromContextError(ctx.Err()).Err()
 	}
 	if errors.Is(c.err, errNotSent) {
-		tell(opts, peer.Peer{})
+		*to = peer.Peer{}
 		return false, nil
 	}
 	if c.err != nil {
@@ -177,7 +178,7 @@ func (l *line) invoke(
 }
 
 // begin queues a call, and returns false if the pipe takes no more.
-func (l *line) begin(out *vipkvpb.Call, c *call, opts []grpc.CallOption) bool {
+func (l *line) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
 	l.mu.Lock()
 	if l.mu.state != open || len(l.mu.calls) >= callsMax {
 		l.mu.Unlock()
@@ -187,19 +188,10 @@ func (l *line) begin(out *vipkvpb.Call, c *call, opts []grpc.CallOption) bool {
 	out.Id = l.mu.last
 	l.mu.calls[out.Id] = c
 	l.mu.queue = append(l.mu.queue, out)
-	tell(opts, l.mu.peer)
+	*to = l.mu.peer
 	l.mu.Unlock()
 	wait.Signal(l.wake)
 	return true
-}
-
-// tell sets the server that got a call, for callers with the option grpc.Peer.
-func tell(opts []grpc.CallOption, to peer.Peer) {
-	for _, o := range opts {
-		if p, ok := o.(grpc.PeerCallOption); ok {
-			*p.PeerAddr = to
-		}
-	}
 }
 
 // abandon gives up a call. It stays in progress until the server has answered it.

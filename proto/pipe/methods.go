@@ -15,8 +15,8 @@ type Methods struct{ byName map[string]Method }
 
 // Method is a unary method of a service.
 type Method struct {
-	service any
-	handle  grpc.MethodHandler
+	Service any // the first argument of Handle
+	Handle  grpc.MethodHandler
 }
 
 // RegisterService implements grpc.ServiceRegistrar.
@@ -38,13 +38,6 @@ func (m *Methods) Find(name string) (Method, error) {
 	return found, nil
 }
 
-// Call calls the method. decode decodes the request into the message that it gets. i may be nil.
-func (m Method) Call(
-	ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor,
-) (any, error) {
-	return m.handle(m.service, ctx, decode, i)
-}
-
 // Handler returns a Handler that carries out the methods by way of i, without charges for memory.
 func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 	return func(ctx context.Context, r *Request) (Response, error) {
@@ -52,7 +45,7 @@ func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 		if err != nil {
 			return Response{}, err
 		}
-		answer, err := method.Call(ctx, func(into any) error {
+		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			defer r.Taken()
 			return proto.Unmarshal(r.Request, into.(proto.Message))
 		}, i)

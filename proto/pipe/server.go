@@ -37,15 +37,25 @@ const (
 // Request is a call that came on a pipe.
 type Request struct {
 	*vipkvpb.Call
-	taken func()
+	pipe      *served // nil after Taken
+	size      int     // of the request, which the handler may free
+	uncharged *int    // requests that began with this one and are not taken; guarded by pipe.mu
 }
 
 // Taken says that the handler has charged the request, or will not read it. The pipe reads no further calls before,
 // but does not wait for long: see chargeTime. Taken is idempotent, and called by the pipe when the handler returns.
 func (r *Request) Taken() {
-	if r.taken != nil {
-		r.taken()
-		r.taken = nil
+	p := r.pipe
+	if p == nil {
+		return
+	}
+	r.pipe = nil
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before := p.mu.late
+	p.mu.late -= r.size
+	if *r.uncharged--; *r.uncharged == 0 || before > lateBytes && p.mu.late <= lateBytes {
+		wait.Signal(p.room)
 	}
 }
 
@@ -175,15 +185,12 @@ func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 			p.cancel(c.Id)
 			continue
 		}
-		limited, err := p.begin(ctx, c)
+		r := &Request{Call: c, pipe: p, size: len(c.Request), uncharged: uncharged}
+		limited, err := p.begin(ctx, r)
 		if err != nil {
 			return err
 		}
-		size := len(c.Request)
-		p.charged(uncharged, 1, size)
-		p.server.workers.do(func() {
-			p.call(limited, &Request{c, func() { p.charged(uncharged, -1, -size) }})
-		})
+		p.server.workers.do(func() { p.call(limited, r) })
 	}
 	if p.hasRoom(uncharged, false) {
 		return nil
@@ -202,19 +209,6 @@ func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	return nil
 }
 
-// charged changes the number of calls without a charge, and the bytes of their requests.
-func (p *served) charged(calls *int, more, bytes int) {
-	p.mu.Lock()
-	before := p.mu.late
-	p.mu.late += bytes
-	*calls += more
-	room := *calls == 0 || before > lateBytes && p.mu.late <= lateBytes
-	p.mu.Unlock()
-	if room {
-		wait.Signal(p.room)
-	}
-}
-
 // hasRoom reports whether more calls may begin. late means that they do not wait any more for uncharged ones.
 func (p *served) hasRoom(uncharged *int, late bool) bool {
 	p.mu.Lock()
@@ -222,8 +216,8 @@ func (p *served) hasRoom(uncharged *int, late bool) bool {
 	return len(p.mu.queue) < aheadMax && (*uncharged == 0 || late && p.mu.late <= lateBytes)
 }
 
-// begin registers a call.
-func (p *served) begin(ctx context.Context, c *vipkvpb.Call) (context.Context, error) {
+// begin registers a call, as not charged yet.
+func (p *served) begin(ctx context.Context, c *Request) (context.Context, error) {
 	var cancel context.CancelFunc
 	if c.TimeoutMs > 0 {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
@@ -239,6 +233,8 @@ func (p *served) begin(ctx context.Context, c *vipkvpb.Call) (context.Context, e
 	}
 	p.mu.cancels[c.Id] = cancel
 	p.mu.used = true
+	p.mu.late += c.size
+	*c.uncharged++
 	p.calls.Add(1)
 	return ctx, nil
 }
