@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -50,7 +51,7 @@ func TestCommitIsNotRepeatedAfterASplit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = g.Commit(withPrincipal(t.Context(), p), &vipkvpb.CommitRequest{
+	_, err = g.Commit(context.WithValue(t.Context(), callerKey{}, &caller{principal: p}), &vipkvpb.CommitRequest{
 		Mutations: []*vipkvpb.Mutation{{Key: []byte("a")}, {Key: []byte("b")}}})
 	var unknown *rpcerr.AmbiguousError
 	if !errors.As(err, &unknown) || len(ids) != 1 {

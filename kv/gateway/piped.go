@@ -11,18 +11,16 @@ import (
 )
 
 // piped carries out a call that came on a pipe. It enters by Control.Do, like a unary one. Its request is in memory
-// already, charged to the pipe, until the call is charged for it.
+// already, charged to the pipe, until the call is charged for it. Its caller is that of the pipe; admission checks the
+// credential again.
 func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Response, err error) {
 	method, err := r.methods.Find(q.Method)
 	if err != nil {
 		return out, err
 	}
-	call, err := callOf(ctx, q.Method)
-	if err != nil {
-		return out, err
-	}
+	call := ctx.Value(callerKey{}).(*caller).Call
+	call.Method, call.Stream = q.Method, false
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		ctx = withPrincipal(ctx, s.Principal)
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			err := s.Receive(len(q.Request))
 			q.Taken()

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -16,7 +17,7 @@ func BenchmarkPut(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	ctx := withPrincipal(b.Context(), p)
+	ctx := context.WithValue(b.Context(), callerKey{}, &caller{principal: p})
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
 		req := &vipkvpb.PutRequest{Key: fmt.Appendf(nil, "%09d", n), Value: []byte("value")}

@@ -107,7 +107,7 @@ func (r *Registrar) do(
 	}
 	call.Stream = stream
 	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		ctx = withPrincipal(ctx, s.Principal)
+		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
 		w, err := newWire(ctx, ss, s, &r.shapes)
 		if err != nil {
 			return err
@@ -129,16 +129,20 @@ func callOf(ctx context.Context, method string) (admission.Call, error) {
 	return call, nil
 }
 
-type principalKey struct{}
-
-func withPrincipal(ctx context.Context, p authz.Principal) context.Context {
-	return context.WithValue(ctx, principalKey{}, p)
+// caller is in the context of an admitted call, and of the calls that it carries.
+type caller struct {
+	admission.Call
+	principal authz.Principal
 }
+
+type callerKey struct{}
 
 // principal returns the caller that admission has authenticated.
 func principal(ctx context.Context) authz.Principal {
-	p, _ := ctx.Value(principalKey{}).(authz.Principal)
-	return p
+	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
+		return c.principal
+	}
+	return authz.Principal{}
 }
 
 func bearer(ctx context.Context) string {
@@ -159,7 +163,7 @@ func Unary(c *admission.Control) grpc.UnaryServerInterceptor {
 		call := admission.Call{Method: info.FullMethod, Credential: bearer(ctx)}
 		err = c.Do(ctx, call, func(ctx context.Context, s *admission.Share) (err error) {
 			s.Request = req
-			resp, err = handle(withPrincipal(ctx, s.Principal), req)
+			resp, err = handle(context.WithValue(ctx, callerKey{}, &caller{call, s.Principal}), req)
 			return err
 		})
 		if err != nil {

@@ -62,11 +62,12 @@ func (w *wire) receiveOnly(into any) error {
 	if err != nil {
 		return err
 	}
-	return w.decode(encoded, into)
+	defer encoded.Free()
+	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
 func (w *wire) arriveOnly() (encoded mem.Buffer, err error) {
-	defer w.limit().Stop()
+	defer w.endAfter(admission.ReceiveTimeout, "the request did not arrive").Stop()
 	var header [headerLength]byte
 	if err := w.transport.ReadMessageHeader(header[:]); err != nil {
 		return nil, notReceived(err)
@@ -99,13 +100,14 @@ func (w *wire) RecvMsg(into any) error {
 	} else if err != nil {
 		return notReceived(err)
 	}
-	timer := w.limit()
+	timer := w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
 	encoded, err := w.arrive(header)
 	timer.Stop()
 	if err != nil {
 		return err
 	}
-	return w.decode(encoded, into)
+	defer encoded.Free()
+	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
 // headerLength is the length of the header of a message: a byte that tells whether the message is compressed, and
@@ -135,12 +137,6 @@ func (w *wire) arrive(header [headerLength]byte) (mem.Buffer, error) {
 	return data.MaterializeToBuffer(mem.DefaultBufferPool()), nil
 }
 
-// decode decodes a message, when it is its turn, and frees its encoded form.
-func (w *wire) decode(encoded mem.Buffer, into any) error {
-	defer encoded.Free()
-	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
-}
-
 // decode decodes a message that is charged to s, when it is its turn.
 func decode(
 	ctx context.Context, s *admission.Share, known *shapes, encoded []byte, into any,
@@ -163,11 +159,7 @@ func decode(
 	return nil
 }
 
-// limit returns a timer that ends the call after ReceiveTimeout, unless it is stopped.
-func (w *wire) limit() *time.Timer {
-	return w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
-}
-
+// endAfter returns a timer that ends the call after d, unless it is stopped.
 func (w *wire) endAfter(d time.Duration, why string) *time.Timer {
 	return time.AfterFunc(d, func() {
 		late := status.Newf(codes.DeadlineExceeded, "%s within %s", why, d)
