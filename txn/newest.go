@@ -136,11 +136,7 @@ func (n *newest) change(batch []byte) (ended func()) {
 		counters = append(counters, c)
 	}
 	b, _ := storage.Decode(batch) // replication refuses a malformed batch
-	for ops := b.Ops(); ; {
-		op, ok, _ := ops.Next()
-		if !ok {
-			break
-		}
+	for op := range b.Ops {
 		key, _, _ := keys.ParseData(op.Key)
 		_, space, _, _ := keys.ParseReplicated(key)
 		switch {

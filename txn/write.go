@@ -122,7 +122,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	if batch.Count() == 0 {
+	if batch.Len() == 0 {
 		return nil, g.confirm(ctx)
 	}
 	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant), Batch: batch.Bytes(), DeltaBytes: delta}
@@ -158,7 +158,7 @@ func (g *group) evaluateOn(
 			if err := overlay.Apply(res.Batch); err != nil {
 				return nil, 0, err
 			}
-		case batch.Count() == 0:
+		case batch.Len() == 0:
 			batch = res.Batch
 		default:
 			batch.Append(res.Batch)

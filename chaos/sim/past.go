@@ -57,29 +57,19 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 // It is no violation: reads at the safe point wait for it.
 func sets(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	version := keys.Version([]byte(key), ts)
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil || !ok {
-			return false
-		}
+	for op := range b.Ops {
 		if op.Kind == storage.OpSet && bytes.Equal(op.Key, version) {
 			return true
 		}
 	}
+	return false
 }
 
 // collecting returns the new states of the ranges from which b removes versions of plain keys.
 func collecting(b *storage.Batch) (states []*internalpb.RangeState, err error) {
 	byRange := map[proto.RangeID]*internalpb.RangeState{}
 	var removed [][]byte
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			break
-		}
+	for op := range b.Ops {
 		set := op.Kind == storage.OpSet
 		if id, kind, err := keys.ParseLocal(op.Key); err == nil && kind == keys.KindApplied && set {
 			state := &internalpb.RangeState{}

@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/vipkv/vipkv/proto"
@@ -82,8 +83,8 @@ func TestWalkReadsWhatIsNew(t *testing.T) {
 	if err != nil || !done || cmd == nil {
 		t.Fatalf("%v, %v, %v", cmd, done, err)
 	}
-	if batch, err := storage.Decode(cmd.Batch); err != nil || batch.Count() != 3 {
-		t.Errorf("%d versions go, %v", batch.Count(), err)
+	if batch, err := storage.Decode(cmd.Batch); err != nil || len(slices.Collect(batch.Ops)) != 3 {
+		t.Errorf("%d versions go, %v", len(slices.Collect(batch.Ops)), err)
 	}
 	if r.items > 100 {
 		t.Errorf("the walk read %d items of 50,003 for 3 that are new", r.items)

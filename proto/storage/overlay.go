@@ -36,11 +36,7 @@ var ErrRangeDelete = errors.New("an overlay does not support range deletes")
 // Apply adds a batch, which the overlay aliases. A batch may set only keys that do not exist yet. So a key that is set
 // and deleted again is left out of the result of Batch.
 func (o *Overlay) Apply(b *Batch) error {
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil || !ok {
-			return err
-		}
+	for op := range b.Ops {
 		before, changed := o.changes.Get(overlayChange{key: op.Key})
 		inBase := changed && before.inBase
 		switch op.Kind {
@@ -56,6 +52,7 @@ func (o *Overlay) Apply(b *Batch) error {
 			return ErrRangeDelete
 		}
 	}
+	return nil
 }
 
 // Batch returns all changes as one batch.

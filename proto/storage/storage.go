@@ -77,8 +77,7 @@ type Meta struct {
 // and in the log it is encoded as a sequence of: kind (1), varint length and bytes of the key, and, except for
 // OpDelete, varint length and bytes of the value.
 type Batch struct {
-	data  []byte
-	count int
+	data []byte
 }
 
 // Set writes a key.
@@ -98,75 +97,59 @@ func (b *Batch) add(kind OpKind, key, value []byte) {
 		b.data = binary.AppendUvarint(b.data, uint64(len(value)))
 		b.data = append(b.data, value...)
 	}
-	b.count++
 }
 
 // Append adds all of o's writes after b's.
 func (b *Batch) Append(o *Batch) {
 	b.data = append(b.data, o.data...)
-	b.count += o.count
 }
 
-// Count returns the number of writes.
-func (b *Batch) Count() int { return b.count }
-
-// Len returns the size of the encoded form in bytes.
+// Len returns the size of the encoded form in bytes: 0 if there are no writes.
 func (b *Batch) Len() int { return len(b.data) }
 
 // Bytes returns the encoded form. It aliases the batch.
 func (b *Batch) Bytes() []byte { return b.data }
 
 // Reset empties the batch and keeps its memory.
-func (b *Batch) Reset() { b.data, b.count = b.data[:0], 0 }
+func (b *Batch) Reset() { b.data = b.data[:0] }
 
 // Decode checks data and returns it as a batch, which aliases data.
-func Decode(data []byte) (Batch, error) {
-	b := Batch{data: data}
-	for r := b.Ops(); ; {
-		_, ok, err := r.Next()
-		if err != nil {
+func Decode(data []byte) (_ Batch, err error) {
+	for rest := data; len(rest) > 0; {
+		if _, rest, err = cutOp(rest); err != nil {
 			return Batch{}, err
 		}
-		if !ok {
-			return b, nil
+	}
+	return Batch{data}, nil
+}
+
+// Ops yields the writes in order. They alias the batch.
+func (b *Batch) Ops(yield func(Op) bool) {
+	for rest := b.data; len(rest) > 0; {
+		var op Op
+		op, rest, _ = cutOp(rest) // a Batch is well-formed: add has written it, or Decode has checked it
+		if !yield(op) {
+			return
 		}
-		b.count++
 	}
 }
 
-// Ops returns a reader at the first write.
-func (b *Batch) Ops() OpReader { return OpReader{rest: b.data} }
-
-// OpReader walks the writes of a batch.
-type OpReader struct{ rest []byte }
-
-// Next returns the next write, which aliases the batch; ok is false at the end.
-func (r *OpReader) Next() (op Op, ok bool, err error) {
-	if len(r.rest) == 0 {
-		return Op{}, false, nil
-	}
-	op.Kind = OpKind(r.rest[0])
+// cutOp decodes the first write in data, which is not empty.
+func cutOp(data []byte) (op Op, rest []byte, err error) {
+	op.Kind, rest = OpKind(data[0]), data[1:]
 	if op.Kind < OpSet || op.Kind > OpDeleteRange {
-		return Op{}, false, fmt.Errorf("batch: unknown kind %d", op.Kind)
+		return Op{}, nil, fmt.Errorf("batch: unknown kind %d", op.Kind)
 	}
-	r.rest = r.rest[1:]
-	if op.Key, err = r.field(); err != nil {
-		return Op{}, false, err
-	}
-	if op.Kind != OpDelete {
-		if op.Value, err = r.field(); err != nil {
-			return Op{}, false, err
+	for _, field := range [...]*[]byte{&op.Key, &op.Value} {
+		n, w := binary.Uvarint(rest)
+		if w <= 0 || n > uint64(len(rest)-w) {
+			return Op{}, nil, errors.New("batch: truncated")
+		}
+		end := w + int(n)
+		*field, rest = rest[w:end:end], rest[end:]
+		if op.Kind == OpDelete {
+			break // it has no value
 		}
 	}
-	return op, true, nil
-}
-
-func (r *OpReader) field() ([]byte, error) {
-	n, w := binary.Uvarint(r.rest)
-	if w <= 0 || n > uint64(len(r.rest)-w) {
-		return nil, errors.New("batch: truncated")
-	}
-	f := r.rest[w : w+int(n) : w+int(n)]
-	r.rest = r.rest[w+int(n):]
-	return f, nil
+	return op, rest, nil
 }

@@ -24,7 +24,7 @@ func BenchmarkCommitSync(b *testing.B) {
 			var batch storage.Batch
 			for i := 0; b.Loop(); i++ {
 				batch.Set(keys.LogEntry(1, uint64(i)), value)
-				if batch.Count() < group {
+				if (i+1)%group != 0 {
 					continue
 				}
 				if err := e.Commit(&batch, true); err != nil {

@@ -69,21 +69,14 @@ func planIngest(ctx context.Context, fs FS, in Ingest, read bool) (plan, error) 
 // planLocal splits in.Local at the excised span into one run for each side. One table with both sides would overlap the
 // other ingested tables, which Pebble refuses.
 func planLocal(in Ingest) ([]localRun, error) {
-	if in.Local == nil || in.Local.Count() == 0 {
+	if in.Local == nil || in.Local.Len() == 0 {
 		return nil, nil
 	}
 	if err := checkBatch(in.Local); err != nil {
 		return nil, fmt.Errorf("%w: local: %w", ErrBadIngest, err)
 	}
 	var below, above storage.Batch
-	for r := in.Local.Ops(); ; {
-		op, ok, err := r.Next()
-		if err != nil {
-			return nil, fmt.Errorf("%w: local: %w", ErrBadIngest, err)
-		}
-		if !ok {
-			break
-		}
+	for op := range in.Local.Ops {
 		end := op.Key // the last key of the operation; exclusive for OpDeleteRange
 		if op.Kind == storage.OpDeleteRange {
 			end = op.Value
@@ -111,7 +104,7 @@ func planLocal(in Ingest) ([]localRun, error) {
 	}
 	var runs []localRun
 	for _, b := range []*storage.Batch{&below, &above} {
-		if b.Count() > 0 {
+		if b.Len() > 0 {
 			runs = append(runs, flatten(b))
 		}
 	}
@@ -123,11 +116,7 @@ func planLocal(in Ingest) ([]localRun, error) {
 // ones.
 func flatten(b *storage.Batch) localRun {
 	var run localRun
-	for r := b.Ops(); ; {
-		op, ok, err := r.Next()
-		if err != nil || !ok { // b was built by Set, Delete and DeleteRange
-			break
-		}
+	for op := range b.Ops {
 		switch op.Kind {
 		case storage.OpSet:
 			run.items = append(run.items, item{op.Key, append([]byte{}, op.Value...)})

@@ -178,7 +178,7 @@ func (e *memEngine) Commit(b *storage.Batch, sync bool) error {
 // stepLocked writes one step. If sync is set, it makes this step and all earlier ones durable.
 func (e *memEngine) stepLocked(b *storage.Batch, sync bool) error {
 	d := e.disk
-	if b.Count() > 0 {
+	if b.Len() > 0 {
 		if err := d.writeLocked(b); err != nil {
 			return e.failLocked(err)
 		}
@@ -243,11 +243,7 @@ func (d *MemDisk) injectedLocked() error {
 }
 
 func applyBatch(t *btree.BTreeG[item], b *storage.Batch) error {
-	for r := b.Ops(); ; {
-		op, ok, err := r.Next()
-		if err != nil || !ok {
-			return err
-		}
+	for op := range b.Ops {
 		switch op.Kind {
 		case storage.OpSet:
 			t.ReplaceOrInsert(item{op.Key, op.Value})
@@ -257,6 +253,7 @@ func applyBatch(t *btree.BTreeG[item], b *storage.Batch) error {
 			deleteSpan(t, Span{op.Key, op.Value})
 		}
 	}
+	return nil
 }
 
 func deleteSpan(t *btree.BTreeG[item], s Span) {

@@ -79,7 +79,7 @@ func (l *memLog) checkpoint(t *btree.BTreeG[item]) error {
 	l.base = nil
 	var block storage.Batch
 	flush := func() {
-		if block.Count() > 0 {
+		if block.Len() > 0 {
 			l.base = append(l.base, newFrame(0, block.Bytes()))
 			block.Reset()
 		}

@@ -252,12 +252,9 @@ func (e *pebbleEngine) guard(f func() error) error {
 
 // encode returns b as a Pebble batch.
 func (e *pebbleEngine) encode(b *storage.Batch) (*pebble.Batch, error) {
-	pb := e.db.NewBatchWithSize(b.Len() + 16*b.Count() + 16)
-	for r := b.Ops(); ; {
-		op, ok, err := r.Next()
-		if err != nil || !ok {
-			return pb, err
-		}
+	pb := e.db.NewBatchWithSize(b.Len() + 32) // the same encoding, after a header
+	for op := range b.Ops {
+		var err error
 		switch op.Kind {
 		case storage.OpSet:
 			err = pb.Set(op.Key, op.Value, nil)
@@ -272,6 +269,7 @@ func (e *pebbleEngine) encode(b *storage.Batch) (*pebble.Batch, error) {
 			return nil, err
 		}
 	}
+	return pb, nil
 }
 
 func (e *pebbleEngine) apply(pb *pebble.Batch, sync bool) error {
@@ -417,11 +415,7 @@ func (e *pebbleEngine) settle() bool {
 
 // checkBatch returns an error if a key does not have the form of package keys. Such a key would have no defined order.
 func checkBatch(b *storage.Batch) error {
-	for r := b.Ops(); ; {
-		op, ok, err := r.Next()
-		if err != nil || !ok {
-			return err
-		}
+	for op := range b.Ops {
 		if err := validateKey(op.Key); err != nil {
 			return err
 		}
@@ -431,6 +425,7 @@ func checkBatch(b *storage.Batch) error {
 			}
 		}
 	}
+	return nil
 }
 
 // localTablePrefix begins the names of the temporary tables for Ingest.Local. A crash may leave such a table behind.

@@ -205,11 +205,7 @@ func (r *replica) removesNext(number uint64) bool { return number == r.state.Pas
 // checkDeletes returns an error unless all operations in b are deletes in the range's span.
 func (r *replica) checkDeletes(b *storage.Batch) error {
 	lower, upper := keys.DataSpan(r.state.Desc.Start, r.state.Desc.End)
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil || !ok {
-			return err
-		}
+	for op := range b.Ops {
 		end := op.Key
 		if op.Kind == storage.OpDeleteRange {
 			end = op.Value
@@ -220,16 +216,13 @@ func (r *replica) checkDeletes(b *storage.Batch) error {
 			return errors.New("garbage collection deletes in the range's span only")
 		}
 	}
+	return nil
 }
 
 // checkOps returns an error unless all keys in b belong to the tenant and lie in the range's span.
 func (r *replica) checkOps(b *storage.Batch, tenant uint32) error {
 	d := r.state.Desc
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil || !ok {
-			return err
-		}
+	for op := range b.Ops {
 		key, _, err := keys.ParseData(op.Key)
 		if err != nil {
 			return err
@@ -251,6 +244,7 @@ func (r *replica) checkOps(b *storage.Batch, tenant uint32) error {
 			return fmt.Errorf("a deleted span ends outside the range or the tenant")
 		}
 	}
+	return nil
 }
 
 func pad4(b []byte) []byte {

@@ -349,12 +349,7 @@ func (s *testStore) writeTable(id uint64, rows *storage.Batch) []string {
 	f, err := engine.CreateFile(s.fs, path)
 	s.must(err)
 	t := engine.NewTableWriter(f)
-	for ops := rows.Ops(); ; {
-		op, ok, err := ops.Next()
-		s.must(err)
-		if !ok {
-			break
-		}
+	for op := range rows.Ops {
 		s.must(t.Set(op.Key, op.Value))
 	}
 	_, err = t.Finish()

@@ -146,11 +146,7 @@ func (c *cluster) eval(n int, ts proto.Timestamp, req *mvcc.Request) (*mvcc.Resp
 func (c *cluster) apply(n int, res *mvcc.Result) error {
 	start, end := c.span(n)
 	lower, upper := keys.DataSpan(start, end)
-	for ops := res.Batch.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil || !ok {
-			break
-		}
+	for op := range res.Batch.Ops {
 		if keys.Compare(op.Key, lower) < 0 || keys.Compare(op.Key, upper) >= 0 ||
 			(op.Kind == storage.OpDeleteRange && keys.Compare(op.Value, upper) > 0) {
 			return fmt.Errorf("the batch writes %x outside of its range", op.Key)

@@ -47,14 +47,7 @@ func dump(t *testing.T, req *mvcc.Request) string {
 func showBatch(t *testing.T, res *mvcc.Result) string {
 	t.Helper()
 	var out strings.Builder
-	for ops := res.Batch.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !ok {
-			return out.String()
-		}
+	for op := range res.Batch.Ops {
 		value := op.Value
 		if i := bytes.IndexByte(value, '<'); i >= 0 && bytes.HasSuffix(value, []byte{'>'}) {
 			fmt.Fprintf(&out, "%x = %x %s\n", op.Key, value[:i], value[i:])
@@ -62,6 +55,7 @@ func showBatch(t *testing.T, res *mvcc.Result) string {
 			fmt.Fprintf(&out, "%x = %x\n", op.Key, value)
 		}
 	}
+	return out.String()
 }
 
 // TestFormat pins the bytes of every stored value. If it fails, existing stores can no longer be read.

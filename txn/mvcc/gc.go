@@ -120,7 +120,7 @@ func (w *Walk) begin(state *internalpb.RangeState) {
 
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
 func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCommand {
-	if s.batch.Count() == 0 && !(done && (s.changed || s.looked >= recordFrom)) {
+	if s.batch.Len() == 0 && !(done && (s.changed || s.looked >= recordFrom)) {
 		return nil
 	}
 	s.changed = true

@@ -260,11 +260,7 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 // of the command's tenant.
 func inside(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) error {
 	lower, upper := keys.DataSpan(d.Start, d.End)
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil || !ok {
-			return err
-		}
+	for op := range b.Ops {
 		key, _, err := keys.ParseData(op.Key)
 		if err != nil {
 			return err
@@ -274,6 +270,7 @@ func inside(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) error {
 			return rpcerr.Integrity("a batch writes outside of its range or tenant")
 		}
 	}
+	return nil
 }
 
 // NoTransactions is a txn.Config.Recover for tests without transactions over several ranges.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -35,7 +36,7 @@ func (r *overlayRun) write(t *rapid.T) {
 	b := &storage.Batch{}
 	key := drawEngineKey(t)
 	if _, err := r.want.NewView().Get(key); errors.Is(err, storage.ErrNotFound) {
-		b.Set(key, []byte{byte(r.all.Count())})
+		b.Set(key, []byte{byte(len(slices.Collect(r.all.Ops)))})
 	} else {
 		b.Delete(key)
 	}

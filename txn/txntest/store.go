@@ -2,7 +2,6 @@ package txntest
 
 import (
 	"bytes"
-	"fmt"
 	"sync"
 
 	"github.com/google/btree"
@@ -34,14 +33,7 @@ func NewStore() *Store {
 func (s *Store) Apply(b *storage.Batch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ops := b.Ops(); ; {
-		op, ok, err := ops.Next()
-		if err != nil {
-			return fmt.Errorf("apply a batch: %w", err)
-		}
-		if !ok {
-			return nil
-		}
+	for op := range b.Ops {
 		switch op.Kind {
 		case storage.OpSet:
 			s.mu.tree.ReplaceOrInsert(item{bytes.Clone(op.Key), bytes.Clone(op.Value)})
@@ -51,6 +43,7 @@ func (s *Store) Apply(b *storage.Batch) error {
 			s.deleteRangeLocked(op.Key, op.Value)
 		}
 	}
+	return nil
 }
 
 func (s *Store) deleteRangeLocked(lower, upper []byte) {

@@ -22,14 +22,7 @@ func (m Model) find(key []byte) (int, bool) {
 // Apply returns the model after b. It does not change m.
 func (m Model) Apply(b *storage.Batch) Model {
 	m = slices.Clone(m)
-	for r := b.Ops(); ; {
-		op, ok, err := r.Next()
-		if err != nil {
-			panic(err)
-		}
-		if !ok {
-			return m
-		}
+	for op := range b.Ops {
 		i, found := m.find(op.Key)
 		switch op.Kind {
 		case storage.OpSet:
@@ -49,6 +42,7 @@ func (m Model) Apply(b *storage.Batch) Model {
 			}
 		}
 	}
+	return m
 }
 
 // Range returns the part of m in [lower, upper). nil means no bound.
