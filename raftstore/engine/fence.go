@@ -34,10 +34,13 @@ func (f *fence) Unwrap() vfs.FS { return f.FS }
 
 func (f *fence) frozen() bool { return f.fail.get() != nil }
 
-// done records the error of an operation that changes the disk. It always returns nil.
-func (f *fence) done(err error) error {
-	if err != nil {
-		f.fail.set(err)
+// change runs an operation that changes the disk, unless the disk is frozen, and records its error. It always returns
+// nil.
+func (f *fence) change(op func() error) error {
+	if f.fail.get() == nil {
+		if err := op(); err != nil {
+			f.fail.set(err)
+		}
 	}
 	return nil
 }
@@ -104,10 +107,9 @@ func (f *fence) Link(oldname, newname string) error {
 }
 
 func (f *fence) Rename(oldname, newname string) error {
-	if f.frozen() {
-		return nil
-	}
-	return f.done(f.ballast.retry(func() error { return f.FS.Rename(oldname, newname) }))
+	return f.change(func() error {
+		return f.ballast.retry(func() error { return f.FS.Rename(oldname, newname) })
+	})
 }
 
 // Remove returns its error to Pebble and does not record it: an obsolete file does no harm.
@@ -126,10 +128,9 @@ func (f *fence) RemoveAll(name string) error {
 }
 
 func (f *fence) MkdirAll(dir string, perm os.FileMode) error {
-	if f.frozen() {
-		return nil
-	}
-	return f.done(f.ballast.retry(func() error { return f.FS.MkdirAll(dir, perm) }))
+	return f.change(func() error {
+		return f.ballast.retry(func() error { return f.FS.MkdirAll(dir, perm) })
+	})
 }
 
 // fencedFile is a file or directory on the real disk.
@@ -139,27 +140,21 @@ type fencedFile struct {
 }
 
 func (f *fencedFile) Write(p []byte) (int, error) {
-	if !f.fence.frozen() {
-		n := 0
-		err := f.fence.ballast.retry(func() error {
-			m, err := f.File.Write(p[n:])
-			n += m
-			return err
-		})
-		return len(p), f.fence.done(err)
+	rest := p
+	write := func() error {
+		n, err := f.File.Write(rest)
+		rest = rest[n:]
+		return err
 	}
-	return len(p), nil
+	return len(p), f.fence.change(func() error { return f.fence.ballast.retry(write) })
 }
 
 func (f *fencedFile) WriteAt(p []byte, off int64) (int, error) {
-	if !f.fence.frozen() {
-		err := f.fence.ballast.retry(func() error {
-			_, err := f.File.WriteAt(p, off)
-			return err
-		})
-		return len(p), f.fence.done(err)
+	write := func() error {
+		_, err := f.File.WriteAt(p, off)
+		return err
 	}
-	return len(p), nil
+	return len(p), f.fence.change(func() error { return f.fence.ballast.retry(write) })
 }
 
 // Preallocate returns its error to Pebble and does not record it: it is only a hint.
@@ -170,19 +165,9 @@ func (f *fencedFile) Preallocate(off, length int64) error {
 	return f.File.Preallocate(off, length)
 }
 
-func (f *fencedFile) Sync() error {
-	if f.fence.frozen() {
-		return nil
-	}
-	return f.fence.done(f.File.Sync())
-}
+func (f *fencedFile) Sync() error { return f.fence.change(f.File.Sync) }
 
-func (f *fencedFile) SyncData() error {
-	if f.fence.frozen() {
-		return nil
-	}
-	return f.fence.done(f.File.SyncData())
-}
+func (f *fencedFile) SyncData() error { return f.fence.change(f.File.SyncData) }
 
 func (f *fencedFile) SyncTo(length int64) (bool, error) {
 	if f.fence.frozen() {
@@ -190,12 +175,16 @@ func (f *fencedFile) SyncTo(length int64) (bool, error) {
 	}
 	full, err := f.File.SyncTo(length)
 	if err != nil {
-		return true, f.fence.done(err)
+		f.fence.fail.set(err)
 	}
-	return full, nil
+	return full || err != nil, nil
 }
 
-func (f *fencedFile) Close() error { return f.fence.done(f.File.Close()) }
+// Close frees the file also on a frozen disk.
+func (f *fencedFile) Close() error {
+	err := f.File.Close()
+	return f.fence.change(func() error { return err })
+}
 
 // voidFile is the result of creating a file on a frozen disk.
 type voidFile struct{ vfs.File }

@@ -9,10 +9,6 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-func iterOptions(o storage.IterOptions) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: o.Lower, UpperBound: o.Upper, PointKeyFilters: timeFilter(o)}
-}
-
 // pebbleIter is a storage.Iter. Each move also reads the value. So a block that cannot be read ends the iteration, and
 // never looks like an empty value.
 type pebbleIter struct {
@@ -20,13 +16,8 @@ type pebbleIter struct {
 	valid bool
 	value []byte
 	err   error
-	// seeks is true if the upper bound has a suffix. Pebble's NextPrefix does not support that, so NextPrefix seeks.
-	seeks bool
-	seek  []byte // memory for the key of such a seek
-}
-
-func newPebbleIter(it *pebble.Iterator, o storage.IterOptions) *pebbleIter {
-	return &pebbleIter{it: it, seeks: keys.Split(o.Upper) != len(o.Upper)}
+	upper []byte // the upper bound
+	seek  []byte // memory for the key that NextPrefix seeks
 }
 
 // at completes a move: it reads the value of the item to which Pebble's iterator has moved.
@@ -51,7 +42,7 @@ func (i *pebbleIter) NextPrefix() bool {
 	if !i.valid {
 		return false
 	}
-	if i.seeks {
+	if keys.Split(i.upper) != len(i.upper) { // Pebble's NextPrefix refuses a bound with a suffix
 		k := i.it.Key()
 		i.seek = immediateSuccessor(i.seek[:0], k[:keys.Split(k)])
 		return i.SeekGE(i.seek)
@@ -145,7 +136,7 @@ func (v *pebbleView) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	if err != nil {
 		return nil, classify(err)
 	}
-	return newPebbleIter(it, o), nil
+	return &pebbleIter{it: it, upper: o.Upper}, nil
 }
 
 // Close implements storage.View. It also works on a failed engine. A second call does nothing.

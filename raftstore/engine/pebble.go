@@ -321,7 +321,7 @@ func (e *pebbleEngine) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	if err != nil {
 		return nil, classify(err)
 	}
-	return newPebbleIter(it, o), nil
+	return &pebbleIter{it: it, upper: o.Upper}, nil
 }
 
 func (e *pebbleEngine) Compact(ctx context.Context, s Span) error {

@@ -42,10 +42,12 @@ func (timeMapper) MapRangeKeys(sstable.Span) (sstable.BlockInterval, error) {
 // clampTime limits ts, so that ts+1, the exclusive upper bound of an interval, does not overflow.
 func clampTime(ts uint64) uint64 { return min(ts, math.MaxUint64-1) }
 
-func timeFilter(o storage.IterOptions) []pebble.BlockPropertyFilter {
-	if o.MaxTS == 0 {
-		return nil
+// iterOptions translates the options for Pebble. The timestamps become a filter on timeProperty.
+func iterOptions(o storage.IterOptions) *pebble.IterOptions {
+	p := &pebble.IterOptions{LowerBound: o.Lower, UpperBound: o.Upper}
+	if o.MaxTS != 0 {
+		f := sstable.NewBlockIntervalFilter(timeProperty, clampTime(o.MinTS), clampTime(o.MaxTS)+1, nil)
+		p.PointKeyFilters = []pebble.BlockPropertyFilter{f}
 	}
-	f := sstable.NewBlockIntervalFilter(timeProperty, clampTime(o.MinTS), clampTime(o.MaxTS)+1, nil)
-	return []pebble.BlockPropertyFilter{f}
+	return p
 }
