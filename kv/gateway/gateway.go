@@ -76,7 +76,10 @@ func execute[Answer gproto.Message](
 			id := reqid.New(cmp.Or(now, g.cfg.NowMs()), random)
 			*cmd.RequestID = &vipkvpb.RequestId{Id: id[:]}
 		}
-		resp, err := g.send(ctx, cmd)
+		resp, err := g.cfg.Router.Send(ctx, cmd)
+		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrApart) {
+			resp, err = g.commitApart(ctx, commit, err)
+		}
 		var outside *rpcerr.RequestOutsideWindowError
 		if !makes || made == idsMax || !errors.As(err, &outside) || outside.ClientId {
 			return mvcc.AnswerOf[Answer](resp), err
@@ -86,16 +89,13 @@ func execute[Answer gproto.Message](
 	}
 }
 
-// send sends a command to its range, or to several ranges if it is a Commit with keys there.
-func (g *Gateway) send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
-	resp, err := g.cfg.Router.Send(ctx, cmd)
-	commit, ok := cmd.Message.(*vipkvpb.CommitRequest)
-	if !ok || !errors.Is(err, mvcc.ErrApart) {
-		return resp, err
-	}
-	answer, refusal := g.cfg.Commits.Commit(ctx, cmd.Tenant, commit)
+// commitApart carries out a Commit with keys in several ranges. apart is the router's error that says so.
+func (g *Gateway) commitApart(
+	ctx context.Context, commit *vipkvpb.CommitRequest, apart error,
+) (*mvcc.Response, error) {
+	answer, refusal := g.cfg.Commits.Commit(ctx, principal(ctx).Tenant(), commit)
 	var unknown *rpcerr.AmbiguousError // an attempt before the range was split
-	if refusal != nil && errors.As(err, &unknown) && !rpcerr.Settles(refusal, commit) {
+	if refusal != nil && errors.As(apart, &unknown) && !rpcerr.Settles(refusal, commit) {
 		refusal = fmt.Errorf("%w: %v", unknown, refusal)
 	}
 	return &mvcc.Response{Message: answer}, refusal
