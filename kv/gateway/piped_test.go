@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,8 +21,10 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // rawPipe is a pipe without the client's code.
@@ -186,7 +189,10 @@ func TestPipesThatNobodyReads(t *testing.T) {
 // A message on a pipe was refused when its tenant had used up its share of the node's memory. That ended the pipe, and
 // cancelled all calls on it. Without a pipe such a refusal concerns one call.
 func TestFullShareDoesNotEndPipes(t *testing.T) {
-	s := serve(t)
+	w := &sleeper{}
+	s := serveWith(t, func(c *admission.Config) {
+		c.RequestsMax, c.DeadlineMax, c.Wait = 4096, time.Minute, w
+	})
 	s.kv.read = make(chan uint32)
 	p := s.pipe(s.dial(), "tenant1")
 	p.send(1, vipkvpb.KV_Scan_FullMethodName, &vipkvpb.ScanRequest{})
@@ -195,11 +201,9 @@ func TestFullShareDoesNotEndPipes(t *testing.T) {
 	defer cancel()
 	s.useShare(ctx, "tenant1")
 	p.send(1, vipkvpb.KV_Put_FullMethodName, &vipkvpb.PutRequest{Key: []byte("k")})
-	go func() { // ends when the scan reads
-		time.Sleep(100 * time.Millisecond) // a refusal would be there by then
-		<-s.kv.read
-		cancel()
-	}()
+	s.until("the message waits for the share", w.slept.Load)
+	<-s.kv.read
+	cancel()
 	for answers := 0; answers < 2; {
 		in, err := p.Recv()
 		if err != nil {
@@ -211,6 +215,29 @@ func TestFullShareDoesNotEndPipes(t *testing.T) {
 			}
 		}
 	}
+}
+
+// sleeper records that admission has paused.
+type sleeper struct {
+	wait.Real
+	slept atomic.Bool
+}
+
+func (s *sleeper) Sleep(ctx context.Context, d time.Duration) error {
+	s.slept.Store(true)
+	return s.Real.Sleep(ctx, d)
+}
+
+// refuser records that a known credential was refused.
+type refuser struct {
+	roles
+	refused atomic.Bool
+}
+
+func (r *refuser) Known(credential string) (authz.Principal, error, bool) {
+	p, err, ok := r.roles.Known(credential)
+	r.refused.CompareAndSwap(false, err != nil)
+	return p, err, ok
 }
 
 // useShare begins to send so many requests of a tenant that it gets no memory for more, until ctx ends.
@@ -232,14 +259,16 @@ func (s *served) useShare(ctx context.Context, credential string) {
 // by messages that the node read only to refuse the calls in them.
 func TestRevokedCredentialEndsItsPipe(t *testing.T) {
 	revoked := new(sync.Map)
-	s := serveWith(t, func(c *admission.Config) { c.Authenticator = roles{t, revoked} })
+	auth := &refuser{roles: roles{t, revoked}}
+	s := serveWith(t, func(c *admission.Config) { c.Authenticator = auth })
 	s.kv.read = make(chan uint32)
 	p := s.pipe(s.dial(), "tenant1")
 	p.send(1, vipkvpb.KV_Scan_FullMethodName, &vipkvpb.ScanRequest{})
 	s.until("the scan is in progress", func() bool { return s.kv.reading.Load() == 1 })
 	revoked.Store("tenant1", true)
 	p.send(1, vipkvpb.KV_Put_FullMethodName, &vipkvpb.PutRequest{Key: []byte("k")})
-	time.AfterFunc(100*time.Millisecond, func() { <-s.kv.read }) // the pipe is refused by then
+	s.until("the message is refused", auth.refused.Load)
+	<-s.kv.read
 	in, err := p.Recv()
 	if err != nil || in.Answers[0].Id != 1 || len(in.Answers[0].Status) > 0 {
 		t.Errorf("the call in progress: %v, %v", in, err)
