@@ -57,7 +57,7 @@ test-all: ## the tests that make test leaves out (half an hour; some need root)
 	@$(STAGE) soak-short $(MAKE) soak-short
 
 unit: ## the tests of all packages that have no other target, and those with failing disks
-	go test -vet=off -timeout $(TEST_TIMEOUT) $(DISKS) $$(go list ./... | grep -vxF "$$(go list $(RACE))" | \
+	go test -tags assertions -vet=off -timeout $(TEST_TIMEOUT) $(DISKS) $$(go list ./... | grep -vxF "$$(go list $(RACE))" | \
 		grep -vE '/chaos/(proc|bubble|live|netns|disk|limits|sandbox)$$')
 
 race: ## the tests of packages with goroutines, with the race detector

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/invariant"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -123,10 +124,24 @@ func (l *lane) take() *group {
 	l.ready = slices.Delete(l.ready, 0, ready)
 	g.guards = l.joinLocked(g.guards, add)
 	g.chain = len(g.writes) > ready
+	if invariant.Costly {
+		g.checkLatches()
+	}
 	l.groups++
 	l.bytes += g.bytes
 	l.evaluating.Store(true)
 	return g
+}
+
+// checkLatches asserts that no write outside the group holds a latch on a single key of the group (I1).
+func (g *group) checkLatches() {
+	for _, guard := range g.guards {
+		for _, p := range guard.points {
+			if p != nil && p.holder != nil && !slices.Contains(g.guards, p.holder) {
+				invariant.Broken("a group has a key that another write has latched")
+			}
+		}
+	}
 }
 
 // finish releases the latches of a group and its room in the lane.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/invariant"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -134,6 +135,9 @@ func (c *Core) Tick() {
 	c.guard(func() {
 		c.ticks++
 		c.cache.tick()
+		if invariant.Costly {
+			c.checkCounts()
+		}
 		for _, id := range slices.Clone(c.order) {
 			if r := c.replicas[id]; r != nil {
 				r.tick()

@@ -12,6 +12,7 @@ import (
 
 	vproto "github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/invariant"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -194,9 +195,15 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 		return nil
 	}
 	first, last := entries[0].GetIndex(), entries[len(entries)-1].GetIndex()
-	invariant(first <= l.last+1, "range %d: append at %d after %d", l.id, first, l.last)
-	invariant(first > l.truncated.Index, "range %d: append at %d below %d", l.id, first, l.truncated.Index)
-	fault.Sometimes("log-suffix-replaced", first <= l.last)
+	if first > l.last+1 || first <= l.truncated.Index {
+		invariant.Broken("range %d: append at %d to (%d, %d]", l.id, first, l.truncated.Index, l.last)
+	}
+	if first <= l.last {
+		fault.Reached("log-suffix-replaced")
+		keep := max(0, int64(first)-int64(l.cacheFirst()))
+		l.uncache(l.cache[keep:])
+		l.cache = l.cache[:keep]
+	}
 	for _, e := range entries {
 		v, err := proto.Marshal(e)
 		if err != nil {
@@ -208,9 +215,7 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 	if last < l.last {
 		b.DeleteRange(keys.LogEntry(l.id, last+1), keys.LogEntry(l.id, l.last+1))
 	}
-	keep := max(0, int64(first)-int64(l.cacheFirst()))
-	l.uncache(l.cache[keep:])
-	l.cache = append(l.cache[:keep], entries...)
+	l.cache = append(l.cache, entries...)
 	l.shared.bytes += entriesBytes(entries)
 	l.last, l.lastTerm = last, entries[len(entries)-1].GetTerm()
 	return nil
@@ -284,10 +289,4 @@ func lastIndex(r storage.Reader, id vproto.RangeID, t *internalpb.TruncatedState
 		return 0, 0, err
 	}
 	return index, e.GetTerm(), nil
-}
-
-func invariant(ok bool, format string, args ...any) {
-	if !ok {
-		panic("invariant: " + fmt.Sprintf(format, args...))
-	}
 }

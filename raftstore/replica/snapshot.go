@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/invariant"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -244,8 +245,12 @@ func (r *replica) install(m *raftpb.Message) {
 		r.c.fail(fmt.Errorf("range %d: the state of a range snapshot: %w", r.id, err))
 		return
 	}
-	invariant(r.snapshot != nil, "range %d: a range snapshot without a reservation", r.id)
-	invariant(m.Term != nil, "range %d: a range snapshot without a hard state", r.id)
+	if r.snapshot == nil {
+		invariant.Broken("range %d: a range snapshot without a reservation", r.id)
+	}
+	if m.Term == nil {
+		invariant.Broken("range %d: a range snapshot without a hard state", r.id)
+	}
 	state.ReplicaId = uint64(r.replicaID)
 	start, end := hull(r.state.Desc, state.Desc)
 	lower, upper := keys.DataSpan(start, end)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/invariant"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -88,7 +89,9 @@ func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *intern
 		return true
 	}
 	me := replicaOnStore(s.Right, uint64(r.c.cfg.Store))
-	invariant(me != nil, "range %d: a split without a replica for store %d", r.id, r.c.cfg.Store)
+	if me == nil {
+		invariant.Broken("range %d: a split without a replica for store %d", r.id, r.c.cfg.Store)
+	}
 	right := proto.RangeID(s.Right.RangeId)
 	if r.preparedFor == nil {
 		r.preparing = true
@@ -157,7 +160,9 @@ func (c *Core) tryPrepared(id proto.RangeID) {
 			fault.Reached("split-waits-for-right")
 			return
 		}
-		invariant(!r.initialised(), "range %d has state before the split that makes it", id)
+		if r.initialised() {
+			invariant.Broken("range %d has state before the split that makes it", id)
+		}
 		if r.replicaID > h.Replica {
 			answer.Skip = true // the replica was removed and added again, and waits for a range snapshot
 		} else {

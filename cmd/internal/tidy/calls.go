@@ -90,7 +90,7 @@ func panics(t *Tree, s *source, f *ast.FuncDecl) []Offence {
 			return true
 		}
 		if id, ok := call.Fun.(*ast.Ident); ok && id.Name == "panic" && !asserts(call) {
-			what := "panic: a bug is asserted by invariant(...), all else is an error"
+			what := "panic: a bug is asserted by invariant.Broken, all else is an error"
 			out = append(out, Offence{t.at(s, call.Pos()), what})
 		}
 		return true

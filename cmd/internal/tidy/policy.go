@@ -73,7 +73,8 @@ func restrictions() []restricted {
 // network operations as effects.
 func pure() []string {
 	return []string{
-		"proto/authz", "proto/keys", "proto/reqid", "proto/storage", "raftstore/replica", "txn/mvcc", "placement/schedule",
+		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage",
+		"raftstore/replica", "txn/mvcc", "placement/schedule",
 	}
 }
 

@@ -1,0 +1,25 @@
+package replica
+
+import "github.com/vipkv/vipkv/proto/invariant"
+
+// checkCounts adds up anew the sums that limit the memory of a core. If one of them drifted, the store would refuse all
+// writes one day, or none.
+func (c *Core) checkCounts() {
+	var queued, cached, unsynced int
+	for _, r := range c.replicas {
+		for _, size := range r.proposals {
+			queued += size
+		}
+		cached += entriesBytes(r.log.cache)
+		for _, w := range r.logWrites {
+			unsynced += w.bytes
+		}
+		for _, m := range r.held {
+			unsynced += entriesBytes(m.GetEntries())
+		}
+	}
+	if queued != c.queueBytes || cached != c.cache.bytes || unsynced != c.unsynced {
+		invariant.Broken("%d bytes are queued, %d cached and %d unsynced; the core counts %d, %d and %d",
+			queued, cached, unsynced, c.queueBytes, c.cache.bytes, c.unsynced)
+	}
+}
