@@ -35,6 +35,10 @@ func (b *budget) held() int64 { return b.waiting.Load() + b.unsynced.Load() }
 // Step passes messages from other stores to the cores. It drops messages that exceed the budget or meet a full inbox.
 func (s *Store) Step(messages []*internalpb.RaftMessage) {
 	for _, m := range messages {
+		if m.Support != nil {
+			s.ReceiveSupport(m)
+			continue
+		}
 		w, size := s.workerOf(proto.RangeID(m.RangeId)), int64(0)
 		if m.HasEntries {
 			size = int64(len(m.Message))

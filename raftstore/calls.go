@@ -15,6 +15,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/raftstore/support"
 )
 
 // ErrStopped is returned when a store stops or fails during a call.
@@ -33,7 +34,7 @@ type Calls struct {
 	reads     waiters[replica.ReadOutcome] // pending calls of Confirm
 	visits    waiters[struct{}]            // pending calls of visit
 
-	leases   sync.Map // proto.RangeID -> *lease
+	liveness liveness
 	statuses sync.Map // proto.RangeID -> *replica.Status; publish changes it
 	slowDisk slowDisk
 	space    atomic.Pointer[Space]
@@ -46,6 +47,8 @@ type CallsConfig struct {
 	Store proto.StoreID
 	// Offer passes an event to the core that owns the range. It returns false if the core's queue is full.
 	Offer func(id proto.RangeID, f func(*replica.Core)) bool
+	// Broadcast passes an event to all cores, in the order of the calls. It never waits or drops the event.
+	Broadcast func(f func(*replica.Core))
 	// Workers is the number of cores. A range belongs to the core with the number id % Workers.
 	Workers int
 	// NewView returns a view of the applied state.
@@ -58,8 +61,11 @@ type CallsConfig struct {
 	SplitInterval time.Duration
 	// TransferTimeout bounds the duration of a transfer of leadership.
 	TransferTimeout time.Duration
-	// Lease is the length of a lease, Config.Core.LeaseMs as a duration. 0: every read asks a quorum.
-	Lease time.Duration
+	// Support configures the heartbeats between stores, and Send sends them without waiting.
+	Support support.Config
+	Send    func(*internalpb.RaftMessage)
+	// NoLeases makes every read ask a quorum. It is for systems on which Clock stops while the machine sleeps.
+	NoLeases bool
 	// Clock is a clock that never jumps and counts also while the machine sleeps.
 	Clock  func() time.Duration
 	Wait   wait.Scheduler
@@ -76,14 +82,21 @@ func NewCalls(cfg CallsConfig) *Calls {
 			*f = func() {}
 		}
 	}
-	return &Calls{cfg: cfg, large: make(chan struct{}, 1)}
+	s := &Calls{cfg: cfg, large: make(chan struct{}, 1)}
+	s.liveness.table = support.New(cfg.Support, int64(cfg.Clock()))
+	s.liveness.view.Store(s.liveness.table.View())
+	return s
 }
 
 // Answer publishes the statuses of effects and then answers the callers of proposals and reads. So a caller that has
-// its answer also sees the status that belongs to it (S4). Answers to calls that have ended are dropped.
+// its answer also sees the status that belongs to it (S4). Answers to calls that have ended are dropped. The driver
+// calls Answer before it carries out any other effect.
 func (s *Calls) Answer(e *replica.Effects) {
 	for i := range e.Statuses {
 		s.publish(&e.Statuses[i])
+	}
+	for _, store := range e.Supporters {
+		s.requestSupport(store)
 	}
 	if e.SlowDisk {
 		s.noteSlowDisk()
@@ -92,7 +105,6 @@ func (s *Calls) Answer(e *replica.Effects) {
 		s.proposals.answer(e.Outcomes[i].Proposal, e.Outcomes[i])
 	}
 	for i := range e.Reads {
-		s.extendLease(&e.Reads[i])
 		s.reads.answer(e.Reads[i].Read, e.Reads[i])
 	}
 }
@@ -106,7 +118,6 @@ func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID))
 func (s *Calls) publish(st *replica.Status) {
 	if st.Removed {
 		s.statuses.Delete(st.Range)
-		s.leases.Delete(st.Range)
 		return
 	}
 	before, _ := s.statuses.Swap(st.Range, st)
@@ -153,7 +164,7 @@ func (s *Calls) Stop() {
 	s.proposals.stop()
 	s.reads.stop()
 	s.visits.stop()
-	s.leases.Clear()
+	s.liveness.stop()
 }
 
 // waiters maps the ids of pending calls to their waiters. The zero value is ready.

@@ -43,12 +43,12 @@ type Config struct {
 	// OnFatal is called once, when the store fails. It must not block.
 	OnFatal func(error)
 
-	// Core configures the replicas. Open sets its fields Store, Reader, Spans, Logger and TickMs.
+	// Core configures the replicas. Open sets its fields Store, Reader, Spans and Logger.
 	Core replica.Config
 	// Workers is the number of goroutines that step replicas. Default 2.
 	Workers int
-	// TickInterval is the length of a tick. Default 100 ms: with 10 election ticks, a failed leader is replaced after one
-	// to two seconds.
+	// TickInterval is the length of a tick. Default 100 ms: with 10 election ticks, a failed leader is replaced within
+	// a second.
 	TickInterval time.Duration
 	// InboxMax bounds the pending events of one worker. Above it, messages are dropped and requests are refused.
 	// Default 16,384.
@@ -98,12 +98,9 @@ func DefaultConfig() Config {
 	}
 }
 
-// lease returns the length of a lease, or 0 if stores on this system have none.
-func (c *Config) lease() time.Duration {
-	if !countsSleep {
-		return 0
-	}
-	return time.Duration(c.Core.LeaseMs()) * time.Millisecond
+// promise returns the time without a heartbeat after which this store withdraws its support: 800 ms by default.
+func (c *Config) promise() time.Duration {
+	return time.Duration(c.Core.ElectionTicks) * c.TickInterval * 4 / 5
 }
 
 // Validate returns an error if a required field is missing or a limit is out of its range.

@@ -26,7 +26,7 @@
 //  1. Begin, as above.
 //  2. Confirm returns at once if the store has a lease on the range (lease.go). Otherwise it posts Core.Read. Reads
 //     that arrive together share one round of heartbeats to a quorum (ReadIndex). When the round has succeeded and all
-//     entries committed before it are applied, dispatch extends the lease and answers the waiter.
+//     entries committed before it are applied, dispatch answers the waiter.
 //  3. The caller takes a view with NewView. It checks in that view that the range still holds the key, because the
 //     range may have split.
 //
@@ -47,7 +47,8 @@
 //   - S2. Apply batches are committed in the order of Ready.
 //   - S3. After the first error the store acknowledges nothing. fail stops the store, waiters get an AmbiguousError
 //     or a NotLeaderError, and Run returns the error. OnFatal is called once.
-//   - S4. A status is published before the answers of the same Ready, and never runs ahead of the engine.
+//   - S4. A status is published before the answers and messages of the same Ready, and never runs ahead of the
+//     engine.
 //   - S5. Every waiter is answered, unless its context or the store ends first.
 //   - S6. Unsynced log entries in memory take a bounded number of bytes (UnsyncedBytesMax). Above it, entries from
 //     other stores are dropped before a Core sees them (Store.Step). So they are never acknowledged, and their
@@ -58,10 +59,11 @@
 // # Goroutines, locks, queues
 //
 // Run owns all goroutines and returns after them: Workers workers, each the only one to touch its Core; one log writer;
-// one applier; one for disk space; one for splits; SendSlots senders of range snapshots. No range has a
+// one applier; one each for heartbeats, disk space and splits; SendSlots senders of range snapshots. No range has a
 // goroutine of its own. ReceiveSnapshot runs on its caller's goroutine.
 //
-// Locks are leaves and never held across I/O: inbox.mu, waiters.mu, incoming.mu, lockedSpans.mu.
+// Locks are leaves and never held across I/O: inbox.mu, waiters.mu, incoming.mu, lockedSpans.mu. Only liveness.mu is
+// held while other locks are taken: those of the inboxes and of the Transport.
 //
 // The full inbox of a worker (InboxMax) refuses new work, but always accepts the results of the store's effects. The
 // log and apply queues have no limit of their own: the Core's proposal limits and Raft's inflight limits bound them. If

@@ -1,65 +1,111 @@
 package raftstore
 
 import (
+	"context"
+	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/raftstore/support"
 )
 
-// lease is the right to answer reads of a range without asking a quorum (see replica/lease.go). Only the goroutine of
-// the range's core replaces leases; all calls read them.
-type lease struct {
-	term    uint64
-	until   time.Duration // on CallsConfig.Clock
-	renewed atomic.Bool   // a quorum round to extend it has begun
-}
+// liveness is the support between this store and others. It does not belong to a worker, so that heartbeats never wait
+// behind the work of ranges.
+type liveness struct {
+	view        atomic.Pointer[support.View] // the newest view of table; nil after Stop
+	withdrawals atomic.Uint64                // the number of epochs that this store has ended
 
-// leased reports whether this store has the lease in the term. In the last half of the lease, the first call begins a
-// quorum round that extends it.
-func (s *Calls) leased(id proto.RangeID, term uint64, now time.Duration) bool {
-	v, ok := s.leases.Load(id)
-	if !ok {
-		return false
-	}
-	l := v.(*lease)
-	if l.term != term || now >= l.until {
-		return false
-	}
-	if l.until-now < s.cfg.Lease/2 && l.renewed.CompareAndSwap(false, true) {
-		// If the queue is full, the lease ends, and the next read asks the quorum itself.
-		s.cfg.Offer(id, func(c *replica.Core) { c.Read(id, s.nextID.Add(1), int64(now)) })
-	}
-	return true
+	mu    sync.Mutex // guards table, and keeps messages and views in order
+	table *support.Table
 }
 
 // Lease returns the term in which this store has a lease on the range now.
 func (s *Calls) Lease(id proto.RangeID) (term uint64, ok bool) {
-	v, ok := s.leases.Load(id)
-	if !ok || s.cfg.Clock() >= v.(*lease).until {
+	now := int64(s.cfg.Clock())
+	st, ok := s.Status(id)
+	v := s.liveness.view.Load()
+	if !ok || v == nil || s.cfg.NoLeases || !st.Leased(v, now) {
 		return 0, false
 	}
-	return v.(*lease).term, true
+	return st.Term, true
 }
 
-// extendLease begins or extends a lease after a quorum round.
-func (s *Calls) extendLease(o *replica.ReadOutcome) {
-	if !o.OK || o.Since == 0 || s.cfg.Lease == 0 {
+// AdvanceSupport sends the heartbeats that are due and ends the support that has run out.
+func (s *Calls) AdvanceSupport() { s.changeSupport((*support.Table).Advance) }
+
+// ReceiveSupport handles a message that has the field Support.
+func (s *Calls) ReceiveSupport(m *internalpb.RaftMessage) {
+	s.changeSupport(func(t *support.Table, now int64) []*internalpb.RaftMessage {
+		return t.Receive(now, m)
+	})
+}
+
+// requestSupport begins the heartbeats to a store.
+func (s *Calls) requestSupport(store proto.StoreID) {
+	s.changeSupport(func(t *support.Table, now int64) []*internalpb.RaftMessage {
+		return t.Request(now, store)
+	})
+}
+
+// changeSupport calls change and publishes the new view. Only then does it send the messages: a lease must have ended
+// before a heartbeat gives up the support on which it rests.
+func (s *Calls) changeSupport(change func(t *support.Table, now int64) []*internalpb.RaftMessage) {
+	l := &s.liveness
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.view.Load()
+	if before == nil {
 		return
 	}
-	until := time.Duration(o.Since) + s.cfg.Lease
-	if v, ok := s.leases.Load(o.Range); ok {
-		if l := v.(*lease); l.term == o.Term && l.until >= until {
-			return
+	messages := change(l.table, int64(s.cfg.Clock()))
+	v := l.table.View()
+	l.view.Store(v)
+	if v.Starting != before.Starting || !maps.Equal(v.Pairs, before.Pairs) {
+		s.cfg.Broadcast(func(c *replica.Core) { c.SetSupport(v) })
+		for store, p := range before.Pairs {
+			if p.Given != 0 && p.Given != v.Pairs[store].Given {
+				l.withdrawals.Add(1)
+			}
 		}
 	}
-	s.leases.Store(o.Range, &lease{term: o.Term, until: until})
+	for _, m := range messages {
+		s.cfg.Send(m)
+	}
 }
 
-// EndLeases ends leases. The driver calls it before it sends the messages of the same effects.
-func (s *Calls) EndLeases(ranges []proto.RangeID) {
-	for _, id := range ranges {
-		s.leases.Delete(id)
+// stop ends all leases and heartbeats.
+func (l *liveness) stop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.view.Store(nil)
+}
+
+// stuckTimeouts is the number of election timeouts without a tick after which a worker counts as stuck.
+const stuckTimeouts = 2
+
+// runSupport sends heartbeats until ctx ends. It sends none while a worker is stuck, for example in a read from a
+// failing disk, so that other stores replace that worker's leaders.
+func (s *Store) runSupport(ctx context.Context) {
+	step := time.Duration(s.Calls.cfg.Support.Interval() / 4)
+	limit := stuckTimeouts * time.Duration(s.cfg.Core.ElectionTicks) * s.cfg.TickInterval
+	ticker := time.NewTicker(step)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		var longest int64
+		for _, w := range s.workers {
+			longest = max(longest, w.sinceTick.Add(int64(step)))
+		}
+		if longest <= int64(limit) {
+			s.AdvanceSupport()
+		}
 	}
 }

@@ -42,12 +42,25 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	}
 }
 
-// watch exports the budget's use as a gauge.
-func (m *metrics) watch(r prometheus.Registerer, b *budget) {
+// registerGauges exports the metrics that are read from the store's state.
+func (s *Store) registerGauges(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_raftstore_unsynced_bytes",
 		Help: "Log entries in memory that are not on the disk yet.",
-	}, func() float64 { return float64(b.held()) }))
+	}, func() float64 { return float64(s.budget.held()) }))
+	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_raftstore_support_withdrawals_total",
+		Help: "Times that this store judged another store as failed, and began to replace its leaders.",
+	}, func() float64 { return float64(s.liveness.withdrawals.Load()) }))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_raftstore_awake_replicas",
+		Help: "Replicas of ranges that are not idle.",
+	}, func() (n float64) {
+		for _, w := range s.workers {
+			n += float64(w.awake.Load())
+		}
+		return n
+	}))
 }
 
 // raftLogger writes raft's warnings and errors to the store's log, one level lower. Raft's panics remain panics.

@@ -28,8 +28,7 @@ func TestMutants(t *testing.T) {
 		t.Fatal(err)
 	}
 	for mutant, test := range map[string]string{
-		"skip-log-sync":     "TestCrashUnderLoad",
-		"lease-from-answer": "TestLeaseBeginsWithTheQuestion",
+		"skip-log-sync": "TestCrashUnderLoad",
 	} {
 		if err := errors.Join(fault.Enable(mutant), fault.Enable("")); err != nil {
 			t.Fatal(err)

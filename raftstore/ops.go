@@ -72,11 +72,10 @@ func (s *Calls) leaderStore(id proto.RangeID, leader proto.ReplicaID) proto.Stor
 // moment after the call began, and has applied all writes that were answered before the call. With a lease on the
 // range, Confirm returns at once; otherwise it asks a quorum.
 func (s *Calls) Confirm(ctx context.Context, id proto.RangeID, term uint64) error {
-	now := s.cfg.Clock()
-	if s.leased(id, term, now) {
+	if leased, ok := s.Lease(id); ok && leased == term {
 		return nil
 	}
-	o, err := s.reads.call(ctx, s, id, func(c *replica.Core, read uint64) { c.Read(id, read, int64(now)) })
+	o, err := s.reads.call(ctx, s, id, func(c *replica.Core, read uint64) { c.Read(id, read) })
 	switch {
 	case errors.Is(err, ErrStopped):
 		return notLeader(id, 0)

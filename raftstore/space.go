@@ -82,8 +82,6 @@ func (s *Store) runSpace(ctx context.Context) {
 		} else {
 			s.cfg.Logger.Info("the disk has space again", attrs...)
 		}
-		for _, w := range s.workers {
-			w.post(func(c *replica.Core) { c.SetLowDisk(now.Low) })
-		}
+		s.broadcast(func(c *replica.Core) { c.SetLowDisk(now.Low) })
 	}
 }

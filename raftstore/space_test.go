@@ -21,7 +21,7 @@ func TestDiskReserve(t *testing.T) {
 func TestLowDiskNeedsMoreThanItsReserve(t *testing.T) {
 	const mib = 1 << 20
 	fs := engine.NewSmallFS(engine.MemFS(), 1000*mib)
-	s := &Store{Calls: NewCalls(CallsConfig{}),
+	s := &Store{Calls: &Calls{},
 		cfg: Config{FS: fs, SnapshotDir: "/", DiskReserveBytes: 100 * mib}}
 	for _, step := range []struct {
 		free         uint64

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/raftstore/support"
 )
 
 // Store holds the replicas on one disk: cores, their workers, the log writer, the applier, range snapshots and splits.
@@ -41,7 +43,6 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.Core.TickMs = cfg.TickInterval.Milliseconds()
 	s := &Store{
 		cfg: cfg, spans: &lockedSpans{table: replica.NewSpanTable()}, metrics: newMetrics(cfg.Registerer),
 		sends: make(chan sendJob, 64), stopped: make(chan struct{}),
@@ -52,9 +53,9 @@ func Open(cfg Config) (*Store, error) {
 		s.metrics.logSteps.Add(float64(steps))
 	}}
 	s.applies = &queue{newInbox[replica.Job](), "apply", func(int) { s.metrics.applyWrites.Inc() }}
-	s.metrics.watch(cfg.Registerer, &s.budget)
 	s.Calls = NewCalls(CallsConfig{
-		Lease: cfg.lease(),
+		Support: support.Config{Store: cfg.Store, Boot: rand.Uint64(), Promise: int64(cfg.promise())},
+		Send:    cfg.Transport.Send, Broadcast: s.broadcast, NoLeases: !countsSleep,
 		Clock: newClock(goClocks(), slept),
 		Store: cfg.Store, Workers: cfg.Workers, NewView: cfg.Engine.NewView,
 		Offer: func(id proto.RangeID, f func(*replica.Core)) bool {
@@ -74,9 +75,9 @@ func Open(cfg Config) (*Store, error) {
 	core.Logger = raftLogger{cfg.Logger}
 	s.look()
 	for range cfg.Workers {
-		s.workers = append(s.workers, &worker{s: s, core: replica.NewCore(core), box: newInbox[event](),
-			pace: pace{interval: cfg.TickInterval}})
+		s.workers = append(s.workers, &worker{s: s, core: replica.NewCore(core), box: newInbox[event]()})
 	}
+	s.registerGauges(cfg.Registerer)
 	owner := func(id proto.RangeID) *replica.Core { return s.workerOf(id).core }
 	if _, err := replica.LoadAll(cfg.Engine, owner); err != nil {
 		return nil, mark(err)
@@ -99,6 +100,7 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { s.runWrites(ctx, s.logs); return nil })
 	g.Go(func() error { s.runWrites(ctx, s.applies); return nil })
+	g.Go(func() error { s.runSupport(ctx); return nil })
 	g.Go(func() error { s.runSpace(ctx); return nil })
 	g.Go(func() error { s.RunSplits(ctx); return nil })
 	for range s.cfg.SendSlots {
@@ -155,6 +157,13 @@ func (s *Store) err() error {
 
 func (s *Store) workerOf(id proto.RangeID) *worker {
 	return s.workers[uint64(id)%uint64(len(s.workers))]
+}
+
+// broadcast passes an event to all cores, even if their inboxes are full.
+func (s *Store) broadcast(e event) {
+	for _, w := range s.workers {
+		w.post(e)
+	}
 }
 
 // lockedSpans is a SpanTable with a lock, for several workers.

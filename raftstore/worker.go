@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -10,32 +11,14 @@ import (
 // event is a call to a worker's core.
 type event = func(*replica.Core)
 
-// pace drops ticks that come too soon after others, as they do when a busy or stopped process goes on. An election
-// would then begin too early, and a voter would forget its promise before the leader's lease ends.
-type pace struct {
-	interval time.Duration
-	next     time.Time // the time of the next tick, if it comes neither early nor late
-}
-
-// due reports whether the core gets a tick now. It may come one interval early. So, from any moment on, n ticks take at
-// least n-2 intervals (replica.Config.TickMs).
-func (p *pace) due(now time.Time) bool {
-	if now.Before(p.next.Add(-p.interval)) {
-		return false
-	}
-	if p.next.Before(now) {
-		p.next = now
-	}
-	p.next = p.next.Add(p.interval)
-	return true
-}
-
 // worker steps the replicas of one core. Its goroutine owns the core.
 type worker struct {
 	s    *Store
 	core *replica.Core
 	box  *inbox[event]
-	pace pace
+
+	sinceTick atomic.Int64 // nanoseconds since the last tick, as runSupport counts them
+	awake     atomic.Int64 // Core.Awake after the last tick
 
 	// This worker's part of the store's budget. stepped is the size of the messages with entries that the core has got
 	// since the last settle. unsynced is Core.UnsyncedBytes at the last settle.
@@ -65,8 +48,10 @@ func (w *worker) run(ctx context.Context) {
 		for _, e := range events {
 			e(w.core)
 		}
-		if tick && w.pace.due(time.Now()) {
+		if tick {
 			w.core.Tick()
+			w.sinceTick.Store(0)
+			w.awake.Store(int64(w.core.Awake()))
 		}
 		w.dispatch(w.core.Ready())
 		w.settle()
@@ -82,7 +67,7 @@ func (w *worker) dispatch(e *replica.Effects) {
 		s.fail(e.Fatal)
 		return
 	}
-	s.EndLeases(e.LeaseEnds)
+	s.Answer(e)
 	for _, step := range e.Log {
 		s.logs.put(unlimited, replica.Job{LogStep: step, Post: w.post})
 	}
@@ -96,7 +81,6 @@ func (w *worker) dispatch(e *replica.Effects) {
 	if e.SlowDisk {
 		s.metrics.slowDisk.Inc()
 	}
-	s.Answer(e)
 	for _, h := range e.Handoffs {
 		s.workerOf(h.To).post(func(c *replica.Core) { c.Handoff(h) })
 	}

@@ -18,7 +18,7 @@ for ((i = 0; i < cores; i++)); do
 	tests='^TestMutants$' # the others are not shared
 done
 status=0
-go test -tags chaos -overlay "$overlay" ./raftstore ./raftstore/replica -run Mutant -count=1 -v -timeout=15m || status=1
+go test -tags chaos -overlay "$overlay" ./raftstore ./raftstore/replica ./raftstore/support -run Mutant -count=1 -v -timeout=15m || status=1
 for ((i = 0; i < cores; i++)); do
 	wait "${pids[$i]}" || status=1
 	cat "$logs/$i"

@@ -22,7 +22,7 @@ type Edit struct {
 
 // All lists all mutants.
 func All() []Mutant {
-	return slices.Concat(ofKV(), ofTxn(), ofPlacement(), ofRaftstore(), ofEngine())
+	return slices.Concat(ofKV(), ofTxn(), ofPlacement(), ofRaftstore(), ofLeases(), ofEngine())
 }
 
 // Simulated lists the mutants that chaos/sim must find.

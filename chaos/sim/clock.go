@@ -1,6 +1,9 @@
 package sim
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
+	"time"
+)
 
 // epochMS is the true time, in milliseconds since 1970, at which a run begins: 2026-01-01.
 const epochMS = int64(1_767_225_600_000)
@@ -60,7 +63,14 @@ func (c *clock) setWrong(r *rand.Rand) {
 // jump moves the clock by d ns at once, as an administrator or a bad time service does.
 func (c *clock) jump(d int64) { c.offset += d }
 
-// ticksFastest is the highest rate of ticks. A lease allows for ticks that come too early, but not for more of them.
+// leaseClock returns the monotonic clock of a new process. It begins at 0, and is up to a tenth slower or faster than
+// the true time, which is nearly as much as leases allow.
+func (s *store) leaseClock() func() time.Duration {
+	began, percent := s.c.k.now, []int64{90, 100, 110}[s.r.IntN(3)]
+	return func() time.Duration { return time.Duration((s.c.k.now - began) * percent / 100) }
+}
+
+// ticksFastest is the highest rate of ticks.
 const ticksFastest = 1.5
 
 // interval converts a duration on this clock to true time.

@@ -24,6 +24,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/raftstore/support"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -49,8 +50,9 @@ func newFront(s *store) *front {
 	f.log = slog.New(&logHandler{f.proc, s})
 	config := s.c.o.coreConfig()
 	f.calls = raftstore.NewCalls(raftstore.CallsConfig{
-		Lease: time.Duration(config.LeaseMs()) * time.Millisecond,
-		Clock: func() time.Duration { return time.Duration(s.c.k.now) },
+		Support: support.Config{
+			Store: s.id, Boot: s.r.Uint64(), Promise: int64(config.ElectionTicks) * s.c.o.TickNS * 4 / 5},
+		Send: s.send, Broadcast: s.broadcast, Clock: s.leaseClock(),
 		Store: s.id, Workers: coresPerStore, NewView: s.engine.NewView, Offer: f.offer,
 		AllocateRange: func(ctx context.Context) (proto.RangeID,
 			error) {

@@ -113,7 +113,7 @@ func drawLimits(r *rand.Rand, o *Options) {
 
 func (o *Options) coreConfig() replica.Config {
 	c := replica.DefaultConfig()
-	c.TickMs, c.ElectionTicks, c.HeartbeatTicks = o.TickNS/ms, o.Election, o.Heartbeat
+	c.ElectionTicks, c.HeartbeatTicks = o.Election, o.Heartbeat
 	c.MessageBytesMax, c.ApplyingBytesMax = o.MessageBytes, o.ApplyingBytes
 	c.InflightMessages, c.CacheBytesMax = o.Inflight, o.CacheBytes
 	c.QueueCountMax = o.QueueCount

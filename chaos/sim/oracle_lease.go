@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -20,15 +21,18 @@ func (o *oracle) newLeader(s *store, st *replica.Status) {
 	}
 }
 
-// newLease fails the run if a store got a lease on keys that have a newer leader.
-func (o *oracle) newLease(s *store, id proto.RangeID) {
+// renewed fails the run if a store whose support was extended has a lease on keys with a newer leader.
+func (o *oracle) renewed(s *store) {
+	held := slices.DeleteFunc(s.ranges(), func(id proto.RangeID) bool { return !s.status[id].Leads })
 	for _, other := range o.c.stores {
 		if other == s || !other.up {
 			continue
 		}
 		for _, led := range other.ranges() {
 			if st := other.status[led]; st.Leads {
-				o.checkLease(s, id, other, st)
+				for _, id := range held {
+					o.checkLease(s, id, other, st)
+				}
 			}
 		}
 	}

@@ -211,11 +211,16 @@ func (s *store) resume() {
 
 // tick advances the cores by one tick. A paused process gets one tick when it resumes, not all that it missed.
 func (s *store) tick() {
-	for _, c := range s.cores {
-		c.Tick()
-		s.pump(c)
-	}
+	s.front.calls.AdvanceSupport()
+	s.broadcast((*replica.Core).Tick)
 	s.after(s.clock.interval(s.c.o.TickNS), "tick", s.tick)
+}
+
+// broadcast calls f with each core, and collects the effects.
+func (s *store) broadcast(f func(*replica.Core)) {
+	for _, c := range s.cores {
+		c.post(f)
+	}
 }
 
 func (s *store) coreOf(id proto.RangeID) *core { return s.cores[uint64(id)%coresPerStore] }
@@ -244,7 +249,8 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 		s.c.k.broken(Fatal, "store %d: %w", s.id, e.Fatal)
 		return
 	}
-	s.front.calls.EndLeases(e.LeaseEnds)
+	s.observe(e)
+	s.front.calls.Answer(e)
 	for i := range e.Log {
 		s.logs.jobs = append(s.logs.jobs, replica.Job{LogStep: e.Log[i], Post: c.post})
 	}
@@ -259,13 +265,6 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 	}
 	for _, m := range e.Messages {
 		s.send(m)
-	}
-	s.observe(e)
-	s.front.calls.Answer(e)
-	for i := range e.Reads {
-		if r := &e.Reads[i]; r.Since != 0 {
-			s.c.oracle.newLease(s, r.Range)
-		}
 	}
 	for _, h := range e.Handoffs {
 		s.c.nemesis.moment(s, "handoff")
@@ -338,6 +337,13 @@ func (s *store) receive(data []byte) {
 		m := &internalpb.RaftMessage{}
 		if err := gproto.Unmarshal(data, m); err != nil {
 			s.c.k.fail("store %d: decode: %w", s.id, err)
+			return
+		}
+		if m.Support != nil {
+			s.front.calls.ReceiveSupport(m)
+			if m.Support.Answer != nil {
+				s.c.oracle.renewed(s)
+			}
 			return
 		}
 		s.with(proto.RangeID(m.RangeId), func(c *replica.Core) { c.Message(m) })

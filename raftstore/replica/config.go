@@ -13,16 +13,11 @@ type Config struct {
 	Reader storage.Reader // reads the engine's latest state, not a view
 	Spans  Spans
 	Logger raft.Logger
-	// Liveness decides which replicas are ticked and which votes reach them. Default PlainTicks.
-	Liveness Liveness
 
-	// TickMs is the length of a tick in milliseconds. From any moment on, n ticks must take at least n-2 times as long:
-	// the first one has begun before, and one may come early. Leases rest on that. Default 100.
-	TickMs int64
-	// ElectionTicks is the time without a leader after which a follower starts an election. Raft waits a random time
-	// between one and two times as long. Default 10.
+	// ElectionTicks is the time without a leader after which a follower without a promise starts an election. After a
+	// failed election, raft waits a random time between one and two times as long. Default 10.
 	ElectionTicks int
-	// HeartbeatTicks is the time between a leader's heartbeats. Default 2.
+	// HeartbeatTicks is the time between the heartbeats of a leader that is not idle. Default 2.
 	HeartbeatTicks int
 	// OverdueTicks is the time that this store may take to write an entry after the entry is committed. Above it, a leader
 	// transfers leadership to a follower that has the entry on its disk. 0: no limit. Default 7.
@@ -57,8 +52,6 @@ type Config struct {
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
 	return Config{
-		Liveness:           PlainTicks{},
-		TickMs:             100,
 		ElectionTicks:      10,
 		HeartbeatTicks:     2,
 		OverdueTicks:       7,

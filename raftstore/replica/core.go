@@ -10,9 +10,9 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
-	"github.com/vipkv/vipkv/proto/invariant"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/support"
 )
 
 // Core holds the replicas of one worker of one store. It is not safe for concurrent use.
@@ -29,10 +29,14 @@ type Core struct {
 
 	// replicas holds the live replicas. add and drop are the only functions that change it, together with order.
 	replicas map[proto.RangeID]*replica
-	// order lists the keys of replicas in ascending order, so that Tick visits replicas in the same order in every run.
+	// order lists the keys of replicas in ascending order, so that replicas are visited in the same order in every run.
 	order []proto.RangeID
 	// dirty lists the replicas that the next Ready steps. A replica is in it if and only if replica.marked is true.
 	dirty []*replica
+	// awake lists the replicas that get ticks. mark adds them, and Tick removes them.
+	awake []*replica
+	// changed holds the ranges whose replicas have left awake since the last call of Changed.
+	changed map[proto.RangeID]bool
 
 	// leaving holds the ranges that are losing their replica on this store: from maybeDestroy, which drops the replica,
 	// to the end of the step that deletes its data. Messages for these ranges are dropped, and range snapshots
@@ -49,8 +53,10 @@ type Core struct {
 
 	// ticks counts the ticks since NewCore.
 	ticks int
-	// promisedUntil is the value of ticks until which no replica votes or campaigns: see replica.promised.
-	promisedUntil int
+	// campaigns counts the elections that the current tick has opened.
+	campaigns int
+	// support is the last view from SetSupport.
+	support *support.View
 	// eff collects effects. Ready returns and resets it.
 	eff Effects
 	// token is the last token given to a step. It only grows.
@@ -122,29 +128,13 @@ func NewCore(cfg Config) *Core {
 		applyWait: map[uint64][]applyAck{},
 		cache:     logCache{max: cfg.CacheBytesMax},
 		lowDisks:  map[proto.StoreID]bool{},
-
-		promisedUntil: cfg.outlast(leaseMsMax),
+		changed:   map[proto.RangeID]bool{},
+		support:   &support.View{Starting: true},
 	}
 }
 
 // UnsyncedBytes returns the size of the log entries in memory that are received or proposed but not yet on the disk.
 func (c *Core) UnsyncedBytes() int { return c.unsynced }
-
-// Tick advances the logical clock of all replicas by one.
-func (c *Core) Tick() {
-	c.guard(func() {
-		c.ticks++
-		c.cache.tick()
-		if invariant.Costly {
-			c.checkCounts()
-		}
-		for _, id := range slices.Clone(c.order) {
-			if r := c.replicas[id]; r != nil {
-				r.tick()
-			}
-		}
-	})
-}
 
 // Message handles a message from another store.
 func (c *Core) Message(m *internalpb.RaftMessage) {
@@ -160,7 +150,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	if proto.StoreID(m.ToStore) != c.cfg.Store || c.leaving[id] {
 		return
 	}
-	if len(m.Message) > 0 {
+	if len(m.Message) > 0 || m.Inquiry != nil {
 		c.noteDisk(proto.StoreID(m.FromStore), m.LowDisk)
 	}
 	if c.frozen[id] {
@@ -176,6 +166,9 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		return
 	}
 	switch {
+	case m.Inquiry != nil && (r == nil || m.ToReplica < uint64(r.replicaID)):
+		c.answerInquiry(nil, m)
+		return
 	case r == nil:
 		if len(m.Message) == 0 {
 			return
@@ -190,14 +183,20 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	case m.ToReplica < uint64(r.replicaID):
 		return
 	}
-	if r.doomed != 0 || r.tellGone(m) || len(m.Message) == 0 {
-		return
+	switch {
+	case r.doomed != 0 || r.tellGone(m):
+	case m.Inquiry != nil:
+		c.answerInquiry(r, m)
+	case m.Release != nil:
+		r.release(m.Release)
+	case m.Rest != nil:
+		r.rest(m.Rest)
+	case len(m.Message) > 0:
+		// A malformed message is no reason to stop; raft sends it again.
+		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {
+			r.step(m, rm)
+		}
 	}
-	rm := &raftpb.Message{}
-	if err := gproto.Unmarshal(m.Message, rm); err != nil {
-		return // a malformed message is no reason to stop; raft sends it again
-	}
-	r.step(m, rm)
 }
 
 // keepEarly keeps a message for a frozen range until initRight.
@@ -253,8 +252,12 @@ func (c *Core) drop(r *replica) {
 	r.held = nil
 }
 
-// mark has the next Ready step the replica.
+// mark has the next Ready step the replica, and wakes it.
 func (c *Core) mark(r *replica) {
+	if !r.awake {
+		r.awake = true
+		c.awake = append(c.awake, r)
+	}
 	if !r.marked {
 		r.marked = true
 		c.dirty = append(c.dirty, r)
@@ -335,6 +338,10 @@ func (c *Core) Handoff(h Handoff) {
 			}
 		case HandoffInit:
 			c.initRight(h)
+		case HandoffWake:
+			if r := c.replicas[h.To]; r != nil {
+				r.disturb()
+			}
 		}
 	})
 }

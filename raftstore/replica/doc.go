@@ -19,12 +19,12 @@
 //		if e.Fatal != nil {
 //			return e.Fatal
 //		}
+//		publish(e.Statuses)       // before all answers and messages
+//		answer(e.Outcomes, e.Reads)
 //		logQueue.put(e.Log)       // Each queue has a writer: it makes a Write of the first jobs
 //		applyQueue.put(e.Apply)   // (Gather), and carries it out (Write.Run).
 //		transport.send(e.Messages)
-//		publish(e.Statuses)       // before the answers
-//		answer(e.Outcomes, e.Reads)
-//		// Handoffs, Snapshots, Reservations and Dropped: see Effects.
+//		// Supporters, Handoffs, Snapshots, Reservations and Dropped: see Effects.
 //	}
 //
 // # The life of a write
@@ -43,9 +43,9 @@
 //  5. Write.Run commits the ApplyStep without a sync and calls Core.Done. Only then does the Core return the
 //     Outcomes, ReadOutcomes and Statuses, so they never run ahead of the engine.
 //
-// A read is Core.Read: it waits for a quorum round, which it shares with the other reads that arrived before the same
-// Ready, and then until the commit index of that round is applied. After the ReadOutcome the caller takes its view, and
-// checks the range's bounds in the RangeState of that view.
+// A read needs no call of the Core while Status.Leased is true. Otherwise it is Core.Read: it waits for a quorum round,
+// which it shares with the other reads that arrived before the same Ready, and then until the commit index of that
+// round is applied. Then the caller takes its view, and checks the range's bounds in the RangeState of that view.
 //
 // # Invariants
 //
@@ -88,9 +88,14 @@
 //   - I14. The safe point never decreases, and a split copies it to both sides. It is written in the batch that removes
 //     versions (applyCollect), so every view shows a safe point that matches its versions.
 //   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that the lease rests on
-//     has heard from the leader after ReadOutcome.Since, and abstains from elections for longer than the lease
-//     (replica.abstains), also after a restart (replica.promised), and when a split has made the replica anew
-//     (initRight). Transfers and splits end the lease (replica.mayLease).
+//     has made a promise to this leader in this term, for an epoch of support that has not ended (Status.Leased). It
+//     abstains from elections until then (replica.abstains), also after a restart (replica.promised). Transfers and
+//     splits end the lease (replica.mayLease). See ADR 0031.
+//   - I16. A follower sleeps only while it has a promise, so the failure of its leader's store wakes it. A leader
+//     sleeps only while all followers on stores that answer have its whole log (replica.idle), and a change of these
+//     stores wakes it. Safety never depends on a replica being awake.
+//   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Raft alone
+//     would let it win by the votes of others, lose the term in a crash, and win the same term with another log.
 //
 // # Ownership
 //

@@ -7,11 +7,11 @@ import (
 )
 
 // Effects lists the work that a Core has for its driver. The order within each field matters. Between the fields there
-// is no order, except that LeaseEnds come first, and that Statuses are published before the answers.
+// is no order, except that the driver publishes Statuses first: a lease must have ended before a message allows another
+// replica to lead.
 type Effects struct {
-	// LeaseEnds lists ranges without a lease (see ReadOutcome.Since). The driver ends the leases before it sends a message
-	// of the same Ready.
-	LeaseEnds []proto.RangeID
+	// Supporters lists stores that this store must ask for their support (support.Table.Request).
+	Supporters []proto.StoreID
 	// Messages can be sent at once, without waiting for Log.
 	Messages []*internalpb.RaftMessage
 	// Log steps are carried out in their order, as Write describes.
@@ -115,14 +115,10 @@ type Outcome struct {
 // ReadOutcome answers a read. If OK is true, every view that is taken from now on holds all entries that were committed
 // before the call of Read.
 type ReadOutcome struct {
-	Range proto.RangeID
-	Read  uint64
-	OK    bool
-	Term  uint64 // the term in which the replica led, if OK
-	// Since is the latest time that was given to Read for this quorum round, or 0 if the round gives no lease. No other
-	// replica leads the range for Config.LeaseMs after Since. During this time the driver may answer reads without
-	// another round, unless LeaseEnds names the range.
-	Since  int64
+	Range  proto.RangeID
+	Read   uint64
+	OK     bool
+	Term   uint64          // the term in which the replica led, if OK
 	Leader proto.ReplicaID // a hint, if not OK; 0: not known
 }
 
@@ -132,10 +128,13 @@ type HandoffKind int
 // The kinds of handoffs, in the order of a split (I6). The left-hand side stops applying and asks the core of the
 // right-hand side to stop that replica and drain its writes (Prepare). The answer lets the left-hand side apply the
 // split (Prepared). When the batch is in the engine, the right-hand side can start (Init).
+//
+// Wake is not part of a split. It makes a replica that blocks a range snapshot check whether it was removed.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared
 	HandoffInit
+	HandoffWake
 )
 
 // Handoff is a message from one core of a store to the core that owns To.
@@ -171,6 +170,9 @@ type Status struct {
 	// FullDisks lists the voters' stores that have less free disk space than their reserve, if there are so many that the
 	// range takes no new data. nil: the range takes new data, or this replica does not lead it.
 	FullDisks []proto.StoreID
+
+	mayLease bool // see Leased
+	promises promises
 }
 
 // Spans records which span each replica of a store holds. All cores of the store share it. Its calls are synchronous
@@ -188,21 +190,3 @@ type Spans interface {
 	// Release deletes the range's claim.
 	Release(id proto.RangeID)
 }
-
-// Liveness decides which replicas take part in raft's failure detection. An implementation that watches pairs of stores
-// instead of ranges can withhold ticks and votes from the replicas that support a live leader.
-type Liveness interface {
-	// Ticks tells whether the replica of the range is ticked.
-	Ticks(id proto.RangeID) bool
-	// AllowVote tells whether a request for a vote from another store reaches the replica of the range.
-	AllowVote(id proto.RangeID, from proto.StoreID) bool
-}
-
-// PlainTicks is raft's own failure detection: it ticks every replica and lets every vote pass.
-type PlainTicks struct{}
-
-// Ticks implements Liveness.
-func (PlainTicks) Ticks(proto.RangeID) bool { return true }
-
-// AllowVote implements Liveness.
-func (PlainTicks) AllowVote(proto.RangeID, proto.StoreID) bool { return true }

@@ -18,17 +18,9 @@ const askAfter = 5
 // learner's raft never sends one on its own.
 func (r *replica) askWhetherGone() {
 	ask := func(replicaID, store uint64) {
-		if replicaID == uint64(r.replicaID) {
-			return
+		if replicaID != uint64(r.replicaID) {
+			r.notify(replicaID, store)
 		}
-		m := &internalpb.RaftMessage{
-			RangeId: uint64(r.id), FromStore: uint64(r.c.cfg.Store), FromReplica: uint64(r.replicaID),
-			ToStore: store, ToReplica: replicaID,
-		}
-		if d := r.state.Desc; d != nil {
-			m.RangeStart, m.EpochConf = d.Start, d.Epoch.Conf
-		}
-		r.c.eff.Messages = append(r.c.eff.Messages, m)
 	}
 	for _, p := range r.state.Desc.GetReplicas() {
 		ask(p.ReplicaId, p.StoreId)
@@ -51,11 +43,7 @@ func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
 	if fault.Buggify("forget-to-tell-gone") {
 		return true
 	}
-	r.c.eff.Messages = append(r.c.eff.Messages, &internalpb.RaftMessage{
-		RangeId: uint64(r.id), FromStore: uint64(r.c.cfg.Store), FromReplica: uint64(r.replicaID),
-		ToStore: m.FromStore, ToReplica: m.FromReplica,
-		Gone: &internalpb.Gone{NextReplicaId: m.FromReplica + 1},
-	})
+	r.notify(m.FromReplica, m.FromStore).Gone = &internalpb.Gone{NextReplicaId: m.FromReplica + 1}
 	return true
 }
 

@@ -1,90 +1,124 @@
 package replica
 
 import (
+	"maps"
+
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/support"
 )
 
-// Leases. A quorum round for reads shows that no other replica led the range when the round began. It also shows that
-// none can lead for some time afterwards: each voter that took part has heard from this leader since, and has promised
-// neither to vote nor to campaign before the lease has ended. So the leader may answer reads without another round
-// until then (I15). The driver has the clock: see ReadOutcome.Since.
+// This file has the leader's side of leases, and promise.go the follower's. A follower promises neither to vote nor to
+// campaign while its store supports the leader's store. With such promises of a quorum, no other replica can become
+// leader, so the leader may answer reads without asking the followers (I15).
 
-// leaseMsMax is the length of the longest lease, in milliseconds.
-const leaseMsMax = 500
+// promises maps the ids of followers to the epochs of support for which they have made their promise. A map is never
+// modified, because statuses share it.
+type promises map[uint64]support.Epoch
 
-// LeaseMs returns the length of a lease in milliseconds: at most half an election timeout, so that the promises that it
-// rests on do not delay elections. A leader names it in its messages, because ticks can have another length on other
-// stores.
-func (c *Config) LeaseMs() int64 { return min(leaseMsMax, int64(c.ElectionTicks/2)*c.TickMs) }
-
-// outlast returns the number of ticks for which a promise lasts a quarter longer than a lease, for clocks differ in
-// rate. Any n ticks take at least n-2 intervals: see TickMs.
-func (c *Config) outlast(leaseMs int64) int {
-	return int(min(leaseMs, leaseMsMax)*5/4/c.TickMs) + 3
+// Leased reports whether the replica has a lease at the time now. The caller must read the time before it gets the
+// status and the view.
+func (s *Status) Leased(v *support.View, now int64) bool {
+	return s.mayLease && quorum(s.Descriptor, func(p *internalpb.Replica) bool {
+		return p.ReplicaId == uint64(s.Replica) ||
+			v.Holds(proto.StoreID(p.StoreId), s.promises[p.ReplicaId], now)
+	})
 }
 
-// endLease ends the range's lease. It also removes Since from the reads that this Ready answers, because the driver
-// would begin a new lease with it.
-func (r *replica) endLease() {
-	for i := range r.c.eff.Reads {
-		if r.c.eff.Reads[i].Range == r.id {
-			r.c.eff.Reads[i].Since = 0
-		}
-	}
-	r.c.eff.LeaseEnds = append(r.c.eff.LeaseEnds, r.id)
-}
-
-// mayLease reports whether a quorum round gives a lease now.
+// mayLease reports whether the promises of a quorum give this replica a lease now.
 //
-// A transfer ends the lease for the rest of its term: the voter that was told to take over does not wait for the lease,
-// and its message may arrive late, when the transfer seems to have failed. A split ends it until the split is in the
-// engine, because a replica on another store may lead the right-hand side before that.
+// A transfer ends the lease for the rest of its term: promises do not hold against the chosen successor, and the
+// message to the successor may arrive after the transfer seems to have failed. A change of the descriptor ends the
+// lease until the change is in the engine: after a split, another store may lead the right-hand side before that.
 func (r *replica) mayLease() bool {
 	term := r.soft.HardState.GetTerm()
-	return r.transferred != term && r.changing == 0 && r.acked.Desc == r.state.Desc
+	return r.leads() && r.doomed == 0 && r.acked.AppliedTerm == term &&
+		r.transferred != term && r.changing == 0 && r.acked.Desc == r.state.Desc
 }
 
-// promise begins the promise that a leader's lease rests on. It also lasts for an election timeout.
-func (r *replica) promise(leaseMs int64) {
-	ticks := max(r.c.cfg.ElectionTicks, r.c.cfg.outlast(leaseMs))
-	r.promisedUntil = max(r.promisedUntil, r.c.ticks+ticks)
-	r.asked = nil
-}
-
-// promised returns for how many more ticks this replica may neither vote nor campaign, because it may have confirmed a
-// leader whose lease has not ended. A store promises that for all its replicas when it starts (NewCore): its disk does
-// not tell which leaders it has confirmed, because a confirmation leaves before the leader's term is synced.
-func (r *replica) promised() int {
-	return max(0, r.promisedUntil-r.c.ticks, r.c.promisedUntil-r.c.ticks)
-}
-
-// mayCampaign reports whether this replica may start an election in some ticks. The only replica of a range need not
-// wait for the end of a promise.
-func (r *replica) mayCampaign(in int) bool {
-	return r.promised() <= in || len(r.state.Desc.GetReplicas()) == 1
-}
-
-// campaignTransfer marks raft's requests for votes of a replica to which the leader has transferred its leadership.
-const campaignTransfer = "CampaignTransfer"
-
-// abstains reports whether a request for a vote has to wait for the end of a promise. The replica keeps the newest such
-// request and steps it then: the candidate would ask again only after another election timeout.
-func (r *replica) abstains(m *internalpb.RaftMessage, request *raftpb.Message) bool {
-	if r.promised() == 0 || string(request.GetContext()) == campaignTransfer {
-		return false
+// notePromise records the promise in a follower's response.
+func (r *replica) notePromise(m *internalpb.RaftMessage, rm *raftpb.Message) {
+	epoch := support.Epoch(m.PromisedEpoch)
+	if epoch == 0 || epoch == r.promises[m.FromReplica] ||
+		!r.leads() || rm.GetTerm() != r.soft.HardState.GetTerm() {
+		return
 	}
-	r.asked = func() { r.step(m, request) }
-	return true
+	next := promises{}
+	maps.Copy(next, r.promises)
+	next[m.FromReplica] = epoch
+	r.promises, r.statusDirty = next, true
 }
 
-// answerAsked steps the request for a vote that has waited, if the promise has ended.
-func (r *replica) answerAsked() {
-	if ask := r.asked; ask != nil && r.promised() == 0 {
-		fault.Reached("vote-after-promise")
-		r.asked = nil
-		ask()
+// hasPromised reports whether p is this leader, or a follower whose promise has not ended as far as the core knows.
+func (r *replica) hasPromised(p *internalpb.Replica) bool {
+	epoch := r.promises[p.GetReplicaId()]
+	return p.GetReplicaId() == uint64(r.replicaID) ||
+		epoch != 0 && epoch == r.c.pair(p.GetStoreId()).Received
+}
+
+// watchSupport has this leader's store ask for the support of the followers' stores, and renews cutOff.
+func (r *replica) watchSupport() {
+	for _, p := range r.state.Desc.Replicas {
+		if p.ReplicaId != uint64(r.replicaID) && !r.c.pair(p.StoreId).Requested {
+			r.c.eff.Supporters = append(r.c.eff.Supporters, proto.StoreID(p.StoreId))
+		}
 	}
+	r.cutOff = !quorum(r.state.Desc, func(p *internalpb.Replica) bool {
+		return !r.c.pair(p.StoreId).Silent
+	})
+	if r.cutOff {
+		r.failReads()
+	}
+}
+
+// leaderHint returns the replica at which a refused caller should try next. 0: not known.
+func (r *replica) leaderHint() proto.ReplicaID {
+	if r.cutOff {
+		return 0
+	}
+	return proto.ReplicaID(r.soft.Lead)
+}
+
+// transferAgainAfter is the number of election timeouts between the start of a failed transfer and the next attempt. A
+// range takes no writes during an attempt, which lasts up to one election timeout.
+const transferAgainAfter = 5
+
+// needsNewTerm reports whether this leader has lost its lease by a transfer, and another voter could take over.
+func (r *replica) needsNewTerm() bool {
+	return r.transferred == r.soft.HardState.GetTerm() && Voters(r.state.Desc) > 1
+}
+
+// regainLease transfers leadership again after a failed transfer, because only a new term brings a lease back.
+func (r *replica) regainLease() {
+	if r.needsNewTerm() && r.ticks-r.transferredAt >= transferAgainAfter*r.c.cfg.ElectionTicks {
+		to, _ := r.handOver(r.acked.AppliedIndex, nil)
+		fault.Sometimes("transfer-for-lease", to != 0)
+	}
+}
+
+// answerInquiry answers a follower that misses its leader. r is the replica that the follower means, or nil if this
+// store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower from its promise.
+func (c *Core) answerInquiry(r *replica, m *internalpb.RaftMessage) {
+	if r != nil {
+		c.mark(r)
+		st := r.node.BasicStatus()
+		switch term := st.HardState.GetTerm(); {
+		case term < m.Inquiry.Term:
+			// A crash has lost the term. Raft must learn it again, or it could win that term a second time.
+			r.deliver([]*raftpb.Message{
+				{Type: raftpb.MsgAppResp.Enum(), From: &m.FromReplica, Term: &m.Inquiry.Term}})
+		case st.RaftState == raft.StateLeader:
+			r.heartbeatDue = true
+			return
+		case st.RaftState == raft.StateCandidate && term == m.Inquiry.Term:
+			return
+		}
+	}
+	c.eff.Messages = append(c.eff.Messages, &internalpb.RaftMessage{
+		RangeId: m.RangeId, FromStore: m.ToStore, FromReplica: m.ToReplica,
+		ToStore: m.FromStore, ToReplica: m.FromReplica, Release: m.Inquiry})
 }

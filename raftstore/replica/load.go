@@ -79,7 +79,7 @@ func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 	r := &replica{
 		c: c, id: id, replicaID: want,
 		state:     &internalpb.RangeState{},
-		proposals: map[uint64]int{}, readWait: map[string]readRound{}, peers: map[uint64]uint64{},
+		proposals: map[uint64]int{}, readWait: map[string][]uint64{}, peers: map[uint64]uint64{},
 		statusDirty: true,
 		unsynced:    true, // a split commits the state of its right-hand side without a sync
 	}
@@ -126,7 +126,7 @@ func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 	if r.node, err = raft.NewRawNode(r.raftConfig()); err != nil {
 		return nil, err
 	}
-	r.soft = r.node.BasicStatus()
+	r.soft, r.promise.term = r.node.BasicStatus(), hard.Term
 	c.add(r)
 	return r, nil
 }

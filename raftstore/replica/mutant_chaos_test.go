@@ -33,15 +33,19 @@ func TestMutants(t *testing.T) {
 	}
 	for mutant, test := range map[string]string{
 		"":                        "",
-		"lease-without-margin":    "TestPromiseOutlastsLease",
 		"read-joins-round":        "TestStories/late_answers_and_reads",
-		"forget-answers-at-start": "TestStories/lease_after_boot",
 		"vote-soon-after-start":   "TestStories/lease_after_boot",
-		"vote-after-split":        "TestStories/lease_of_right_hand_side",
-		"lease-after-transfer":    "TestStories/lease",
+		"promise-before-split":    "TestStories/lease_of_right_hand_side",
+		"lease-after-transfer":    "TestStories/lease_after_transfer",
+		"lease-during-split":      "TestStories/lease_and_split",
+		"lease-before-apply":      "TestStories/lease_of_new_leader",
+		"lease-of-other-epoch":    "TestStories/lease_needs_new_promise",
+		"campaign-during-promise": "TestStories/vote_after_promise",
+		"follow-without-support":  "TestStories/leader_without_answers",
+		"never-release":           "TestStories/leader_steps_down",
 		"lead-without-quorum":     "TestStories/leader_without_answers",
 	} {
-		cmd := exec.Command(self, "-test.run", "^(TestStories|TestPromiseOutlastsLease)$")
+		cmd := exec.Command(self, "-test.run", "^TestStories$")
 		cmd.Env = append(os.Environ(), mutantVariable+"="+mutant)
 		out, err := cmd.CombinedOutput()
 		if test == "" && err != nil {

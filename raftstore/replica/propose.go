@@ -41,7 +41,7 @@ func (c *Core) leader(id proto.RangeID, proposal uint64) (*replica, bool) {
 		c.eff.Outcomes = append(c.eff.Outcomes, Outcome{Range: id, Proposal: proposal, Verdict: NotLeader})
 		return nil, false
 	}
-	if !r.leads() || r.doomed != 0 {
+	if !r.leads() || r.cutOff || r.doomed != 0 {
 		r.refuse(proposal, NotLeader, "")
 		return nil, false
 	}
@@ -53,7 +53,7 @@ func (r *replica) refuse(proposal uint64, v Verdict, reason string) {
 	if proposal == 0 {
 		return
 	}
-	o := Outcome{Range: r.id, Proposal: proposal, Verdict: v, Leader: proto.ReplicaID(r.soft.Lead), Reason: reason}
+	o := Outcome{Range: r.id, Proposal: proposal, Verdict: v, Leader: r.leaderHint(), Reason: reason}
 	if v == StaleEpoch && r.state.Desc != nil {
 		o.Descriptors = []*internalpb.Descriptor{r.state.Desc}
 	}
@@ -193,15 +193,14 @@ func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 // TransferLeader asks raft to transfer leadership. It does not wait: the next Status shows the result.
 func (c *Core) TransferLeader(id proto.RangeID, to proto.ReplicaID) {
 	c.guard(func() {
-		if r := c.replicas[id]; r != nil && r.leads() {
+		if r := c.replicas[id]; r != nil && r.leads() && to != r.replicaID {
 			r.transferLeader(uint64(to))
 		}
 	})
 }
 
 func (r *replica) transferLeader(to uint64) {
-	r.transferred = r.soft.HardState.GetTerm()
-	r.endLease()
+	r.transferred, r.transferredAt = r.soft.HardState.GetTerm(), r.ticks
 	r.node.TransferLeader(to)
 	r.c.mark(r)
 }
@@ -216,7 +215,7 @@ func (c *Core) Campaign(id proto.RangeID) {
 }
 
 func (r *replica) campaign() {
-	if r.leads() || !r.mayCampaign(0) {
+	if r.leads() || !r.mayCampaign() {
 		return
 	}
 	if err := r.node.Campaign(); err != nil {
@@ -234,18 +233,17 @@ func (c *Core) Progress(id proto.RangeID) []*internalpb.ReplicaProgress {
 }
 
 // Read asks for a moment from which on a view is linearizable. The answer is a ReadOutcome. All reads that arrive
-// before the next Ready share one quorum round. A read never uses a round that began before the read. now is the time
-// of the call on the driver's clock, in nanoseconds (see ReadOutcome.Since).
-func (c *Core) Read(id proto.RangeID, read uint64, now int64) {
+// before the next Ready share one quorum round. A read never uses a round that began before the read.
+func (c *Core) Read(id proto.RangeID, read uint64) {
 	c.guard(func() {
 		r := c.replicas[id]
 		switch {
 		case r == nil:
 			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read})
-		case !r.leads() || r.doomed != 0:
-			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read, Leader: proto.ReplicaID(r.soft.Lead)})
+		case !r.leads() || r.cutOff || r.doomed != 0:
+			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read, Leader: r.leaderHint()})
 		default:
-			r.readQueue, r.readSince = append(r.readQueue, read), max(r.readSince, now)
+			r.readQueue = append(r.readQueue, read)
 			c.mark(r)
 		}
 	})
@@ -260,7 +258,7 @@ func (r *replica) issueReads() {
 	if len(now) > 1 && fault.Buggify("read-alone") {
 		now = now[:1]
 	}
-	r.readWait[string(ctx)] = readRound{now, r.readSince}
+	r.readWait[string(ctx)] = now
 	r.readQueue = r.readQueue[len(now):]
 	r.node.ReadIndex(ctx)
 }
@@ -277,13 +275,10 @@ func (r *replica) readState(rs raft.ReadState) {
 
 func (r *replica) answerReads() {
 	for len(r.readReady) > 0 && r.readReady[0].index <= r.acked.AppliedIndex {
-		term, since := r.soft.HardState.GetTerm(), r.readReady[0].since
-		if !r.mayLease() {
-			since = 0
-		}
+		term := r.soft.HardState.GetTerm()
 		for _, read := range r.readReady[0].reads {
 			r.c.eff.Reads = append(r.c.eff.Reads,
-				ReadOutcome{Range: r.id, Read: read, OK: true, Term: term, Since: since})
+				ReadOutcome{Range: r.id, Read: read, OK: true, Term: term})
 		}
 		r.readReady = r.readReady[1:]
 	}
@@ -292,7 +287,7 @@ func (r *replica) answerReads() {
 func (r *replica) failReads() {
 	reads := r.readQueue
 	for _, round := range r.readWait {
-		reads = append(reads, round.reads...)
+		reads = append(reads, round...)
 	}
 	for _, ready := range r.readReady {
 		reads = append(reads, ready.reads...)
@@ -300,7 +295,7 @@ func (r *replica) failReads() {
 	slices.Sort(reads)
 	fault.Sometimes("read-loses-term", len(reads) > 0)
 	for _, read := range reads {
-		r.c.eff.Reads = append(r.c.eff.Reads, ReadOutcome{Range: r.id, Read: read, Leader: proto.ReplicaID(r.soft.Lead)})
+		r.c.eff.Reads = append(r.c.eff.Reads, ReadOutcome{Range: r.id, Read: read, Leader: r.leaderHint()})
 	}
 	r.readQueue, r.readReady = nil, nil
 	clear(r.readWait)

@@ -33,6 +33,8 @@ type replica struct {
 
 	// marked is true while the replica is in Core.dirty.
 	marked bool
+	// awake is true while the replica is in Core.awake.
+	awake bool
 	// gone is true once Core.drop has removed the replica from the core. Only the acknowledgement of its removal may
 	// still arrive.
 	gone bool
@@ -49,11 +51,18 @@ type replica struct {
 	// soft is raft's status at the last ready. noteLeadership renews it, and fails all pending proposals and reads when
 	// the term has ended or leadership is lost. node may be ahead of it within a call.
 	soft raft.BasicStatus
-	// ticks counts the ticks since load.
+	// ticks counts the ticks since load. It stands still while the replica sleeps.
 	ticks int
-	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. It stands still
-	// while Liveness withholds ticks. See Status.LeaderlessTicks.
+	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise sets
+	// it to the end of an election timeout. See Status.LeaderlessTicks.
 	leaderlessTicks int
+	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has accepted
+	// this. The next message of raft that a leader sends or a follower receives makes it false.
+	resting bool
+	// idleTicks counts the ticks at which this leader was idle, since it last sent a message.
+	idleTicks int
+	// heartbeatDue is true on a leader from a follower's inquiry to the next heartbeat.
+	heartbeatDue bool
 	// statusDirty is true when the next ready has to publish a Status.
 	statusDirty bool
 	// peers maps replica ids to stores, for all replicas from which this one has received a message. storeOf needs it for
@@ -72,13 +81,20 @@ type replica struct {
 	// transferees lists the followers to which watchDisk has tried to transfer leadership in this term, because this
 	// store's disk is slow. It is empty on followers.
 	transferees []proto.ReplicaID
-	// promisedUntil is the value of Core.ticks until which this replica neither votes nor campaigns, because it may have
-	// confirmed a leader (see lease.go). Each message from a leader renews it.
-	promisedUntil int
-	// asked steps the newest request for a vote that has come during the promise; nil: there is none. See abstains.
-	asked func()
-	// transferred is the last term in which this replica has begun to transfer its leadership.
-	transferred uint64
+	// promise is this follower's promise to its leader. follow makes it, and endPromise ends it.
+	promise promise
+	// voteRequest steps the newest request for a vote that has come during the promise; nil: there is none.
+	voteRequest func()
+	// promises holds the promises that this leader has received in its term. It is nil on followers.
+	promises promises
+	// leasePublished is the result of mayLease in the last Status.
+	leasePublished bool
+	// cutOff is true on a leader whose store gets no answers from a quorum. It then refuses proposals and reads.
+	cutOff bool
+	// transferred is the last term in which this replica has begun to transfer its leadership, and transferredAt the
+	// value of ticks at that time.
+	transferred   uint64
+	transferredAt int
 	// space holds the decisions of a leader about replicas with little disk space.
 	space space
 
@@ -127,24 +143,15 @@ type replica struct {
 
 	// readQueue lists reads without a quorum round. issueReads starts one round for all of them.
 	readQueue []uint64
-	// readSince is the latest time that a read has brought with it. All of them were read from the driver's clock before
-	// the next quorum round begins.
-	readSince int64
 	// readWait maps the context of each quorum round in flight to its reads.
-	readWait map[string]readRound
+	readWait map[string][]uint64
 	// readReady lists the rounds that are over, and that wait until acked has reached their commit index. Indexes ascend.
 	readReady []readReady
 }
 
-// readRound is a quorum round for reads.
-type readRound struct {
-	reads []uint64
-	since int64 // readSince at its beginning
-}
-
 // readReady is a quorum round that is over.
 type readReady struct {
-	readRound
+	reads []uint64
 	index uint64
 }
 
@@ -182,73 +189,25 @@ func snapshotOf(s *internalpb.RangeState) *raftpb.Snapshot {
 	}}
 }
 
-func (r *replica) tick() {
-	r.ticks++
-	if r.c.cfg.Liveness.Ticks(r.id) && r.doomed == 0 {
-		// Raft campaigns after ElectionTicks at the earliest.
-		if r.leads() || r.mayCampaign(r.c.cfg.ElectionTicks-1) {
-			r.node.Tick()
-		}
-		if r.opensElection() {
-			fault.Reached("election-opened")
-			_ = r.node.Campaign() // raft refuses while a change of members is not applied
-		}
-		r.answerAsked()
-		r.leaderlessTicks++
-	}
-	if r.leads() {
-		r.leaderlessTicks = 0
-	}
-	if r.leaderlessTicks > 0 && r.leaderlessTicks%(askAfter*r.c.cfg.ElectionTicks) == 0 {
-		r.statusDirty = true
-		r.askWhetherGone()
-	}
-	r.watchDisk()
-	r.judgeSpace()
-	if r.leads() && r.ticks%r.c.cfg.ElectionTicks == 0 {
-		r.maybeTruncate()
-	}
-	if r.statusDirty || r.node.HasReady() {
-		r.c.mark(r)
-	}
-}
-
-// openingTicks is the time in which a replica may open an election. If that fails, raft's random times decide.
-const openingTicks = 3
-
-// opensElection reports whether this replica campaigns now. Raft lets each follower wait for a random time of one to
-// two election timeouts, so that they do not split the votes. One follower need not wait longer than one: the one that
-// all agree on.
-func (r *replica) opensElection() bool {
-	late := r.leaderlessTicks - r.c.cfg.ElectionTicks
-	follows := r.soft.RaftState == raft.StateFollower
-	if !follows || late < 0 || late >= openingTicks || !r.mayCampaign(0) {
-		return false
-	}
-	var others []uint64 // voters without the silent leader
-	for _, p := range r.state.Desc.GetReplicas() {
-		if staysVoter(p) && p.ReplicaId != r.soft.Lead {
-			others = append(others, p.ReplicaId)
-		}
-	}
-	return len(others) > 1 && others[uint64(r.id)%uint64(len(others))] == uint64(r.replicaID)
-}
-
 // step passes a message from another replica to raft.
 func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
+	r.resting = r.resting && r.leads()
+	r.c.mark(r)
 	switch rm.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		if !r.c.cfg.Liveness.AllowVote(r.id, proto.StoreID(m.FromStore)) || r.abstains(m, rm) {
+		if r.abstains(m, rm) {
 			return
 		}
+		r.yield(rm)
 	case raftpb.MsgSnap:
 		return // range snapshots come through SnapshotReceived
 	case raftpb.MsgHup, raftpb.MsgBeat, raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgTransferLeader:
 		return // never from another store
+	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
+		r.notePromise(m, rm)
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
-		if rm.GetTerm() >= r.soft.HardState.GetTerm() {
-			r.leaderlessTicks = 0
-			r.promise(int64(m.LeaseMs))
+		if !r.follow(m, rm.GetTerm()) {
+			return
 		}
 		if rm.GetType() == raftpb.MsgHeartbeat && rm.GetCommit() > r.log.last {
 			// A heartbeat's commit index never exceeds the index that this replica has acknowledged.
@@ -263,7 +222,6 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 		r.c.cfg.Logger.Debugf("range %d: step: %v", r.id, err)
 	}
 	r.log.brief = false
-	r.c.mark(r)
 }
 
 // ready turns the output of the raft node into effects, until the node has no more.
@@ -304,11 +262,12 @@ func (r *replica) noteLeadership() {
 		return
 	}
 	r.statusDirty, r.transferees = true, nil
+	r.promises, r.cutOff, r.resting = nil, false, false
+	if r.leads() {
+		r.promise, r.voteRequest, r.leaderlessTicks = promise{}, nil, 0
+	}
 	r.space = space{before: r.log.last, now: r.log.last}
 	if !r.leads() || before.HardState.GetTerm() != r.soft.HardState.GetTerm() {
-		if before.RaftState == raft.StateLeader {
-			r.endLease()
-		}
 		r.failProposals()
 		r.failReads() // raft drops the quorum rounds of a term even if the leader stays the same
 	}
@@ -317,6 +276,10 @@ func (r *replica) noteLeadership() {
 // send adds a message for another store to the effects. A MsgSnap becomes a request to the driver to send a range
 // snapshot.
 func (r *replica) send(m *raftpb.Message) {
+	if r.leads() {
+		r.resting, r.idleTicks = false, 0
+		r.heartbeatDue = r.heartbeatDue && m.GetType() != raftpb.MsgHeartbeat
+	}
 	if r.withholdMessage(m) {
 		return
 	}
@@ -336,14 +299,10 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	if to == 0 {
 		return nil
 	}
-	out := &internalpb.RaftMessage{
-		RangeId: uint64(r.id), FromStore: uint64(r.c.cfg.Store), FromReplica: uint64(r.replicaID),
-		ToStore: to, ToReplica: m.GetTo(),
-		LowDisk: r.c.lowDisks[r.c.cfg.Store], HasEntries: len(m.GetEntries()) > 0,
-		LeaseMs: uint32(r.c.cfg.LeaseMs()),
-	}
-	if d := r.state.Desc; d != nil {
-		out.RangeStart, out.EpochConf = d.Start, d.Epoch.Conf
+	out := r.address(m.GetTo(), to)
+	out.HasEntries = len(m.GetEntries()) > 0
+	if m.GetTerm() == r.promise.term {
+		out.PromisedEpoch = uint64(r.promise.epoch)
 	}
 	b, err := gproto.Marshal(m)
 	if err != nil {
@@ -352,6 +311,23 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	}
 	out.Message = b
 	return out
+}
+
+// address returns an empty message from this replica to another.
+func (r *replica) address(replicaID, store uint64) *internalpb.RaftMessage {
+	d := r.state.Desc
+	return &internalpb.RaftMessage{
+		RangeId: uint64(r.id), FromStore: uint64(r.c.cfg.Store), FromReplica: uint64(r.replicaID),
+		ToStore: store, ToReplica: replicaID, LowDisk: r.c.lowDisks[r.c.cfg.Store],
+		RangeStart: d.GetStart(), EpochConf: d.GetEpoch().GetConf(),
+	}
+}
+
+// notify adds an empty message for another replica to the effects, and returns it for the caller to fill.
+func (r *replica) notify(replicaID, store uint64) *internalpb.RaftMessage {
+	m := r.address(replicaID, store)
+	r.c.eff.Messages = append(r.c.eff.Messages, m)
+	return m
 }
 
 // storeOf returns the store of a replica: from the descriptor, or else the store from which the replica last sent a
@@ -441,10 +417,11 @@ func (r *replica) deliver(responses []*raftpb.Message) {
 
 // publish adds a Status to the effects if anything has changed since the last one.
 func (r *replica) publish() {
-	if !r.statusDirty {
+	mayLease := r.mayLease()
+	if !r.statusDirty && mayLease == r.leasePublished {
 		return
 	}
-	r.statusDirty = false
+	r.statusDirty, r.leasePublished = false, mayLease
 	first, last := r.log.truncated.Index+1, r.log.last
 	if r.installing { // the log is reset here, but not yet in the engine
 		first, last = r.acked.AppliedIndex+1, r.acked.AppliedIndex
@@ -455,5 +432,6 @@ func (r *replica) publish() {
 		AppliedTerm: r.acked.AppliedTerm, Applied: r.acked.AppliedIndex, Commit: r.soft.HardState.GetCommit(),
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.acked.Bytes)),
 		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.full,
+		mayLease: mayLease, promises: r.promises,
 	})
 }

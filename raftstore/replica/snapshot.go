@@ -131,6 +131,7 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	start, end := hull(r.state.Desc, s.Desc)
 	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		fault.Reached("snapshot-overlaps")
+		c.eff.Handoffs = append(c.eff.Handoffs, Handoff{Kind: HandoffWake, To: other, From: id})
 		return fmt.Sprintf("its span overlaps that of range %d on this store", other)
 	}
 	r.snapshot = &offer{id: snapshot}
@@ -183,7 +184,6 @@ func (c *Core) SnapshotReceived(snapshot uint64, m *internalpb.RaftMessage) {
 		}
 		r.snapshot.received = true
 		r.peers[m.FromReplica] = m.FromStore
-		r.promise(int64(m.LeaseMs))
 		if err := r.node.Step(rm); err != nil {
 			c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 		}

@@ -27,11 +27,20 @@ const lagTimeoutsMax = 5
 // SetLowDisk tells the core whether this store has less free disk space than its reserve.
 func (c *Core) SetLowDisk(low bool) { c.noteDisk(c.cfg.Store, low) }
 
+// noteDisk records whether a store is low on disk space. A change wakes the ranges with a replica on that store.
 func (c *Core) noteDisk(store proto.StoreID, low bool) {
+	if low == c.lowDisks[store] {
+		return
+	}
 	if low {
 		c.lowDisks[store] = true
-	} else if len(c.lowDisks) > 0 {
+	} else {
 		delete(c.lowDisks, store)
+	}
+	for _, id := range c.order {
+		if r := c.replicas[id]; r.initialised() && replicaOnStore(r.state.Desc, uint64(store)) != nil {
+			r.disturb()
+		}
 	}
 }
 
@@ -63,9 +72,9 @@ func (r *replica) judgeSpace() {
 	}
 	if len(r.c.lowDisks) > 0 && r.leads() && !r.ofSystem() {
 		switch {
-		case r.quorum(r.keepingUp()):
+		case quorum(r.state.Desc, r.keepingUp()):
 			s.withhold, s.lagging = true, 0
-		case r.quorum(r.hasSpace) && s.lagging < lagTimeoutsMax*r.c.cfg.ElectionTicks:
+		case quorum(r.state.Desc, r.hasSpace) && s.lagging < lagTimeoutsMax*r.c.cfg.ElectionTicks:
 			s.lagging++
 		default:
 			s.full = r.lowVoters()
@@ -96,22 +105,23 @@ func (r *replica) keepingUp() func(*internalpb.Replica) bool {
 		}
 	}
 	return func(p *internalpb.Replica) bool {
-		return r.hasSpace(p) && slices.Contains(able, p.ReplicaId)
+		return r.hasSpace(p) && !r.c.pair(p.StoreId).Silent && slices.Contains(able, p.ReplicaId)
 	}
 }
 
 // quorum tells whether the voters for which ok is true are a quorum. In a joint configuration they must be one in both
 // halves.
-func (r *replica) quorum(ok func(*internalpb.Replica) bool) bool {
+func quorum(d *internalpb.Descriptor, ok func(*internalpb.Replica) bool) bool {
 	var all, have [2]int // of the old half and of the new half
-	for _, p := range r.state.Desc.Replicas {
+	for _, p := range d.Replicas {
 		leaves := p.Role == internalpb.ReplicaRole_VOTER_OUTGOING
 		votes := [2]bool{leaves || p.Role == internalpb.ReplicaRole_VOTER, staysVoter(p)}
+		counts := ok(p)
 		for half, in := range votes {
 			if in {
 				all[half]++
 			}
-			if in && ok(p) {
+			if in && counts {
 				have[half]++
 			}
 		}

@@ -63,7 +63,6 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 		right.Start = s.Key
 		right.Epoch.Version, right.RangeId = d.Epoch.Version+1, uint64(s.Right)
 		r.changing = proposal
-		r.endLease()
 		r.proposeData(proposal, &internalpb.Command{
 			EpochVersion: s.Epoch.Version, EvalTerm: r.soft.HardState.GetTerm(),
 			Kind: &internalpb.Command_Split{Split: &internalpb.SplitCommand{
@@ -196,10 +195,6 @@ func (c *Core) initRight(h Handoff) {
 		if err != nil {
 			c.fail(fmt.Errorf("start range %d after its split: %w", h.To, err))
 			return
-		}
-		if r.log.hard.Term > InitialTerm {
-			// The replica that tryPrepared has dropped may have confirmed a leader.
-			r.promise(leaseMsMax)
 		}
 		if h.Campaign && !fault.Buggify("no-campaign") {
 			r.campaign()

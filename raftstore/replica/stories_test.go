@@ -24,7 +24,7 @@ import (
 //	range id=2 replicas=1,2,3 [start=] [end=]   a range's first state, replica i on the i-th store, then boot
 //	campaign | tick | stabilize | transfer | crash | restart | cut | heal | hold | release | catch | let
 //	put | delete-range | split | change | read | status | data | votes | wire | log | lose | damage | newer | hand-over
-//	low-disk
+//	low-disk | mute | leaders | traffic
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := newWorld()
@@ -57,8 +57,8 @@ func (c story) commands() map[string]func() {
 		"release": c.release, "catch": c.catch, "let": c.let, "put": c.put, "delete-range": c.deleteRange,
 		"split": c.split, "change": c.change, "read": c.read, "status": c.status, "data": c.data, "log": c.log,
 		"step": c.step, "lose": c.lose, "damage": c.damage, "newer": c.newer, "hand-over": c.handOver,
-		"low-disk": c.lowDisk,
-		"collect":  c.collect, "past": c.past,
+		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
+		"collect": c.collect, "past": c.past,
 	}
 }
 
@@ -136,11 +136,17 @@ func (c story) makeRange() {
 	for _, id := range c.w.ids() {
 		if s := c.w.stores[id]; !s.up && !c.d.HasArg("more") {
 			c.boot(s)
-			for _, core := range s.cores {
-				core.promisedUntil = 0 // the store is new, so it has confirmed no leader
+			for s.support.View().Starting {
+				s.advance()
+			}
+			for _, other := range c.w.ids() {
+				if other != id {
+					s.supportChanged(s.support.Request(s.now, other))
+				}
 			}
 		}
 	}
+	c.w.stabilize()
 }
 
 func (c story) boot(s *testStore) {
@@ -161,6 +167,7 @@ func (c story) tick() {
 			if !s.up || (c.d.HasArg("store") && s != c.store()) {
 				continue
 			}
+			s.advance()
 			for _, core := range s.cores {
 				core.Tick()
 			}
@@ -270,7 +277,33 @@ func (c story) cut() {
 	}
 }
 
-func (c story) heal() { clear(c.w.cut) }
+// mute from=A to=B loses the messages of replicas, but not the heartbeats between the stores.
+func (c story) mute() { c.w.muted[c.link()] = true }
+
+func (c story) heal() {
+	clear(c.w.cut)
+	clear(c.w.muted)
+}
+
+// leaders prints the stores that lead the range in their own opinion, and whether they have a lease.
+func (c story) leaders() {
+	for _, id := range c.w.ids() {
+		s := c.w.stores[id]
+		if st := s.status[c.rangeID()]; s.up && st.Leads {
+			c.w.printf("store %d: term %d, lease=%v", id, st.Term, st.Leased(s.support.View(), s.now))
+		}
+	}
+}
+
+// traffic prints the number of messages between replicas since its last use, and the stores with awake replicas.
+func (c story) traffic() {
+	awake := slices.DeleteFunc(c.w.ids(), func(id proto.StoreID) bool {
+		s := c.w.stores[id]
+		return !s.up || s.core(c.rangeID()).Awake() == 0
+	})
+	c.w.printf("%d messages, awake: %v", c.w.sent, awake)
+	c.w.sent = 0
+}
 
 // hold what=log|apply|handoff|snapshot: a store stops doing this kind of work.
 func (c story) hold() { c.store().held[c.text("what")] = true }
@@ -298,7 +331,7 @@ func (c story) step() {
 	}
 }
 
-// catch from=A to=B: messages between two stores are held back, until let delivers them.
+// catch from=A to=B: the messages of replicas are held back, until let delivers them.
 func (c story) catch() { c.w.caught[c.link()] = nil }
 
 func (c story) let() {
@@ -423,7 +456,7 @@ func (c story) change() {
 
 func (c story) read() {
 	c.w.next++
-	c.store().core(c.rangeID()).Read(c.rangeID(), c.w.next, int64(c.num("now", 0)))
+	c.store().core(c.rangeID()).Read(c.rangeID(), c.w.next)
 	c.settle()
 }
 

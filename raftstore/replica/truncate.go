@@ -82,8 +82,10 @@ func (r *replica) applyTruncate(t *internalpb.TruncateCommand) {
 
 func (r *replica) progress() (out []*internalpb.ReplicaProgress) {
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr trackerProgress) {
+		p := replicaByID(r.state.Desc, id)
+		active := r.hasPromised(p) || pr.RecentActive && !r.c.pair(p.GetStoreId()).Silent
 		out = append(out, &internalpb.ReplicaProgress{
-			ReplicaId: id, Match: pr.Match, RecentlyActive: pr.RecentActive || id == uint64(r.replicaID),
+			ReplicaId: id, Match: pr.Match, RecentlyActive: active,
 			InSnapshot: pr.State == trackerStateSnapshot})
 	})
 	slices.SortFunc(out, func(a, b *internalpb.ReplicaProgress) int { return int(a.ReplicaId) - int(b.ReplicaId) })

@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/support"
 )
 
 // world is a few stores, each with two cores and an in-memory engine, and the messages between them. Nothing happens
@@ -25,25 +26,30 @@ type world struct {
 	cfg    Config
 	stores map[proto.StoreID]*testStore
 	cut    map[[2]proto.StoreID]bool
+	muted  map[[2]proto.StoreID]bool                      // links that carry only the heartbeats between stores
 	caught map[[2]proto.StoreID][]*internalpb.RaftMessage // links that hold messages back
 	wire   []*internalpb.RaftMessage
 	out    strings.Builder
 	next   uint64
+	boots  uint64
+	sent   int  // messages between replicas since the last command "traffic"
 	busy   bool // a core got new input while effects were carried out
 }
 
 type testStore struct {
-	w      *world
-	id     proto.StoreID
-	disk   *engine.MemDisk
-	fs     engine.FS
-	engine engine.Engine
-	spans  *SpanTable
-	cores  []*Core
-	up     bool
-	tickMs int64 // Config.TickMs of this store; 0: that of the world
-	logs   []Job
-	applys []Job
+	w       *world
+	id      proto.StoreID
+	disk    *engine.MemDisk
+	fs      engine.FS
+	engine  engine.Engine
+	spans   *SpanTable
+	cores   []*Core
+	up      bool
+	tickMs  int64 // the length of this store's ticks
+	now     int64 // its clock in nanoseconds, which only its own ticks advance
+	support *support.Table
+	logs    []Job
+	applys  []Job
 	// handoffs are between the cores of the store.
 	handoffs []Handoff
 	held     map[string]bool // "log", "apply", "handoff", "snapshot"
@@ -63,6 +69,7 @@ func newWorld() *world {
 	cfg := DefaultConfig()
 	cfg.Logger = quiet{}
 	return &world{cfg: cfg, stores: map[proto.StoreID]*testStore{}, cut: map[[2]proto.StoreID]bool{},
+		muted:  map[[2]proto.StoreID]bool{},
 		caught: map[[2]proto.StoreID][]*internalpb.RaftMessage{}}
 }
 
@@ -71,7 +78,7 @@ func (w *world) printf(format string, args ...any) { fmt.Fprintf(&w.out, format+
 func (w *world) ids() []proto.StoreID { return slices.Sorted(maps.Keys(w.stores)) }
 
 func (w *world) addStore(id proto.StoreID) *testStore {
-	s := &testStore{w: w, id: id, disk: engine.NewMemDisk(), held: map[string]bool{}}
+	s := &testStore{w: w, id: id, tickMs: 100, disk: engine.NewMemDisk(), held: map[string]bool{}}
 	w.stores[id] = s
 	return s
 }
@@ -105,11 +112,11 @@ func (s *testStore) boot() error {
 	for range 2 {
 		cfg := s.w.cfg
 		cfg.Store, cfg.Reader, cfg.Spans = s.id, s.engine, s.spans
-		if s.tickMs != 0 {
-			cfg.TickMs = s.tickMs
-		}
 		s.cores = append(s.cores, NewCore(cfg))
 	}
+	s.w.boots++
+	s.support = support.New(support.Config{Store: s.id, Boot: s.w.boots << 32,
+		Promise: int64(s.w.cfg.ElectionTicks) * s.tickMs * 1e6 * 4 / 5}, s.now)
 	if _, err := LoadAll(s.engine, s.core); err != nil {
 		return err
 	}
@@ -119,6 +126,20 @@ func (s *testStore) boot() error {
 }
 
 func (s *testStore) core(id proto.RangeID) *Core { return s.cores[uint64(id)%2] }
+
+// supportChanged sends the messages of the store's support table, and tells the cores.
+func (s *testStore) supportChanged(messages []*internalpb.RaftMessage) {
+	s.w.wire = append(s.w.wire, messages...)
+	for _, c := range s.cores {
+		c.SetSupport(s.support.View())
+	}
+}
+
+// advance moves the store's clock on by one tick.
+func (s *testStore) advance() {
+	s.now += s.tickMs * 1e6
+	s.supportChanged(s.support.Advance(s.now))
+}
 
 func (s *testStore) crash(keep int) {
 	s.disk.Crash(keep)
@@ -146,6 +167,9 @@ func (s *testStore) take(c *Core, e *Effects) {
 		return
 	}
 	w.wire = append(w.wire, e.Messages...)
+	for _, store := range e.Supporters {
+		s.supportChanged(s.support.Request(s.now, store))
+	}
 	post := func(event func(*Core)) { event(c) }
 	for i := range e.Log {
 		s.logs = append(s.logs, Job{e.Log[i], post})
@@ -171,11 +195,7 @@ func (s *testStore) take(c *Core, e *Effects) {
 		s.report(&e.Outcomes[i])
 	}
 	for _, r := range e.Reads {
-		since := ""
-		if r.Since != 0 {
-			since = fmt.Sprintf(", lease since %d", r.Since)
-		}
-		w.printf("store %d: range %d read %d: ok=%v term=%d%s", s.id, r.Range, r.Read, r.OK, r.Term, since)
+		w.printf("store %d: range %d read %d: ok=%v term=%d", s.id, r.Range, r.Read, r.OK, r.Term)
 	}
 	for _, r := range e.Reservations {
 		s.reserved(r)
@@ -241,11 +261,16 @@ func (w *world) deliver() bool {
 	for _, m := range wire {
 		link := [2]proto.StoreID{proto.StoreID(m.FromStore), proto.StoreID(m.ToStore)}
 		to := w.stores[link[1]]
-		if held, ok := w.caught[link]; ok {
+		if held, ok := w.caught[link]; ok && m.Support == nil {
 			w.caught[link] = append(held, m)
 			continue
 		}
-		if to.up && !w.cut[link] {
+		switch {
+		case !to.up || w.cut[link]:
+		case m.Support != nil:
+			to.supportChanged(to.support.Receive(to.now, m))
+		case !w.muted[link]:
+			w.sent++
 			to.core(proto.RangeID(m.RangeId)).Message(gproto.Clone(m).(*internalpb.RaftMessage))
 		}
 	}

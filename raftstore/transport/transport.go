@@ -17,7 +17,7 @@ import (
 type Config struct {
 	// Dial returns the connection to a store's node. It must not block. The Transport does not close the connection.
 	Dial func(proto.StoreID) (grpc.ClientConnInterface, error)
-	// QueueMessages and QueueBytes bound the queue of one peer. Default 4,096 and 64 MiB.
+	// QueueMessages and QueueBytes bound the queue of one peer. Default 32,768 and 64 MiB.
 	QueueMessages int
 	QueueBytes    int64
 	// BatchBytes is the size from which on a batch takes no more messages. Default 1 MiB.
@@ -28,7 +28,7 @@ type Config struct {
 
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
-	return Config{QueueMessages: 4096, QueueBytes: 64 << 20, BatchBytes: 1 << 20, RetryInterval: 100 * time.Millisecond}
+	return Config{QueueMessages: 32768, QueueBytes: 64 << 20, BatchBytes: 1 << 20, RetryInterval: 100 * time.Millisecond}
 }
 
 // Transport implements raftstore.Transport.
@@ -48,7 +48,12 @@ type peer struct {
 	id    proto.StoreID
 	queue chan *internalpb.RaftMessage
 	bytes atomic.Int64 // the size of the messages in queue
+	// support holds the heartbeats between the stores, which overtake queue. If it is full, they are dropped.
+	support chan *internalpb.RaftMessage
 }
+
+// supportMax bounds the heartbeats and answers that wait for one peer.
+const supportMax = 8
 
 // New returns a Transport. It queues messages until Run sends them.
 func New(cfg Config) *Transport {
@@ -88,6 +93,14 @@ func (t *Transport) Send(m *internalpb.RaftMessage) {
 		t.dropped.Add(1)
 		return
 	}
+	if m.Support != nil {
+		select {
+		case p.support <- m:
+		default:
+			t.dropped.Add(1)
+		}
+		return
+	}
 	size := int64(len(m.Message) + 64)
 	if p.bytes.Add(size) > t.cfg.QueueBytes {
 		p.bytes.Add(-size)
@@ -113,7 +126,8 @@ func (t *Transport) peer(id proto.StoreID) *peer {
 	defer t.mu.Unlock()
 	p := t.peers[id]
 	if p == nil && (t.ctx == nil || t.ctx.Err() == nil) {
-		p = &peer{t: t, id: id, queue: make(chan *internalpb.RaftMessage, t.cfg.QueueMessages)}
+		p = &peer{t: t, id: id, queue: make(chan *internalpb.RaftMessage, t.cfg.QueueMessages),
+			support: make(chan *internalpb.RaftMessage, supportMax)}
 		t.peers[id] = p
 		if t.ctx != nil {
 			t.start(p)
@@ -143,6 +157,8 @@ func (p *peer) drain() {
 		case m := <-p.queue:
 			p.bytes.Add(-int64(len(m.Message) + 64))
 			p.t.dropped.Add(1)
+		case <-p.support:
+			p.t.dropped.Add(1)
 		default:
 			return
 		}
@@ -162,13 +178,20 @@ func (p *peer) stream(ctx context.Context) {
 		return
 	}
 	for {
+		var b *internalpb.RaftBatch
 		select {
 		case <-s.Context().Done():
 			return
+		case m := <-p.support:
+			b = &internalpb.RaftBatch{Messages: []*internalpb.RaftMessage{m}}
 		case m := <-p.queue:
-			if err := s.Send(p.batch(m)); err != nil {
-				return
-			}
+			b = p.batch(m)
+		}
+		for len(p.support) > 0 {
+			b.Messages = append(b.Messages, <-p.support)
+		}
+		if err := s.Send(b); err != nil {
+			return
 		}
 	}
 }

@@ -35,7 +35,9 @@ func importRules() []importRule {
 	return []importRule{
 		{"kv/client", []string{"proto", "kv/client"}, []string{"google.golang.org/", "golang.org/x/"},
 			"user programs import it, so it depends on proto and grpc only"},
-		{"raftstore/replica", proto, nil, "the pure core depends on no engine, transport or shell"},
+		{"raftstore/replica", []string{"proto", "raftstore/support"}, nil,
+			"the pure core depends on no engine, transport or shell"},
+		{"raftstore/support", proto, nil, "it watches pairs of stores and does not know ranges"},
 		{"raftstore/engine", []string{"proto", "raftstore/engine"}, nil, "it stores ordered bytes and does not know ranges"},
 		{"raftstore/transport", proto, nil, "it sends messages and does not know replicas"},
 		{"txn/mvcc", proto, nil, "it evaluates commands, as a pure function"},
@@ -74,7 +76,7 @@ func restrictions() []restricted {
 func pure() []string {
 	return []string{
 		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage",
-		"raftstore/replica", "txn/mvcc", "placement/schedule",
+		"raftstore/replica", "raftstore/support", "txn/mvcc", "placement/schedule",
 	}
 }
 

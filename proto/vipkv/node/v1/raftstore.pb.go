@@ -1112,19 +1112,25 @@ func (x *ChangeReplicasCommand) GetExpectConf() uint64 {
 
 // RaftMessage carries one Raft message between two replicas.
 type RaftMessage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	FromStore     uint64                 `protobuf:"varint,2,opt,name=from_store,json=fromStore,proto3" json:"from_store,omitempty"`
-	FromReplica   uint64                 `protobuf:"varint,3,opt,name=from_replica,json=fromReplica,proto3" json:"from_replica,omitempty"`
-	ToStore       uint64                 `protobuf:"varint,4,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
-	ToReplica     uint64                 `protobuf:"varint,5,opt,name=to_replica,json=toReplica,proto3" json:"to_replica,omitempty"`
-	Message       []byte                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                         // raftpb.Message
-	RangeStart    []byte                 `protobuf:"bytes,7,opt,name=range_start,json=rangeStart,proto3" json:"range_start,omitempty"` // of the sender's descriptor: shows a store without this replica where the range lies
-	EpochConf     uint64                 `protobuf:"varint,8,opt,name=epoch_conf,json=epochConf,proto3" json:"epoch_conf,omitempty"`
-	Gone          *Gone                  `protobuf:"bytes,9,opt,name=gone,proto3" json:"gone,omitempty"`                                 // if set, there is no message
-	LowDisk       bool                   `protobuf:"varint,10,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`          // the sender's store has less free disk space than its reserve
-	HasEntries    bool                   `protobuf:"varint,11,opt,name=has_entries,json=hasEntries,proto3" json:"has_entries,omitempty"` // message has log entries; a receiver with too many pending writes may drop it
-	LeaseMs       uint32                 `protobuf:"varint,12,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`          // how long a leader may answer reads after a quorum has answered this message
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RangeId     uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	FromStore   uint64                 `protobuf:"varint,2,opt,name=from_store,json=fromStore,proto3" json:"from_store,omitempty"`
+	FromReplica uint64                 `protobuf:"varint,3,opt,name=from_replica,json=fromReplica,proto3" json:"from_replica,omitempty"`
+	ToStore     uint64                 `protobuf:"varint,4,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
+	ToReplica   uint64                 `protobuf:"varint,5,opt,name=to_replica,json=toReplica,proto3" json:"to_replica,omitempty"`
+	Message     []byte                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                         // raftpb.Message
+	RangeStart  []byte                 `protobuf:"bytes,7,opt,name=range_start,json=rangeStart,proto3" json:"range_start,omitempty"` // of the sender's descriptor: shows a store without this replica where the range lies
+	EpochConf   uint64                 `protobuf:"varint,8,opt,name=epoch_conf,json=epochConf,proto3" json:"epoch_conf,omitempty"`
+	Gone        *Gone                  `protobuf:"bytes,9,opt,name=gone,proto3" json:"gone,omitempty"`                                 // if set, there is no message
+	LowDisk     bool                   `protobuf:"varint,10,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`          // the sender's store has less free disk space than its reserve
+	HasEntries  bool                   `protobuf:"varint,11,opt,name=has_entries,json=hasEntries,proto3" json:"has_entries,omitempty"` // message has log entries; a receiver with too many pending writes may drop it
+	// In a follower's response: the epoch of support for which it has promised not to replace the leader. 0: no promise.
+	PromisedEpoch uint64 `protobuf:"fixed64,13,opt,name=promised_epoch,json=promisedEpoch,proto3" json:"promised_epoch,omitempty"`
+	// At most one of the following is set, and then there is no message.
+	Support       *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
+	Rest          *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
+	Inquiry       *Promise `protobuf:"bytes,16,opt,name=inquiry,proto3" json:"inquiry,omitempty"` // from a follower: does the receiver still need this promise?
+	Release       *Promise `protobuf:"bytes,17,opt,name=release,proto3" json:"release,omitempty"` // answers an inquiry: the sender does not lead any more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1236,9 +1242,264 @@ func (x *RaftMessage) GetHasEntries() bool {
 	return false
 }
 
-func (x *RaftMessage) GetLeaseMs() uint32 {
+func (x *RaftMessage) GetPromisedEpoch() uint64 {
 	if x != nil {
-		return x.LeaseMs
+		return x.PromisedEpoch
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetSupport() *Support {
+	if x != nil {
+		return x.Support
+	}
+	return nil
+}
+
+func (x *RaftMessage) GetRest() *Rest {
+	if x != nil {
+		return x.Rest
+	}
+	return nil
+}
+
+func (x *RaftMessage) GetInquiry() *Promise {
+	if x != nil {
+		return x.Inquiry
+	}
+	return nil
+}
+
+func (x *RaftMessage) GetRelease() *Promise {
+	if x != nil {
+		return x.Release
+	}
+	return nil
+}
+
+// Support is a heartbeat between two stores, or the answer to it. An answer repeats boot and sent_at.
+type Support struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Boot          uint64                 `protobuf:"fixed64,1,opt,name=boot,proto3" json:"boot,omitempty"`                                 // identifies the process that sent the heartbeat
+	SentAt        int64                  `protobuf:"varint,2,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`                // nanoseconds on that process's clock; grows with each heartbeat
+	GetsAnswers   bool                   `protobuf:"varint,3,opt,name=gets_answers,json=getsAnswers,proto3" json:"gets_answers,omitempty"` // false: the sender relies on no promise, and the receiver ends its support
+	Answer        *SupportAnswer         `protobuf:"bytes,4,opt,name=answer,proto3" json:"answer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Support) Reset() {
+	*x = Support{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Support) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Support) ProtoMessage() {}
+
+func (x *Support) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Support.ProtoReflect.Descriptor instead.
+func (*Support) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Support) GetBoot() uint64 {
+	if x != nil {
+		return x.Boot
+	}
+	return 0
+}
+
+func (x *Support) GetSentAt() int64 {
+	if x != nil {
+		return x.SentAt
+	}
+	return 0
+}
+
+func (x *Support) GetGetsAnswers() bool {
+	if x != nil {
+		return x.GetsAnswers
+	}
+	return false
+}
+
+func (x *Support) GetAnswer() *SupportAnswer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+type SupportAnswer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"fixed64,1,opt,name=epoch,proto3" json:"epoch,omitempty"`                   // the period of uninterrupted support; 0: no support
+	LeaseNs       int64                  `protobuf:"varint,2,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"` // the epoch lasts at least this long after sent_at
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SupportAnswer) Reset() {
+	*x = SupportAnswer{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SupportAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SupportAnswer) ProtoMessage() {}
+
+func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
+func (*SupportAnswer) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SupportAnswer) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SupportAnswer) GetLeaseNs() int64 {
+	if x != nil {
+		return x.LeaseNs
+	}
+	return 0
+}
+
+// Rest names the last entry of an idle range. That entry is committed.
+type Rest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rest) Reset() {
+	*x = Rest{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rest) ProtoMessage() {}
+
+func (x *Rest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rest.ProtoReflect.Descriptor instead.
+func (*Rest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Rest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Rest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// Promise identifies a follower's promise to the leader of a term.
+type Promise struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Epoch         uint64                 `protobuf:"fixed64,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Promise) Reset() {
+	*x = Promise{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Promise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Promise) ProtoMessage() {}
+
+func (x *Promise) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Promise.ProtoReflect.Descriptor instead.
+func (*Promise) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Promise) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Promise) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
 	}
 	return 0
 }
@@ -1253,7 +1514,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1526,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1539,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -1297,7 +1558,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1570,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1583,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -1345,7 +1606,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1618,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1631,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -1416,7 +1677,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1689,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1702,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -1525,7 +1786,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1798,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1811,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -1576,7 +1837,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1849,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1862,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -1623,7 +1884,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1896,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1909,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -1767,7 +2028,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\xfe\x02\n" +
+	"expectConf\"\xcf\x04\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -1785,8 +2046,26 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\blow_disk\x18\n" +
 	" \x01(\bR\alowDisk\x12\x1f\n" +
 	"\vhas_entries\x18\v \x01(\bR\n" +
-	"hasEntries\x12\x19\n" +
-	"\blease_ms\x18\f \x01(\rR\aleaseMs\".\n" +
+	"hasEntries\x12%\n" +
+	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x120\n" +
+	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
+	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
+	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
+	"\arelease\x18\x11 \x01(\v2\x16.vipkv.node.v1.PromiseR\areleaseJ\x04\b\f\x10\r\"\x8f\x01\n" +
+	"\aSupport\x12\x12\n" +
+	"\x04boot\x18\x01 \x01(\x06R\x04boot\x12\x17\n" +
+	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12!\n" +
+	"\fgets_answers\x18\x03 \x01(\bR\vgetsAnswers\x124\n" +
+	"\x06answer\x18\x04 \x01(\v2\x1c.vipkv.node.v1.SupportAnswerR\x06answer\"@\n" +
+	"\rSupportAnswer\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x06R\x05epoch\x12\x19\n" +
+	"\blease_ns\x18\x02 \x01(\x03R\aleaseNs\"0\n" +
+	"\x04Rest\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"3\n" +
+	"\aPromise\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\".\n" +
 	"\x04Gone\x12&\n" +
 	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\"C\n" +
 	"\tRaftBatch\x126\n" +
@@ -1831,7 +2110,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(*Replica)(nil),               // 1: vipkv.node.v1.Replica
@@ -1850,13 +2129,17 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*TruncateCommand)(nil),       // 14: vipkv.node.v1.TruncateCommand
 	(*ChangeReplicasCommand)(nil), // 15: vipkv.node.v1.ChangeReplicasCommand
 	(*RaftMessage)(nil),           // 16: vipkv.node.v1.RaftMessage
-	(*Gone)(nil),                  // 17: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 18: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 19: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 20: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 21: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 22: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 23: vipkv.node.v1.SnapshotResponse
+	(*Support)(nil),               // 17: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 18: vipkv.node.v1.SupportAnswer
+	(*Rest)(nil),                  // 19: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 20: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 21: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 22: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 23: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 24: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 25: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 26: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 27: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
@@ -1874,19 +2157,24 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	3,  // 12: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
 	3,  // 13: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
 	3,  // 14: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	17, // 15: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	16, // 16: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	16, // 17: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	5,  // 18: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	8,  // 19: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	19, // 20: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	21, // 21: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	22, // 22: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	21, // 15: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	17, // 16: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	19, // 17: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	20, // 18: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	20, // 19: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	18, // 20: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	16, // 21: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	16, // 22: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	5,  // 23: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	8,  // 24: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	23, // 25: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	25, // 26: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	26, // 27: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -1901,7 +2189,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_ChangeReplicas)(nil),
 		(*Command_Collect)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[19].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[23].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -1913,7 +2201,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

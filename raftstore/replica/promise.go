@@ -1,0 +1,161 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/support"
+)
+
+// promise is a follower's promise to its leader: it will neither vote nor campaign, except in a transfer of leadership.
+// The promise ends with the epoch of support, when the leader releases the follower, or with a newer leader.
+type promise struct {
+	// term, leader and store describe the last leader from which the replica has heard. They stay when the promise ends.
+	// Before the first message, term is that of the replica's start, and the others are 0.
+	term, leader, store uint64
+	// epoch is the support of this store for the leader's store. 0: there is no promise.
+	epoch support.Epoch
+	// withdrawn is true if the promise has ended together with its epoch.
+	withdrawn bool
+	// yielded is true if the replica has left its turn in the following election to another candidate.
+	yielded bool
+}
+
+// SetSupport tells the core about a change of Starting or Pairs in its store's support. Views must arrive in order. They
+// may arrive late: promises then last longer.
+func (c *Core) SetSupport(v *support.View) {
+	c.guard(func() {
+		before := c.support
+		c.support = v
+		changed := func(p *internalpb.Replica) bool {
+			return c.pair(p.StoreId) != before.Pairs[proto.StoreID(p.StoreId)]
+		}
+		for _, id := range c.order {
+			r := c.replicas[id]
+			if before.Starting && !v.Starting { // the replica has missed its turn to campaign
+				r.leaderlessTicks = min(r.leaderlessTicks, c.cfg.ElectionTicks-1)
+			}
+			switch p := &r.promise; {
+			case p.epoch != 0 && p.epoch != c.pair(p.store).Given:
+				p.withdrawn = true
+				r.endPromise()
+			case r.leads() && slices.ContainsFunc(r.state.Desc.Replicas, changed):
+				c.mark(r)
+			}
+		}
+	})
+}
+
+func (c *Core) pair(store uint64) support.Pair { return c.support.Pairs[proto.StoreID(store)] }
+
+// follow makes a promise to the sender of a leader's message, if this store supports the sender's store. It returns
+// false if the message must be dropped, because that support was withdrawn: raft ignores candidates as long as it hears
+// from a leader, even from one that receives no answers.
+func (r *replica) follow(m *internalpb.RaftMessage, term uint64) bool {
+	next := promise{term: term, leader: m.FromReplica, store: m.FromStore}
+	if r.initialised() { // a split drops an uninitialised replica, which would lose the promise
+		next.epoch = r.c.pair(m.FromStore).Given
+	}
+	if next != r.promise {
+		if term < r.node.BasicStatus().HardState.GetTerm() {
+			return true // raft tells the sender that it was replaced
+		}
+		if r.promise.withdrawn && r.promise.term == term && next.epoch == 0 {
+			fault.Reached("unsupported-leader-ignored")
+			return false
+		}
+	}
+	r.promise, r.voteRequest, r.leaderlessTicks = next, nil, 0
+	return true
+}
+
+// endPromise lets the replica take part in an election at once.
+func (r *replica) endPromise() {
+	r.promise.epoch, r.resting = 0, false
+	r.leaderlessTicks = r.c.cfg.ElectionTicks - 1
+	_ = r.node.ForgetLeader() // never fails
+	r.stepVoteRequest()
+	r.c.mark(r)
+}
+
+// promised reports whether this replica may neither vote nor campaign. After a start that holds for all replicas,
+// because promises are not on the disk.
+func (r *replica) promised() bool { return r.promise.epoch != 0 || r.c.support.Starting }
+
+// mayCampaign reports whether this replica may start an election. The only replica of a range always may.
+func (r *replica) mayCampaign() bool {
+	return !r.promised() || len(r.state.Desc.GetReplicas()) == 1
+}
+
+// inquire asks the leader whether it still needs this follower's promise. The support between the stores does not end
+// when a single leader steps down, so the promise would otherwise last for ever.
+func (r *replica) inquire() {
+	if p := &r.promise; p.epoch != 0 {
+		r.notify(p.leader, p.store).Inquiry = &internalpb.Promise{Term: p.term, Epoch: uint64(p.epoch)}
+	}
+}
+
+// release ends a promise, because its leader does not lead any more.
+func (r *replica) release(p *internalpb.Promise) {
+	if r.promise.term == p.Term && r.promise.epoch == support.Epoch(p.Epoch) {
+		fault.Reached("promise-released")
+		r.endPromise()
+	}
+}
+
+// campaignTransfer is the context of a request for a vote from a replica that the leader has chosen as its successor.
+const campaignTransfer = "CampaignTransfer"
+
+// abstains reports whether a request for a vote has to wait for the end of a promise. The replica keeps the newest such
+// request and steps it then: the candidate would ask again only after another election timeout.
+func (r *replica) abstains(m *internalpb.RaftMessage, request *raftpb.Message) bool {
+	if !r.promised() || string(request.GetContext()) == campaignTransfer {
+		return false
+	}
+	r.voteRequest = func() { r.step(m, request) }
+	return true
+}
+
+// stepVoteRequest steps the request for a vote that has waited, if the promise has ended.
+func (r *replica) stepVoteRequest() {
+	if step := r.voteRequest; step != nil && !r.promised() {
+		fault.Reached("vote-after-promise")
+		r.voteRequest = nil
+		step()
+	}
+}
+
+// turnTicks is the time that one follower has to win an election before the next one campaigns.
+const turnTicks = 3
+
+// yield gives up this replica's turn if it can vote for the sender of a request. Otherwise the two could split the votes.
+func (r *replica) yield(request *raftpb.Message) {
+	logs := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
+		cmp.Compare(request.GetIndex(), r.log.last))
+	r.promise.yielded = r.promise.yielded || logs >= 0
+}
+
+// opensElection reports whether it is this replica's turn to campaign. Raft lets each follower wait for a random time,
+// so that they do not split the votes. That wait is not needed for the first attempts, because all followers agree on
+// an order. If these attempts fail, raft's random times decide.
+func (r *replica) opensElection() bool {
+	late := r.leaderlessTicks - r.c.cfg.ElectionTicks
+	if late < 0 || r.promise.yielded || r.soft.RaftState != raft.StateFollower ||
+		r.soft.HardState.GetTerm() != r.promise.term {
+		return false
+	}
+	var others []uint64 // the voters without the lost leader
+	for _, p := range r.state.Desc.GetReplicas() {
+		if staysVoter(p) && p.ReplicaId != r.promise.leader {
+			others = append(others, p.ReplicaId)
+		}
+	}
+	turn, n := uint64(late/turnTicks), uint64(len(others))
+	return turn < n && others[(uint64(r.id)+turn)%n] == uint64(r.replicaID)
+}

@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/invariant"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// A replica is awake or asleep. Only awake replicas get ticks, so an idle range costs memory only. Every input wakes a
+// replica (Core.mark), and its next tick decides whether it goes back to sleep (I16).
+
+// Tick advances the logical clock of the awake replicas by one.
+func (c *Core) Tick() {
+	c.guard(func() {
+		c.ticks++
+		c.campaigns = 0
+		c.cache.tick()
+		if invariant.Costly {
+			c.checkCounts()
+		}
+		c.patrol()
+		for _, r := range c.awake {
+			r.awake = !r.gone && r.tick()
+			if !r.awake {
+				c.changed[r.id] = true
+			}
+		}
+		c.awake = slices.DeleteFunc(c.awake, func(r *replica) bool { return !r.awake })
+	})
+}
+
+// Awake returns the number of replicas that get ticks.
+func (c *Core) Awake() int { return len(c.awake) }
+
+// Changed returns the ranges whose replicas were awake or removed at some time since the last call, in no order. The
+// Status and the Progress of all other ranges are unchanged.
+func (c *Core) Changed() map[proto.RangeID]bool {
+	changed := c.changed
+	c.changed = map[proto.RangeID]bool{}
+	for _, r := range c.awake {
+		changed[r.id] = true
+	}
+	return changed
+}
+
+// patrolTicks is the time after which patrol wakes the next replica.
+const patrolTicks = 30
+
+// patrol wakes the replicas one after the other, so that each follower checks on its leader now and then. A follower
+// that has missed all messages about its own removal would otherwise keep its data for ever.
+func (c *Core) patrol() {
+	if c.ticks%patrolTicks == 0 && len(c.order) > 0 {
+		c.replicas[c.order[c.ticks/patrolTicks%len(c.order)]].disturb()
+	}
+}
+
+// disturb wakes a replica. A follower checks on its leader, and stays awake until it has an answer.
+func (r *replica) disturb() {
+	r.resting = false
+	r.inquire()
+	r.c.mark(r)
+}
+
+// tick advances the replica's clock. It returns false if the replica goes to sleep.
+func (r *replica) tick() (awake bool) {
+	r.ticks++
+	r.watchDisk()
+	r.judgeSpace()
+	switch {
+	case r.doomed != 0:
+		return true
+	case r.leads():
+		r.tickLeader()
+	case !r.resting:
+		r.tickFollower()
+	}
+	if r.statusDirty || r.node.HasReady() {
+		r.c.mark(r)
+	}
+	return !r.resting || r.marked || len(r.logWrites) > 0
+}
+
+// campaignsMax bounds the elections that a core opens in one tick. When a store with thousands of leaders fails, their
+// elections would otherwise overflow the queues and time out together.
+const campaignsMax = 256
+
+func (r *replica) tickFollower() {
+	r.stepVoteRequest()
+	r.leaderlessTicks++
+	switch {
+	case !r.mayCampaign():
+		if n := r.c.cfg.HeartbeatTicks; r.leaderlessTicks > 2*n && r.leaderlessTicks%n == 0 {
+			r.inquire()
+		}
+	case !r.opensElection():
+		r.node.Tick()
+	case r.c.campaigns >= campaignsMax && r.id != proto.SystemRange:
+		r.leaderlessTicks-- // keeps its turn
+	default:
+		fault.Reached("election-opened")
+		r.c.campaigns++
+		r.campaign()
+	}
+	if r.leaderlessTicks%(askAfter*r.c.cfg.ElectionTicks) == 0 {
+		r.statusDirty = true
+		r.askWhetherGone()
+	}
+}
+
+// tickLeader ticks raft while the range has work. When the range has been idle for the time between two heartbeats, it
+// tells the followers to rest.
+func (r *replica) tickLeader() {
+	r.watchSupport()
+	r.regainLease()
+	lastTick := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
+	if lastTick || r.ticks%r.c.cfg.ElectionTicks == 0 {
+		r.maybeTruncate()
+	}
+	switch {
+	case !r.idle():
+		r.resting, r.idleTicks = false, 0
+		r.node.Tick()
+	case lastTick:
+		fault.Reached("range-rests")
+		r.resting = true
+		rest := &internalpb.Rest{Term: r.acked.AppliedTerm, Index: r.log.last}
+		for _, p := range r.state.Desc.Replicas {
+			if p.ReplicaId != uint64(r.replicaID) && r.hasPromised(p) {
+				r.notify(p.ReplicaId, p.StoreId).Rest = rest
+			}
+		}
+	default:
+		r.idleTicks++
+	}
+}
+
+// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and so has every follower
+// on a store that supports this one. These followers also have the whole log.
+func (r *replica) idle() bool {
+	if r.acked.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
+		len(r.readQueue)+len(r.readWait) > 0 || r.space.full != nil || r.space.lagging > 0 {
+		return false
+	}
+	idle := quorum(r.state.Desc, r.hasPromised)
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr trackerProgress) {
+		p := replicaByID(r.state.Desc, id)
+		if !r.c.pair(p.GetStoreId()).Silent && (!r.hasPromised(p) || pr.Match != r.log.last) {
+			idle = false
+		}
+	})
+	return idle
+}
+
+// rest lets this follower sleep, if it has a promise to the sender and knows that its whole log is committed. Otherwise
+// it stays awake, and its inquiry makes the leader send a heartbeat.
+func (r *replica) rest(at *internalpb.Rest) {
+	hard := r.node.BasicStatus().HardState
+	if r.promise.epoch != 0 && r.promise.term == at.Term && hard.GetTerm() == at.Term &&
+		hard.GetCommit() == at.Index && r.log.last == at.Index {
+		r.resting, r.leaderlessTicks, r.voteRequest = true, 0, nil
+	}
+}

@@ -1,0 +1,32 @@
+// Package support detects failures between pairs of stores, with one heartbeat for all ranges that two stores share.
+// A store that answers a heartbeat promises to support the sender for some time. Leases and sleeping ranges rest on
+// these promises (ADR 0031). The package is PURE: the caller passes the time in, and sends the messages.
+//
+// The package knows nothing about ranges. Package replica decides what support means for a range.
+//
+// # The life of support
+//
+//  1. Store A needs the support of store B (Table.Request). Table.Advance now returns four heartbeats for B in the
+//     length of a promise.
+//  2. B answers the first heartbeat without a promise, because it does not know yet whether its answers reach A.
+//  3. A's next heartbeat says that A gets answers. B begins an epoch, which is one uninterrupted period of support, and
+//     names it in its answer. Each further heartbeat extends the epoch by the length of a promise.
+//  4. B withdraws its support when the promise runs out, or when a heartbeat says that A gets no answers. So a network
+//     cut in either direction ends the epoch.
+//
+// # Invariants
+//
+//   - I1. While View.Holds is true on A for an epoch, that epoch has not ended on B. A counts from the moment at which
+//     it sent the heartbeat, and only for four fifths of the promise, because clocks differ in rate.
+//   - I2. An epoch that has ended never begins again, not even after a restart.
+//   - I3. Before A says that it gets no answers, it gives up the epoch and ignores answers to all earlier heartbeats.
+//   - I4. A heartbeat or an answer has no effect if it arrives after a newer one. An answer to another process of the
+//     store has no effect either.
+//   - I5. Nothing is written to disk. Instead, View.Starting is true until no other store can rely on a promise of an
+//     earlier process.
+//
+// # Ownership and tests
+//
+// A Table is not safe for concurrent use. A View is immutable. go test ./raftstore/support cuts and pauses two stores,
+// and checks I1 and I2 on a network that loses, repeats and reorders messages.
+package support

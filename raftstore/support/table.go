@@ -1,0 +1,189 @@
+package support
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// reliableMax is the part of a promise on which other stores may rely at most, in nanoseconds. It is the same in every
+// configuration, so a new process knows how long to wait (I5).
+const reliableMax = 800_000_000
+
+// Config configures a Table.
+type Config struct {
+	Store proto.StoreID
+	// Boot is a random number that distinguishes this process from other processes of the store.
+	Boot uint64
+	// Promise is the time for which a heartbeat extends this store's support, in nanoseconds. With a shorter one, failed
+	// leaders are replaced sooner, and busy ones more often. Stores may differ in it.
+	Promise int64
+}
+
+// Interval returns the time between two heartbeats to a store, in nanoseconds. The caller of Table.Advance should call
+// it several times in each interval.
+func (c *Config) Interval() int64 { return min(c.Promise, reliableMax) / 4 }
+
+// lease returns the time for which the receiver of a promise may rely on it (I1).
+func (c *Config) lease() int64 { return min(c.Promise, reliableMax) / 5 * 4 }
+
+// Table holds the support that one store gives and receives. All times are nanoseconds on a clock that never jumps,
+// and that goes on while the machine sleeps.
+type Table struct {
+	cfg   Config
+	peers []*peer // sorted by store
+	epoch Epoch   // the last epoch that this store has begun
+	now   int64   // the time of the last call
+	// running is the time since New, without the pauses of this process. Timeouts use it, because a paused process cannot
+	// tell whether other stores were silent. It never runs faster than the clock.
+	running int64
+}
+
+// peer is the state of both directions between this store and another.
+type peer struct {
+	store proto.StoreID
+	Pair
+
+	// The support that this store gives.
+	boot    uint64 // the process that sent the newest heartbeat
+	newest  int64  // SentAt of that heartbeat
+	expires int64  // the value of Table.running at which Given ends
+
+	// The support that this store receives.
+	sent     int64 // SentAt of the last heartbeat
+	obsolete int64 // answers are ignored if their SentAt is not above it
+	answered bool  // an answer has arrived since Request, or since the store was last Silent
+	deadline int64 // the value of Table.running at which the store counts as Silent
+	until    int64 // the time up to which this store may rely on Received
+}
+
+// New returns the table of a process that has started at the time now.
+func New(cfg Config, now int64) *Table {
+	return &Table{cfg: cfg, epoch: Epoch(cfg.Boot >> 1), now: now} // halved, so it never wraps to 0
+}
+
+// View returns the current state.
+func (t *Table) View() *View {
+	v := &View{
+		Starting: t.running < reliableMax,
+		Pairs:    make(map[proto.StoreID]Pair, len(t.peers)),
+		until:    make(map[proto.StoreID]int64, len(t.peers)),
+	}
+	for _, p := range t.peers {
+		v.Pairs[p.store], v.until[p.store] = p.Pair, p.until
+	}
+	return v
+}
+
+// Request makes this store ask for the support of another from now on. It returns the first heartbeat, unless the
+// store asks already.
+func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessage {
+	t.setTime(now)
+	p := t.peer(store)
+	if p.Requested {
+		return nil
+	}
+	p.Requested, p.deadline = true, t.running+t.cfg.Promise
+	return []*internalpb.RaftMessage{t.heartbeat(p)}
+}
+
+// Advance ends the support that has run out, and returns the heartbeats that are due.
+func (t *Table) Advance(now int64) (out []*internalpb.RaftMessage) {
+	t.setTime(now)
+	for _, p := range t.peers {
+		if p.Given != 0 && t.running >= p.expires {
+			fault.Reached("support-ran-out")
+			p.Given = 0
+		}
+		if !p.Requested {
+			continue
+		}
+		givesUp := !p.Silent && t.running >= p.deadline
+		if givesUp { // I3
+			p.Silent, p.answered, p.Received = true, false, 0
+			p.obsolete = p.sent
+		}
+		// A call that comes slightly early must not delay the heartbeat until the next call.
+		if givesUp || now-p.sent >= t.cfg.Interval()/8*7 {
+			out = append(out, t.heartbeat(p))
+		}
+	}
+	return out
+}
+
+// Receive handles a message that has the field Support, and returns the messages to send.
+func (t *Table) Receive(now int64, m *internalpb.RaftMessage) []*internalpb.RaftMessage {
+	if proto.StoreID(m.ToStore) != t.cfg.Store {
+		return nil
+	}
+	t.setTime(now)
+	p := t.peer(proto.StoreID(m.FromStore))
+	if m.Support.Answer != nil {
+		return t.receiveAnswer(p, m.Support)
+	}
+	return t.receiveHeartbeat(p, m.Support)
+}
+
+func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.RaftMessage {
+	if h.Boot == p.boot && h.SentAt <= p.newest {
+		return nil // I4
+	}
+	if h.Boot != p.boot && p.Given != 0 {
+		return nil // it is not known which process is the newer one, so the promise must run out first
+	}
+	p.boot, p.newest, p.expires = h.Boot, h.SentAt, t.running+t.cfg.Promise
+	switch {
+	case !h.GetsAnswers:
+		fault.Sometimes("support-given-up", p.Given != 0)
+		p.Given = 0
+	case p.Given == 0:
+		t.epoch++
+		p.Given = t.epoch
+	}
+	return []*internalpb.RaftMessage{t.message(p, &internalpb.Support{Boot: h.Boot, SentAt: h.SentAt,
+		Answer: &internalpb.SupportAnswer{Epoch: uint64(p.Given), LeaseNs: t.cfg.lease()}})}
+}
+
+func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.RaftMessage {
+	if a.Boot != t.cfg.Boot || a.SentAt <= p.obsolete {
+		return nil // I4
+	}
+	p.obsolete, p.deadline, p.Silent = a.SentAt, t.running+t.cfg.Promise, false
+	p.Received, p.until = Epoch(a.Answer.Epoch), a.SentAt+a.Answer.LeaseNs
+	if p.answered {
+		return nil
+	}
+	p.answered = true
+	return []*internalpb.RaftMessage{t.heartbeat(p)} // begins the epoch without waiting an interval
+}
+
+func (t *Table) heartbeat(p *peer) *internalpb.RaftMessage {
+	p.sent = max(t.now, p.sent+1)
+	return t.message(p, &internalpb.Support{Boot: t.cfg.Boot, SentAt: p.sent, GetsAnswers: p.answered})
+}
+
+func (t *Table) message(p *peer, s *internalpb.Support) *internalpb.RaftMessage {
+	return &internalpb.RaftMessage{FromStore: uint64(t.cfg.Store), ToStore: uint64(p.store), Support: s}
+}
+
+// setTime moves to the time of a call. A gap of more than an interval between two calls is a pause.
+func (t *Table) setTime(now int64) {
+	if now > t.now {
+		t.running += min(now-t.now, t.cfg.Interval())
+		t.now = now
+	}
+}
+
+// peer returns the state for a store, and adds it if necessary.
+func (t *Table) peer(store proto.StoreID) *peer {
+	i, found := slices.BinarySearchFunc(t.peers, store, func(p *peer, s proto.StoreID) int {
+		return cmp.Compare(p.store, s)
+	})
+	if !found {
+		t.peers = slices.Insert(t.peers, i, &peer{store: store})
+	}
+	return t.peers[i]
+}

@@ -1,0 +1,34 @@
+package support
+
+import "github.com/vipkv/vipkv/proto"
+
+// Epoch identifies one uninterrupted period in which a store supports another. 0 means no support. Epochs have no
+// order.
+type Epoch uint64
+
+// Pair is the support between this store and another one.
+type Pair struct {
+	// Given is the epoch in which this store supports the other.
+	Given Epoch
+	// Received is the epoch in which the other store supports this one, according to its newest answer.
+	Received Epoch
+	// Requested is true if this store sends heartbeats to the other.
+	Requested bool
+	// Silent is true while these heartbeats have had no answer for the length of a promise.
+	Silent bool
+}
+
+// View is the state of a Table at one moment.
+type View struct {
+	// Starting is true while other stores may rely on promises of an earlier process of this store (I5).
+	Starting bool
+	// Pairs has the stores with which this one has exchanged heartbeats.
+	Pairs map[proto.StoreID]Pair
+
+	until map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
+}
+
+// Holds reports whether a store is certain to support this one in the given epoch at the time now (I1).
+func (v *View) Holds(store proto.StoreID, epoch Epoch, now int64) bool {
+	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.until[store]
+}
