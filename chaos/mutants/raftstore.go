@@ -39,6 +39,15 @@ func ofRaftstore() []Mutant {
 			},
 		},
 		{
+			Name:    "campaign-before-sync",
+			Does:    "asks for votes before the new term is on the disk",
+			Breaks:  "I17: a replica leads at most once in a term",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.ready", "== raftpb.MsgVote", "== raftpb.MsgVote && !MUTANT"},
+			},
+		},
+		{
 			Name:    "applied-index-apart",
 			Does:    "writes the applied index in another batch than the effects",
 			Breaks:  "I1: the applied index is in the batch of the effects",

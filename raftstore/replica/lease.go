@@ -101,20 +101,13 @@ func (r *replica) regainLease() {
 }
 
 // answerInquiry answers a follower that misses its leader. r is the replica that the follower means, or nil if this
-// store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower from its promise.
+// store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower, because it
+// will never lead in that term again (I17).
 func (c *Core) answerInquiry(r *replica, m *internalpb.RaftMessage) {
 	if r != nil {
 		c.mark(r)
-		st := r.node.BasicStatus()
-		switch term := st.HardState.GetTerm(); {
-		case term < m.Inquiry.Term:
-			// A crash has lost the term. Raft must learn it again, or it could win that term a second time.
-			r.deliver([]*raftpb.Message{
-				{Type: raftpb.MsgAppResp.Enum(), From: &m.FromReplica, Term: &m.Inquiry.Term}})
-		case st.RaftState == raft.StateLeader:
+		if r.node.BasicStatus().RaftState == raft.StateLeader {
 			r.heartbeatDue = true
-			return
-		case st.RaftState == raft.StateCandidate && term == m.Inquiry.Term:
 			return
 		}
 	}

@@ -42,6 +42,7 @@ func TestMutants(t *testing.T) {
 		"lease-of-other-epoch":    "TestStories/lease_needs_new_promise",
 		"campaign-during-promise": "TestStories/vote_after_promise",
 		"follow-without-support":  "TestStories/leader_without_answers",
+		"campaign-before-sync":    "TestStories/same_term_twice",
 		"never-release":           "TestStories/leader_steps_down",
 		"lead-without-quorum":     "TestStories/leader_without_answers",
 	} {

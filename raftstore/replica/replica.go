@@ -233,11 +233,15 @@ func (r *replica) ready() {
 		for _, rs := range rd.ReadStates {
 			r.readState(rs)
 		}
+		var voteRequests []*raftpb.Message // wait for the log write, which raft lists after them (I17)
 		for _, m := range rd.Messages {
-			switch m.GetTo() {
-			case raft.LocalAppendThread:
+			switch {
+			case m.GetType() == raftpb.MsgVote:
+				voteRequests = append(voteRequests, m)
+			case m.GetTo() == raft.LocalAppendThread:
+				m.Responses = append(m.Responses, voteRequests...)
 				r.append(m)
-			case raft.LocalApplyThread:
+			case m.GetTo() == raft.LocalApplyThread:
 				r.applyQueue = append(r.applyQueue, applyItem{m.GetEntries(), m.GetResponses()})
 			default:
 				r.send(m)
