@@ -6,10 +6,11 @@
 // oracle is package tso; the node starts and stops it together with the driver.
 //
 // The life of one decision: (1) the node becomes leader of the system range and calls Driver.Activate, which loads
-// the records; (2) every store sends a heartbeat about once a second with all ranges that it leads (Heartbeat,
-// activation.report): newer descriptors go into the range map, and Flush saves them later; (3) Tick sets the state of
-// each store by the time of its last heartbeat, and schedule.Planner decides; (4) the answers to heartbeats of a
-// range's leader carry the operator's current step until the reported epoch shows that the step is done.
+// the records; (2) every store sends a heartbeat twice a second with the changes of the ranges that it leads
+// (Heartbeat, activation.report): newer descriptors go into the range map, and Flush saves them later; (3) Tick sets
+// the state of each store by the time of its last heartbeat, and schedule.Planner decides; (4) the answers to
+// heartbeats of a range's leader carry the operator's current step until the reported epoch shows that the step is
+// done.
 //
 // Invariants:
 //

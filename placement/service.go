@@ -3,6 +3,7 @@ package placement
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -39,6 +40,10 @@ func (d *Driver) Heartbeat(
 	if boot < m.boot || (boot == m.boot && req.GetSequence() <= m.sequence && m.heard) {
 		return resp, nil // a newer heartbeat has overtaken this one
 	}
+	if req.GetChangesOnly() && (!m.heard || boot != m.boot || req.GetSequence() != m.sequence+1) {
+		resp.WantsAll = true
+		return resp, nil
+	}
 	draining := req.GetDraining() || req.GetSlowDisk() || req.GetLowDisk()
 	if !m.heard || m.draining != draining {
 		a.changed = true
@@ -63,29 +68,42 @@ func (d *Driver) Heartbeat(
 		a.statesChanged()
 	}
 	resp = a.membership()
-	led := make(map[proto.RangeID]struct{}, len(req.GetLed()))
-	for _, h := range req.GetLed() {
-		r := a.report(m, h)
-		if r == nil {
-			continue
-		}
-		led[r.ID()] = struct{}{}
-		if step := a.planner.Step(r); step != nil {
-			resp.Steps = append(resp.Steps, step)
-		}
-	}
-	for id := range m.led {
-		if _, still := led[id]; still {
-			continue
-		}
+	a.reportRanges(m, req)
+	for _, id := range a.planner.Operated() {
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {
-			r.Leader = 0
-			a.changed = true
+			if step := a.planner.Step(r); step != nil {
+				resp.Steps = append(resp.Steps, step)
+			}
 		}
 	}
-	m.led = led
 	resp.Gone = a.gone(req.GetOrphans())
 	return resp, nil
+}
+
+// reportRanges stores the ranges of a heartbeat, and updates the set of ranges that the member leads.
+func (a *activation) reportRanges(m *member, req *internalpb.HeartbeatRequest) {
+	lost := map[proto.RangeID]struct{}{} // ranges that the member may have led, and does not lead now
+	if !req.GetChangesOnly() {
+		maps.Copy(lost, m.led)
+		m.led = map[proto.RangeID]struct{}{}
+	}
+	for _, id := range req.GetNotLed() {
+		lost[proto.RangeID(id)] = struct{}{}
+	}
+	for _, h := range req.GetLed() {
+		if id := proto.RangeID(h.GetDesc().GetRangeId()); a.report(m, h) == nil {
+			lost[id] = struct{}{}
+		} else {
+			m.led[id] = struct{}{}
+			delete(lost, id)
+		}
+	}
+	for id := range lost {
+		delete(m.led, id)
+		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {
+			r.Leader, a.changed = 0, true
+		}
+	}
 }
 
 // Membership returns a heartbeat answer with only the list of members, which is in every answer. It returns nil when

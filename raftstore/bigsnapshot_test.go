@@ -223,7 +223,8 @@ func moveRange(s *raftstore.Store, id proto.StoreID, e engine.Engine) error {
 			return err
 		}
 		arrived = func() bool {
-			led, _, _, err := s.Led(ctx, 1<<30)
+			report, err := s.Report(ctx, 1<<30, false)
+			led := report.GetLed()
 			if err != nil || len(led) == 0 {
 				return false
 			}

@@ -35,7 +35,8 @@ type Calls struct {
 	visits    waiters[struct{}]            // pending calls of visit
 
 	liveness liveness
-	statuses sync.Map // proto.RangeID -> *replica.Status; publish changes it
+	statuses sync.Map     // proto.RangeID -> *replica.Status; publish changes it
+	replicas atomic.Int64 // the number of statuses
 	slowDisk slowDisk
 	space    atomic.Pointer[Space]
 	large    chan struct{} // capacity 1; wakes RunSplits when a range is too large
@@ -117,10 +118,15 @@ func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID))
 
 func (s *Calls) publish(st *replica.Status) {
 	if st.Removed {
-		s.statuses.Delete(st.Range)
+		if _, known := s.statuses.LoadAndDelete(st.Range); known {
+			s.replicas.Add(-1)
+		}
 		return
 	}
-	before, _ := s.statuses.Swap(st.Range, st)
+	before, known := s.statuses.Swap(st.Range, st)
+	if !known {
+		s.replicas.Add(1)
+	}
 	if old, ok := before.(*replica.Status); !ok || old.Leader != st.Leader {
 		f, leader := s.onLeader.Load(), storeOf(st.Descriptor, st.Leader)
 		if f != nil && leader != 0 {

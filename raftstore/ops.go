@@ -170,44 +170,41 @@ func (s *Calls) visit(ctx context.Context, id proto.RangeID, f func(*replica.Cor
 	return err
 }
 
-// Led describes the ranges that this store leads, and lists the replicas without a leader for at least orphanTicks.
-// Both are in the order of range ids. replicas is the number of all replicas on this store.
-func (s *Calls) Led(ctx context.Context, orphanTicks int) (led []*internalpb.RangeHeartbeat,
-	orphans []*internalpb.OrphanReplica, replicas int, err error) {
-	perWorker := make([][]*replica.Status, s.cfg.Workers)
-	s.Statuses(func(st *replica.Status) bool {
-		replicas++
-		if st.Leads && st.Descriptor != nil {
-			i := uint64(st.Range) % uint64(s.cfg.Workers)
-			perWorker[i] = append(perWorker[i], st)
-		} else if st.LeaderlessTicks >= orphanTicks {
-			orphans = append(orphans, &internalpb.OrphanReplica{RangeId: uint64(st.Range), ReplicaId: uint64(st.Replica)})
-		}
-		return true
-	})
-	for _, sts := range perWorker {
-		if len(sts) == 0 {
-			continue
-		}
-		var part []*internalpb.RangeHeartbeat
-		err := s.visit(ctx, sts[0].Range, func(c *replica.Core) {
-			for _, st := range sts {
-				if p := c.Progress(st.Range); p != nil {
-					part = append(part, &internalpb.RangeHeartbeat{
-						Desc: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes, Progress: p})
-				}
+// Report returns the part of a heartbeat to the placement driver that describes this store's replicas, in the order of
+// range ids. Orphans are the replicas without a leader for at least orphanTicks. With changesOnly, Report leaves out
+// the replicas that have slept since its previous call. After an error, the next report must be a complete one.
+func (s *Calls) Report(
+	ctx context.Context, orphanTicks int, changesOnly bool,
+) (*internalpb.HeartbeatRequest, error) {
+	r := &internalpb.HeartbeatRequest{ChangesOnly: changesOnly, Replicas: uint32(s.replicas.Load())}
+	describe := func(c *replica.Core) {
+		for id := range c.Changed(!changesOnly) {
+			st, ok := s.Status(id)
+			if p := c.Progress(id); ok && p != nil {
+				r.Led = append(r.Led, &internalpb.RangeHeartbeat{
+					Desc: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes, Progress: p})
+			} else if changesOnly {
+				r.NotLed = append(r.NotLed, uint64(id))
 			}
-		})
-		if err != nil {
-			return nil, nil, 0, fmt.Errorf("describe the ranges of store %d: %w", s.cfg.Store, err)
+			if ok && st.LeaderlessTicks >= orphanTicks {
+				r.Orphans = append(r.Orphans,
+					&internalpb.OrphanReplica{RangeId: uint64(id), ReplicaId: uint64(st.Replica)})
+			}
 		}
-		led = append(led, part...)
 	}
-	slices.SortFunc(led, func(a, b *internalpb.RangeHeartbeat) int {
+	for core := range s.cfg.Workers {
+		if err := s.visit(ctx, proto.RangeID(core), describe); err != nil {
+			return nil, fmt.Errorf("describe the ranges of store %d: %w", s.cfg.Store, err)
+		}
+	}
+	slices.Sort(r.NotLed)
+	slices.SortFunc(r.Led, func(a, b *internalpb.RangeHeartbeat) int {
 		return cmp.Compare(a.Desc.RangeId, b.Desc.RangeId)
 	})
-	slices.SortFunc(orphans, func(a, b *internalpb.OrphanReplica) int { return cmp.Compare(a.RangeId, b.RangeId) })
-	return led, orphans, replicas, nil
+	slices.SortFunc(r.Orphans, func(a, b *internalpb.OrphanReplica) int {
+		return cmp.Compare(a.RangeId, b.RangeId)
+	})
+	return r, nil
 }
 
 // Gone tells a replica of this store that it was removed from the range.

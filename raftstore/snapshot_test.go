@@ -176,8 +176,8 @@ func TestReplaceDeadStore(t *testing.T) {
 			n.Start()
 			if told {
 				c.Wait("the replica is an orphan", func() bool {
-					_, orphans, _, err := n.Store().Led(context.Background(), 10)
-					return err == nil && len(orphans) > 0
+					report, err := n.Store().Report(context.Background(), 10, true)
+					return err == nil && len(report.Orphans) > 0
 				})
 				n.Store().Gone(userRange, proto.ReplicaID(d.Replicas[0].ReplicaId))
 			}

@@ -40,6 +40,7 @@ type reporter struct {
 	wake      chan struct{} // capacity 1: requests a heartbeat at once
 	announced chan struct{} // capacity 1: the driver was told that this node is stopping
 	slow      slowDisk      // owned by run
+	reported  bool          // the driver has accepted the previous heartbeat; owned by run
 
 	mu sync.Mutex
 	// running has the ranges with a step in progress, and allRanges while leaveDisk is in progress.
@@ -93,7 +94,8 @@ func (r *reporter) retire(ctx context.Context) {
 func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	beatCtx, cancel := r.wait.WithTimeout(ctx, 4*r.interval+time.Second)
 	defer cancel()
-	led, orphans, replicas, err := r.store.Led(beatCtx, r.orphan)
+	req, err := r.store.Report(beatCtx, r.orphan, r.reported)
+	r.reported = false
 	if err != nil {
 		return err
 	}
@@ -103,11 +105,10 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		r.leaveDisk(ctx)
 	}
 	disk := r.store.Space()
-	req := &internalpb.HeartbeatRequest{Node: r.self, Store: r.info.report(),
-		UsedBytes: r.engine.Metrics().DiskBytes, CapacityBytes: disk.TotalBytes,
-		AvailableBytes: disk.FreeBytes, ReserveBytes: disk.ReserveBytes, LowDisk: disk.Low,
-		Replicas: uint32(replicas), Led: led, Orphans: orphans, Sequence: sequence,
-		Draining: r.retiring.Load(), SlowDisk: slow, Unreached: r.links.unreached()}
+	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
+	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
+	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
+	req.Draining, req.SlowDisk, req.Unreached = r.retiring.Load(), slow, r.links.unreached()
 	var resp *internalpb.HeartbeatResponse
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
 		clocks := r.time.reading(r.info.NodeID) // anew for each attempt
@@ -123,6 +124,10 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		return err
 	}
 	r.time.heard(resp)
+	if resp.WantsAll {
+		return r.beat(ctx, sequence)
+	}
+	r.reported = true
 	if req.Draining {
 		wait.Signal(r.announced)
 	}

@@ -77,7 +77,16 @@ func (p *Planner) Running() int { return len(p.ops) + len(p.backoff) }
 // It is empty for a healthy range.
 func (p *Planner) Note(id proto.RangeID) string { return p.notes[id] }
 
-// Step returns the request that the leader of r should carry out now, or nil. The driver calls it for each report of r.
+// Operated lists the ranges with a running operator, in the order of their ids.
+func (p *Planner) Operated() (ids []proto.RangeID) {
+	for _, o := range p.ops {
+		ids = append(ids, o.id)
+	}
+	return ids
+}
+
+// Step returns the request that the leader of r should carry out now, or nil. The driver calls it for each heartbeat of
+// that leader.
 func (p *Planner) Step(r *Range) *internalpb.AdminRangeRequest {
 	i, ok := p.find(r.ID())
 	if !ok {

@@ -251,11 +251,11 @@ func (c *Cluster) nextStep(ctx context.Context, s *raftstore.Store, st *replica.
 }
 
 func caughtUp(ctx context.Context, s *raftstore.Store, st *replica.Status, id uint64) bool {
-	led, _, _, err := s.Led(ctx, 1<<30)
+	report, err := s.Report(ctx, 1<<30, false)
 	if err != nil {
 		return false
 	}
-	for _, r := range led {
+	for _, r := range report.Led {
 		if r.Desc.RangeId != uint64(st.Range) {
 			continue
 		}

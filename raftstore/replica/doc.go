@@ -90,10 +90,10 @@
 //   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that the lease rests on
 //     has made a promise to this leader in this term, for an epoch of support that has not ended (Status.Leased). It
 //     abstains from elections until then (replica.abstains), also after a restart (replica.promised). Transfers and
-//     splits end the lease (replica.mayLease). See ADR 0030.
-//   - I16. A follower sleeps only while it has a promise, so the failure of its leader's store wakes it. A leader sleeps
-//     only while all followers on stores that answer have its whole log (replica.idle), and a change of these stores
-//     wakes it. Safety never depends on a replica being awake.
+//     splits end the lease (replica.mayLease). See ADR 0031.
+//   - I16. A follower sleeps only while it has a promise, so the failure of its leader's store wakes it. A leader
+//     sleeps only while all followers on stores that answer have its whole log (replica.idle), and a change of these
+//     stores wakes it. Safety never depends on a replica being awake.
 //   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Raft alone
 //     would let it win by the votes of others, lose the term in a crash, and win the same term with another log.
 //

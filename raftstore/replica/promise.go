@@ -27,8 +27,8 @@ type promise struct {
 	yielded bool
 }
 
-// SetSupport tells the core about a change of Starting or Pairs in its store's support. Views must arrive in order. They
-// may arrive late: promises then last longer.
+// SetSupport tells the core about a change of Starting or Pairs in its store's support. Views must arrive in order.
+// They may arrive late: promises then last longer.
 func (c *Core) SetSupport(v *support.View) {
 	c.guard(func() {
 		before := c.support
@@ -134,7 +134,8 @@ func (r *replica) stepVoteRequest() {
 // turnTicks is the time that one follower has to win an election before the next one campaigns.
 const turnTicks = 3
 
-// yield gives up this replica's turn if it can vote for the sender of a request. Otherwise the two could split the votes.
+// yield gives up this replica's turn if it can vote for the sender of a request. Otherwise the two could split the
+// votes.
 func (r *replica) yield(request *raftpb.Message) {
 	logs := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
 		cmp.Compare(request.GetIndex(), r.log.last))

@@ -38,12 +38,17 @@ func (c *Core) Tick() {
 func (c *Core) Awake() int { return len(c.awake) }
 
 // Changed returns the ranges whose replicas were awake or removed at some time since the last call, in no order. The
-// Status and the Progress of all other ranges are unchanged.
-func (c *Core) Changed() map[proto.RangeID]bool {
+// Status and the Progress of all other ranges are unchanged. If all is true, Changed returns those too.
+func (c *Core) Changed(all bool) map[proto.RangeID]bool {
 	changed := c.changed
 	c.changed = map[proto.RangeID]bool{}
 	for _, r := range c.awake {
 		changed[r.id] = true
+	}
+	if all {
+		for id := range c.replicas {
+			changed[id] = true
+		}
 	}
 	return changed
 }
@@ -139,8 +144,8 @@ func (r *replica) tickLeader() {
 	}
 }
 
-// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and so has every follower
-// on a store that supports this one. These followers also have the whole log.
+// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and so has every
+// follower on a store that supports this one. These followers also have the whole log.
 func (r *replica) idle() bool {
 	if r.acked.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
 		len(r.readQueue)+len(r.readWait) > 0 || r.space.full != nil || r.space.lagging > 0 {

@@ -166,7 +166,8 @@ func (t *Table) heartbeat(p *peer) *internalpb.RaftMessage {
 }
 
 func (t *Table) message(p *peer, s *internalpb.Support) *internalpb.RaftMessage {
-	return &internalpb.RaftMessage{FromStore: uint64(t.cfg.Store), ToStore: uint64(p.store), Support: s}
+	return &internalpb.RaftMessage{
+		FromStore: uint64(t.cfg.Store), ToStore: uint64(p.store), Support: s}
 }
 
 // setTime moves to the time of a call. A gap of more than an interval between two calls is a pause.

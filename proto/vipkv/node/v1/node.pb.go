@@ -1925,17 +1925,21 @@ type HeartbeatRequest struct {
 	AvailableBytes uint64                 `protobuf:"varint,5,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
 	Replicas       uint32                 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Led            []*RangeHeartbeat      `protobuf:"bytes,7,rep,name=led,proto3" json:"led,omitempty"`
-	Orphans        []*OrphanReplica       `protobuf:"bytes,8,rep,name=orphans,proto3" json:"orphans,omitempty"`                                 // replicas without contact to a leader for a while
-	Draining       bool                   `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`                              // the node stops: it takes nothing, and its leaders move away
-	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`                             // counts the heartbeats since boot; led is complete in each
-	SlowDisk       bool                   `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // as draining, for a while: its disk took much longer than a quorum to store entries
-	ClockMs        int64                  `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
-	ClusterMs      int64                  `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
-	ReserveBytes   uint64                 `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
-	LowDisk        bool                   `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
-	Unreached      []uint64               `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Orphans        []*OrphanReplica       `protobuf:"bytes,8,rep,name=orphans,proto3" json:"orphans,omitempty"`     // replicas without contact to a leader for a while
+	Draining       bool                   `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`  // the node stops: it takes nothing, and its leaders move away
+	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"` // counts the heartbeats since boot
+	// If true, led and not_led name only the ranges that may have changed since the previous heartbeat. Otherwise led is
+	// complete.
+	ChangesOnly   bool     `protobuf:"varint,16,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
+	NotLed        []uint64 `protobuf:"varint,17,rep,packed,name=not_led,json=notLed,proto3" json:"not_led,omitempty"`            // ids of ranges that the sender does not lead
+	SlowDisk      bool     `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // as draining, for a while: its disk took much longer than a quorum to store entries
+	ClockMs       int64    `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
+	ClusterMs     int64    `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
+	ReserveBytes  uint64   `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
+	LowDisk       bool     `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
+	Unreached     []uint64 `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -2036,6 +2040,20 @@ func (x *HeartbeatRequest) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetChangesOnly() bool {
+	if x != nil {
+		return x.ChangesOnly
+	}
+	return false
+}
+
+func (x *HeartbeatRequest) GetNotLed() []uint64 {
+	if x != nil {
+		return x.NotLed
+	}
+	return nil
 }
 
 func (x *HeartbeatRequest) GetSlowDisk() bool {
@@ -2142,10 +2160,12 @@ type HeartbeatResponse struct {
 	Members     []*MemberState         `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
 	// True after a full stop of the cluster, until enough nodes have reported their clocks. The sender may use
 	// cluster_ms for request ids, but must not remember it.
-	ClusterMsProvisional bool           `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
-	Health               *ClusterHealth `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
+	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
+	WantsAll      bool           `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	Health        *ClusterHealth `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
@@ -2223,6 +2243,13 @@ func (x *HeartbeatResponse) GetMembers() []*MemberState {
 func (x *HeartbeatResponse) GetClusterMsProvisional() bool {
 	if x != nil {
 		return x.ClusterMsProvisional
+	}
+	return false
+}
+
+func (x *HeartbeatResponse) GetWantsAll() bool {
+	if x != nil {
+		return x.WantsAll
 	}
 	return false
 }
@@ -3339,7 +3366,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\xd0\x04\n" +
+	"inSnapshot\"\x8c\x05\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -3352,7 +3379,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\aorphans\x18\b \x03(\v2\x1c.vipkv.node.v1.OrphanReplicaR\aorphans\x12\x1a\n" +
 	"\bdraining\x18\t \x01(\bR\bdraining\x12\x1a\n" +
 	"\bsequence\x18\n" +
-	" \x01(\x04R\bsequence\x12\x1b\n" +
+	" \x01(\x04R\bsequence\x12!\n" +
+	"\fchanges_only\x18\x10 \x01(\bR\vchangesOnly\x12\x17\n" +
+	"\anot_led\x18\x11 \x03(\x04R\x06notLed\x12\x1b\n" +
 	"\tslow_disk\x18\v \x01(\bR\bslowDisk\x12\x19\n" +
 	"\bclock_ms\x18\f \x01(\x03R\aclockMs\x12\x1d\n" +
 	"\n" +
@@ -3363,7 +3392,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\rOrphanReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\x91\x03\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xae\x03\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -3372,7 +3401,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"cluster_ms\x18\x05 \x01(\x03R\tclusterMs\x124\n" +
 	"\amembers\x18\x06 \x03(\v2\x1a.vipkv.node.v1.MemberStateR\amembers\x124\n" +
-	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x124\n" +
+	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x12\x1b\n" +
+	"\twants_all\x18\b \x01(\bR\bwantsAll\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\"\xd5\x01\n" +
 	"\rClusterHealth\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1d\n" +
