@@ -162,7 +162,7 @@ func (f *front) assemble(id engine.Identity) {
 	ac.Authenticator, ac.Active = tenants{}, func(context.Context, proto.TenantID) error { return nil }
 	ac.Logger, ac.Registerer, ac.Wait = f.log, prometheus.NewRegistry(), f.proc
 	g := gateway.New(gateway.Config{Router: f.member.Router(),
-		Commits: f.member.Commits(), NowMs: f.member.ClusterMs})
+		Commits: f.member.Commits(), NowMs: f.member.ClusterMs, Wait: f.proc})
 	f.member.Register(registrar{f.services, nil})
 	g.Register(registrar{f.services, gateway.Unary(admission.New(ac))})
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -31,6 +32,8 @@ type Config struct {
 	// NowMs returns the cluster's time as this node knows it, in milliseconds since 1970. Locate returns it to clients,
 	// and the gateway's own request ids contain it.
 	NowMs func() int64
+	// Wait provides time limits. Default wait.Real.
+	Wait wait.Scheduler
 }
 
 // Gateway turns requests of tenants into commands on ranges. Admission comes before it.
@@ -41,7 +44,10 @@ type Gateway struct {
 }
 
 // New returns a gateway.
-func New(cfg Config) *Gateway { return &Gateway{cfg: cfg} }
+func New(cfg Config) *Gateway {
+	cfg.Wait = wait.Or(cfg.Wait)
+	return &Gateway{cfg: cfg}
+}
 
 // Register adds the tenants' services to a server: to one that Admitting returned, or one that calls Unary.
 func (g *Gateway) Register(s grpc.ServiceRegistrar) {

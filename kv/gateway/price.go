@@ -7,9 +7,12 @@ import (
 )
 
 // expectedBatchBytes is charged for the answer to a batch of reads, or a list of streams, before its size is known.
-// When the answer is ready, a charge for its real size replaces it. Answers to writes have only a few bytes and are not
-// charged in advance.
+// When the answer is ready, a charge for its real size replaces it. Answers to most writes have only a few bytes and
+// are not charged in advance.
 const expectedBatchBytes = 512 << 10
+
+// outcomeBytes is the approximate size of the answer to one append of a batch.
+const outcomeBytes = 64
 
 // price charges the answer of a request before the work on it begins. It limits a page to the free share of its
 // tenant; the caller continues from the end of the page, as always.
@@ -19,6 +22,8 @@ func price(s *admission.Share, request any) error {
 		return page(s, &r.MaxBytes)
 	case *vipkvpb.ReadRequest:
 		return page(s, &r.MaxBytes)
+	case *vipkvpb.BatchAppendRequest: // the handler refuses more appends
+		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest:
 		return s.Expect(expectedBatchBytes)
 	}

@@ -140,6 +140,9 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		resp, late, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
 			r.learn(loc, store)
+			if unknown {
+				resp = cmd.AfterUnknown(resp)
+			}
 			return resp, nil
 		}
 		again, maybeDone := r.judge(loc, store, err, late)

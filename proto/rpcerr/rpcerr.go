@@ -232,7 +232,7 @@ func Decode(err error) error {
 	}
 	for _, d := range s.Details() {
 		if detail, ok := d.(*vipkvpb.ErrorDetail); ok {
-			if e := fromDetail(detail); e != nil {
+			if e := FromDetail(detail); e != nil {
 				return e
 			}
 		}

@@ -30,7 +30,7 @@ func TestRoundTrip(t *testing.T) {
 				m.Set(f, protoreflect.ValueOfInt64(7))
 			}
 		}
-		err := fromDetail(d)
+		err := FromDetail(d)
 		if err == nil {
 			t.Fatalf("%s is not in the table", field.Name())
 		}

@@ -43,7 +43,7 @@ func Settles(err error, request any) bool {
 			return r.ExpectLastSeq == nil || *r.ExpectLastSeq < conflict.LastSeq
 		}
 		return settlesWrite(err, nil)
-	case *vipkvpb.AddRequest, *vipkvpb.SetMaxRequest:
+	case *vipkvpb.AddRequest, *vipkvpb.SetMaxRequest, *vipkvpb.BatchAppendRequest:
 		return settlesWrite(err, nil)
 	case *vipkvpb.TruncateRequest, *vipkvpb.ReplaceRequest, *vipkvpb.RedactRequest,
 		*vipkvpb.RetainRequest:

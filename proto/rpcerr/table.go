@@ -151,8 +151,9 @@ func (e *InvalidArgumentError) Detail() *vipkvpb.ErrorDetail {
 	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_InvalidArgument{InvalidArgument: e.InvalidArgument}}
 }
 
-func fromDetail(d *vipkvpb.ErrorDetail) Error {
-	switch k := d.Kind.(type) {
+// FromDetail is the inverse of Error.Detail. It returns nil if d is nil or of an unknown kind.
+func FromDetail(d *vipkvpb.ErrorDetail) Error {
+	switch k := d.GetKind().(type) {
 	case *vipkvpb.ErrorDetail_NotLeader:
 		return &NotLeaderError{k.NotLeader}
 	case *vipkvpb.ErrorDetail_StaleEpoch:

@@ -31,8 +31,8 @@ func InParts[T any](
 	return err
 }
 
-// atOnce is InParts, but all ranges get their items at the same time.
-func atOnce[T any](
+// AtOnce is InParts, but all ranges get their items at the same time, also the halves of a range that was split.
+func AtOnce[T any](
 	ctx context.Context, c *Coordinator, items []T, key func(T) []byte, send func([]T) error,
 ) error {
 	parts, err := group(ctx, c.cfg.Ranges, items, key)
@@ -41,7 +41,14 @@ func atOnce[T any](
 	}
 	errs, work := make([]error, len(parts)), make([]func(), len(parts))
 	for i, part := range parts {
-		work[i] = func() { errs[i] = sendPart(ctx, c.cfg.Ranges, part, key, send) }
+		work[i] = func() {
+			if errs[i] = send(part); !errors.Is(errs[i], mvcc.ErrApart) {
+				return
+			}
+			if errs[i] = ctx.Err(); errs[i] == nil {
+				errs[i] = AtOnce(ctx, c, part, key, send)
+			}
+		}
 	}
 	wait.All(c.cfg.Wait, work...)
 	return errors.Join(errs...)

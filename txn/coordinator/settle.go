@@ -41,7 +41,7 @@ func (s *settler) settle(
 	var mu sync.Mutex
 	out := &internalpb.SettleResponse{}
 	key := func(k []byte) []byte { return keys.FromRouting(s.tenant, k) }
-	err := atOnce(ctx, s.c, r.Keys, key, func(part [][]byte) error {
+	err := AtOnce(ctx, s.c, r.Keys, key, func(part [][]byte) error {
 		resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.SettleRequest{
 			Step: r.Step, Start: uint64(s.start), Version: r.Version,
 			Keys: part, Primary: r.Primary, Bytes: uint64(s.bytes),

@@ -211,7 +211,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	if inOrder {
 		err = InParts(ctx, t.c.cfg.Ranges, all, key, send)
 	} else {
-		err = atOnce(ctx, t.c, all, key, send)
+		err = AtOnce(ctx, t.c, all, key, send)
 	}
 	a := &t.answers
 	switch {

@@ -101,3 +101,24 @@ func TestLimitsOfAppendsInACommit(t *testing.T) {
 		}
 	}
 }
+
+// An append finds its tail full only after it has made its records. The batch must not write them.
+func TestRefusedAppendOfABatchWritesNothing(t *testing.T) {
+	c := newCluster()
+	_, err := c.append(records("s", 200))
+	must(t, err)
+	c.store.Each(func(key, value []byte) {
+		if full, ok := mvcc.WithHeadBlocks(key, value, mvcc.TailBytesMax-100); ok {
+			c.store.Set(key, full)
+		}
+	})
+	end := keys.StreamEnd(testTenant, []byte("s"))
+	before := c.store.Bytes(nil, end)
+	resp, err := c.do(&mvcc.Request{Tenant: testTenant, Message: &vipkvpb.BatchAppendRequest{
+		Appends: []*vipkvpb.AppendRequest{records("s", 200), records("t", 1)}}})
+	must(t, err)
+	got := mvcc.AnswerOf[*vipkvpb.BatchAppendResponse](resp).Outcomes
+	if got[0].Error.GetTailFull() == nil || got[1].Appended.GetLastSeq() != 1 || c.store.Bytes(nil, end) != before {
+		t.Errorf("%v; %d bytes, before %d", got, c.store.Bytes(nil, end), before)
+	}
+}

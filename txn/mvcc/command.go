@@ -86,7 +86,7 @@ type Command struct {
 	// request id in its version. It is nil if the command uses none. That includes a continued Truncate, which runs in
 	// ranges without the stream's tail.
 	Window []byte
-	// Streams are the prefixes of the streams that a transaction's command appends to. It uses the Window of each.
+	// Streams are the prefixes of the streams that a transaction or a batch appends to. It uses the Window of each.
 	Streams []string
 	// Written is the client's message if the command writes for a client, else nil.
 	Written gproto.Message

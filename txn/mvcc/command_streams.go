@@ -12,6 +12,8 @@ func (c *Command) ofStreams() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.AppendRequest:
 		return c.append(r)
+	case *vipkvpb.BatchAppendRequest:
+		return c.batchAppend(r)
 	case *vipkvpb.ReadRequest:
 		return c.read(r)
 	case *vipkvpb.TruncateRequest:

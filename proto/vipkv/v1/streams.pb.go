@@ -318,6 +318,167 @@ func (x *AppendResponse) GetDuplicate() bool {
 	return false
 }
 
+type BatchAppendRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most one per stream, without a request id of its own; 1 to 10,000, with 10,000 records and 4 MiB in total. If one
+	// is not valid, the whole call is refused.
+	Appends   []*AppendRequest `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"`
+	RequestId *RequestId       `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// After this time the node answers with the outcomes that it has. The others are Throttled or Ambiguous. It should be
+	// shorter than the deadline of the call. 0: 5 seconds.
+	TimeoutMs     uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchAppendRequest) Reset() {
+	*x = BatchAppendRequest{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchAppendRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchAppendRequest) ProtoMessage() {}
+
+func (x *BatchAppendRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchAppendRequest.ProtoReflect.Descriptor instead.
+func (*BatchAppendRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BatchAppendRequest) GetAppends() []*AppendRequest {
+	if x != nil {
+		return x.Appends
+	}
+	return nil
+}
+
+func (x *BatchAppendRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *BatchAppendRequest) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+type BatchAppendResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Outcomes      []*AppendOutcome       `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"` // one for each append of the request, in its order
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchAppendResponse) Reset() {
+	*x = BatchAppendResponse{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchAppendResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchAppendResponse) ProtoMessage() {}
+
+func (x *BatchAppendResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchAppendResponse.ProtoReflect.Descriptor instead.
+func (*BatchAppendResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BatchAppendResponse) GetOutcomes() []*AppendOutcome {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+// AppendOutcome has exactly one of its fields.
+type AppendOutcome struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Appended      *AppendResponse        `protobuf:"bytes,1,opt,name=appended,proto3" json:"appended,omitempty"`
+	Error         *ErrorDetail           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // a StreamConflict does not repeat the name of the stream
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendOutcome) Reset() {
+	*x = AppendOutcome{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendOutcome) ProtoMessage() {}
+
+func (x *AppendOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendOutcome.ProtoReflect.Descriptor instead.
+func (*AppendOutcome) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AppendOutcome) GetAppended() *AppendResponse {
+	if x != nil {
+		return x.Appended
+	}
+	return nil
+}
+
+func (x *AppendOutcome) GetError() *ErrorDetail {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 type ReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -332,7 +493,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +505,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +518,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReadRequest) GetStream() []byte {
@@ -413,7 +574,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +586,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +599,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReadResponse) GetRecords() []*Record {
@@ -475,7 +636,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -487,7 +648,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -500,7 +661,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplaceRequest) GetStream() []byte {
@@ -548,7 +709,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +721,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +734,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplaceResponse) GetVersion() uint64 {
@@ -600,7 +761,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +773,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +786,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RedactRequest) GetStream() []byte {
@@ -651,7 +812,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +824,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +837,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RedactResponse) GetVersion() uint64 {
@@ -696,7 +857,7 @@ type TruncateRequest struct {
 
 func (x *TruncateRequest) Reset() {
 	*x = TruncateRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +869,7 @@ func (x *TruncateRequest) String() string {
 func (*TruncateRequest) ProtoMessage() {}
 
 func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +882,7 @@ func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateRequest.ProtoReflect.Descriptor instead.
 func (*TruncateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TruncateRequest) GetStream() []byte {
@@ -747,7 +908,7 @@ type TruncateResponse struct {
 
 func (x *TruncateResponse) Reset() {
 	*x = TruncateResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +920,7 @@ func (x *TruncateResponse) String() string {
 func (*TruncateResponse) ProtoMessage() {}
 
 func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +933,7 @@ func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateResponse.ProtoReflect.Descriptor instead.
 func (*TruncateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TruncateResponse) GetFloorSeq() uint64 {
@@ -793,7 +954,7 @@ type RetainRequest struct {
 
 func (x *RetainRequest) Reset() {
 	*x = RetainRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +966,7 @@ func (x *RetainRequest) String() string {
 func (*RetainRequest) ProtoMessage() {}
 
 func (x *RetainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +979,7 @@ func (x *RetainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainRequest.ProtoReflect.Descriptor instead.
 func (*RetainRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RetainRequest) GetStream() []byte {
@@ -850,7 +1011,7 @@ type RetainResponse struct {
 
 func (x *RetainResponse) Reset() {
 	*x = RetainResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +1023,7 @@ func (x *RetainResponse) String() string {
 func (*RetainResponse) ProtoMessage() {}
 
 func (x *RetainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +1036,7 @@ func (x *RetainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainResponse.ProtoReflect.Descriptor instead.
 func (*RetainResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
 }
 
 type HeadRequest struct {
@@ -887,7 +1048,7 @@ type HeadRequest struct {
 
 func (x *HeadRequest) Reset() {
 	*x = HeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +1060,7 @@ func (x *HeadRequest) String() string {
 func (*HeadRequest) ProtoMessage() {}
 
 func (x *HeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +1073,7 @@ func (x *HeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadRequest.ProtoReflect.Descriptor instead.
 func (*HeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HeadRequest) GetStream() []byte {
@@ -936,7 +1097,7 @@ type HeadResponse struct {
 
 func (x *HeadResponse) Reset() {
 	*x = HeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1109,7 @@ func (x *HeadResponse) String() string {
 func (*HeadResponse) ProtoMessage() {}
 
 func (x *HeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1122,7 @@ func (x *HeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadResponse.ProtoReflect.Descriptor instead.
 func (*HeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HeadResponse) GetExists() bool {
@@ -1015,7 +1176,7 @@ type BatchHeadRequest struct {
 
 func (x *BatchHeadRequest) Reset() {
 	*x = BatchHeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1188,7 @@ func (x *BatchHeadRequest) String() string {
 func (*BatchHeadRequest) ProtoMessage() {}
 
 func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1201,7 @@ func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadRequest.ProtoReflect.Descriptor instead.
 func (*BatchHeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BatchHeadRequest) GetStreams() [][]byte {
@@ -1059,7 +1220,7 @@ type BatchHeadResponse struct {
 
 func (x *BatchHeadResponse) Reset() {
 	*x = BatchHeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1232,7 @@ func (x *BatchHeadResponse) String() string {
 func (*BatchHeadResponse) ProtoMessage() {}
 
 func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1245,7 @@ func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadResponse.ProtoReflect.Descriptor instead.
 func (*BatchHeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BatchHeadResponse) GetHeads() []*HeadResponse {
@@ -1105,7 +1266,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1278,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1291,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListRequest) GetPrefix() []byte {
@@ -1164,7 +1325,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1337,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1350,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListResponse) GetStreams() []*NamedHead {
@@ -1216,7 +1377,7 @@ type NamedHead struct {
 
 func (x *NamedHead) Reset() {
 	*x = NamedHead{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1389,7 @@ func (x *NamedHead) String() string {
 func (*NamedHead) ProtoMessage() {}
 
 func (x *NamedHead) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1402,7 @@ func (x *NamedHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHead.ProtoReflect.Descriptor instead.
 func (*NamedHead) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NamedHead) GetStream() []byte {
@@ -1262,7 +1423,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/request.proto\"\xdf\x01\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xdf\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -1285,7 +1446,18 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\fR\x05epoch\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x05 \x01(\bR\tduplicate\"\xae\x01\n" +
+	"\tduplicate\x18\x05 \x01(\bR\tduplicate\"\x9a\x01\n" +
+	"\x12BatchAppendRequest\x121\n" +
+	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\x122\n" +
+	"\n" +
+	"request_id\x18\x02 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\"J\n" +
+	"\x13BatchAppendResponse\x123\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x17.vipkv.v1.AppendOutcomeR\boutcomes\"r\n" +
+	"\rAppendOutcome\x124\n" +
+	"\bappended\x18\x01 \x01(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12+\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x05error\"\xae\x01\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x1b\n" +
 	"\tafter_seq\x18\x02 \x01(\x04R\bafterSeq\x12\x1d\n" +
@@ -1353,9 +1525,10 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\vRecordState\x12\x13\n" +
 	"\x0fRECORD_APPENDED\x10\x00\x12\x13\n" +
 	"\x0fRECORD_REPLACED\x10\x01\x12\x13\n" +
-	"\x0fRECORD_REDACTED\x10\x022\xc2\x04\n" +
+	"\x0fRECORD_REDACTED\x10\x022\x8e\x05\n" +
 	"\aStreams\x12;\n" +
-	"\x06Append\x12\x17.vipkv.v1.AppendRequest\x1a\x18.vipkv.v1.AppendResponse\x12:\n" +
+	"\x06Append\x12\x17.vipkv.v1.AppendRequest\x1a\x18.vipkv.v1.AppendResponse\x12J\n" +
+	"\vBatchAppend\x12\x1c.vipkv.v1.BatchAppendRequest\x1a\x1d.vipkv.v1.BatchAppendResponse\x12:\n" +
 	"\x04Read\x12\x15.vipkv.v1.ReadRequest\x1a\x16.vipkv.v1.ReadResponse\"\x03\x90\x02\x01\x12>\n" +
 	"\aReplace\x12\x18.vipkv.v1.ReplaceRequest\x1a\x19.vipkv.v1.ReplaceResponse\x12;\n" +
 	"\x06Redact\x12\x17.vipkv.v1.RedactRequest\x1a\x18.vipkv.v1.RedactResponse\x12A\n" +
@@ -1378,65 +1551,76 @@ func file_vipkv_v1_streams_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_streams_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_vipkv_v1_streams_proto_goTypes = []any{
-	(RecordState)(0),          // 0: vipkv.v1.RecordState
-	(*Record)(nil),            // 1: vipkv.v1.Record
-	(*AppendRequest)(nil),     // 2: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),    // 3: vipkv.v1.AppendResponse
-	(*ReadRequest)(nil),       // 4: vipkv.v1.ReadRequest
-	(*ReadResponse)(nil),      // 5: vipkv.v1.ReadResponse
-	(*ReplaceRequest)(nil),    // 6: vipkv.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),   // 7: vipkv.v1.ReplaceResponse
-	(*RedactRequest)(nil),     // 8: vipkv.v1.RedactRequest
-	(*RedactResponse)(nil),    // 9: vipkv.v1.RedactResponse
-	(*TruncateRequest)(nil),   // 10: vipkv.v1.TruncateRequest
-	(*TruncateResponse)(nil),  // 11: vipkv.v1.TruncateResponse
-	(*RetainRequest)(nil),     // 12: vipkv.v1.RetainRequest
-	(*RetainResponse)(nil),    // 13: vipkv.v1.RetainResponse
-	(*HeadRequest)(nil),       // 14: vipkv.v1.HeadRequest
-	(*HeadResponse)(nil),      // 15: vipkv.v1.HeadResponse
-	(*BatchHeadRequest)(nil),  // 16: vipkv.v1.BatchHeadRequest
-	(*BatchHeadResponse)(nil), // 17: vipkv.v1.BatchHeadResponse
-	(*ListRequest)(nil),       // 18: vipkv.v1.ListRequest
-	(*ListResponse)(nil),      // 19: vipkv.v1.ListResponse
-	(*NamedHead)(nil),         // 20: vipkv.v1.NamedHead
-	(*RequestId)(nil),         // 21: vipkv.v1.RequestId
+	(RecordState)(0),            // 0: vipkv.v1.RecordState
+	(*Record)(nil),              // 1: vipkv.v1.Record
+	(*AppendRequest)(nil),       // 2: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 3: vipkv.v1.AppendResponse
+	(*BatchAppendRequest)(nil),  // 4: vipkv.v1.BatchAppendRequest
+	(*BatchAppendResponse)(nil), // 5: vipkv.v1.BatchAppendResponse
+	(*AppendOutcome)(nil),       // 6: vipkv.v1.AppendOutcome
+	(*ReadRequest)(nil),         // 7: vipkv.v1.ReadRequest
+	(*ReadResponse)(nil),        // 8: vipkv.v1.ReadResponse
+	(*ReplaceRequest)(nil),      // 9: vipkv.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),     // 10: vipkv.v1.ReplaceResponse
+	(*RedactRequest)(nil),       // 11: vipkv.v1.RedactRequest
+	(*RedactResponse)(nil),      // 12: vipkv.v1.RedactResponse
+	(*TruncateRequest)(nil),     // 13: vipkv.v1.TruncateRequest
+	(*TruncateResponse)(nil),    // 14: vipkv.v1.TruncateResponse
+	(*RetainRequest)(nil),       // 15: vipkv.v1.RetainRequest
+	(*RetainResponse)(nil),      // 16: vipkv.v1.RetainResponse
+	(*HeadRequest)(nil),         // 17: vipkv.v1.HeadRequest
+	(*HeadResponse)(nil),        // 18: vipkv.v1.HeadResponse
+	(*BatchHeadRequest)(nil),    // 19: vipkv.v1.BatchHeadRequest
+	(*BatchHeadResponse)(nil),   // 20: vipkv.v1.BatchHeadResponse
+	(*ListRequest)(nil),         // 21: vipkv.v1.ListRequest
+	(*ListResponse)(nil),        // 22: vipkv.v1.ListResponse
+	(*NamedHead)(nil),           // 23: vipkv.v1.NamedHead
+	(*RequestId)(nil),           // 24: vipkv.v1.RequestId
+	(*ErrorDetail)(nil),         // 25: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_streams_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.Record.state:type_name -> vipkv.v1.RecordState
 	1,  // 1: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
-	21, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
-	1,  // 3: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
-	15, // 4: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
-	21, // 5: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 6: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
-	15, // 7: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
-	20, // 8: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
-	15, // 9: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
-	2,  // 10: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
-	4,  // 11: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
-	6,  // 12: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
-	8,  // 13: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
-	10, // 14: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
-	12, // 15: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
-	14, // 16: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
-	16, // 17: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
-	18, // 18: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
-	3,  // 19: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
-	5,  // 20: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
-	7,  // 21: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
-	9,  // 22: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
-	11, // 23: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
-	13, // 24: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
-	15, // 25: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
-	17, // 26: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
-	19, // 27: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
-	19, // [19:28] is the sub-list for method output_type
-	10, // [10:19] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	24, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	2,  // 3: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
+	24, // 4: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	6,  // 5: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
+	3,  // 6: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
+	25, // 7: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
+	1,  // 8: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
+	18, // 9: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
+	24, // 10: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 11: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
+	18, // 12: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
+	23, // 13: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
+	18, // 14: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
+	2,  // 15: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
+	4,  // 16: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
+	7,  // 17: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
+	9,  // 18: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
+	11, // 19: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
+	13, // 20: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
+	15, // 21: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
+	17, // 22: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
+	19, // 23: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
+	21, // 24: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
+	3,  // 25: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
+	5,  // 26: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
+	8,  // 27: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
+	10, // 28: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
+	12, // 29: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
+	14, // 30: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
+	16, // 31: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
+	18, // 32: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
+	20, // 33: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
+	22, // 34: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
+	25, // [25:35] is the sub-list for method output_type
+	15, // [15:25] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_streams_proto_init() }
@@ -1444,6 +1628,7 @@ func file_vipkv_v1_streams_proto_init() {
 	if File_vipkv_v1_streams_proto != nil {
 		return
 	}
+	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
@@ -1452,7 +1637,7 @@ func file_vipkv_v1_streams_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_streams_proto_rawDesc), len(file_vipkv_v1_streams_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

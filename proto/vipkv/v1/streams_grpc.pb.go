@@ -19,15 +19,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Streams_Append_FullMethodName    = "/vipkv.v1.Streams/Append"
-	Streams_Read_FullMethodName      = "/vipkv.v1.Streams/Read"
-	Streams_Replace_FullMethodName   = "/vipkv.v1.Streams/Replace"
-	Streams_Redact_FullMethodName    = "/vipkv.v1.Streams/Redact"
-	Streams_Truncate_FullMethodName  = "/vipkv.v1.Streams/Truncate"
-	Streams_Retain_FullMethodName    = "/vipkv.v1.Streams/Retain"
-	Streams_Head_FullMethodName      = "/vipkv.v1.Streams/Head"
-	Streams_BatchHead_FullMethodName = "/vipkv.v1.Streams/BatchHead"
-	Streams_List_FullMethodName      = "/vipkv.v1.Streams/List"
+	Streams_Append_FullMethodName      = "/vipkv.v1.Streams/Append"
+	Streams_BatchAppend_FullMethodName = "/vipkv.v1.Streams/BatchAppend"
+	Streams_Read_FullMethodName        = "/vipkv.v1.Streams/Read"
+	Streams_Replace_FullMethodName     = "/vipkv.v1.Streams/Replace"
+	Streams_Redact_FullMethodName      = "/vipkv.v1.Streams/Redact"
+	Streams_Truncate_FullMethodName    = "/vipkv.v1.Streams/Truncate"
+	Streams_Retain_FullMethodName      = "/vipkv.v1.Streams/Retain"
+	Streams_Head_FullMethodName        = "/vipkv.v1.Streams/Head"
+	Streams_BatchHead_FullMethodName   = "/vipkv.v1.Streams/BatchHead"
+	Streams_List_FullMethodName        = "/vipkv.v1.Streams/List"
 )
 
 // StreamsClient is the client API for Streams service.
@@ -40,6 +41,10 @@ type StreamsClient interface {
 	// already: the answer has their numbers. A record is recognised for at least 10 minutes, by its client id or,
 	// without one, by the request id.
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
+	// BatchAppend appends to many streams. Each append succeeds or fails by itself, as an Append with the batch's request
+	// id would. So any of them may be sent again with that id, in any batch. To append to all streams or none, use
+	// KV.Commit.
+	BatchAppend(ctx context.Context, in *BatchAppendRequest, opts ...grpc.CallOption) (*BatchAppendResponse, error)
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 	// Replace replaces a record's body. The record keeps its number and its client id.
 	Replace(ctx context.Context, in *ReplaceRequest, opts ...grpc.CallOption) (*ReplaceResponse, error)
@@ -69,6 +74,16 @@ func (c *streamsClient) Append(ctx context.Context, in *AppendRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AppendResponse)
 	err := c.cc.Invoke(ctx, Streams_Append_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamsClient) BatchAppend(ctx context.Context, in *BatchAppendRequest, opts ...grpc.CallOption) (*BatchAppendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BatchAppendResponse)
+	err := c.cc.Invoke(ctx, Streams_BatchAppend_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -165,6 +180,10 @@ type StreamsServer interface {
 	// already: the answer has their numbers. A record is recognised for at least 10 minutes, by its client id or,
 	// without one, by the request id.
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
+	// BatchAppend appends to many streams. Each append succeeds or fails by itself, as an Append with the batch's request
+	// id would. So any of them may be sent again with that id, in any batch. To append to all streams or none, use
+	// KV.Commit.
+	BatchAppend(context.Context, *BatchAppendRequest) (*BatchAppendResponse, error)
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	// Replace replaces a record's body. The record keeps its number and its client id.
 	Replace(context.Context, *ReplaceRequest) (*ReplaceResponse, error)
@@ -192,6 +211,9 @@ type UnimplementedStreamsServer struct{}
 
 func (UnimplementedStreamsServer) Append(context.Context, *AppendRequest) (*AppendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Append not implemented")
+}
+func (UnimplementedStreamsServer) BatchAppend(context.Context, *BatchAppendRequest) (*BatchAppendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BatchAppend not implemented")
 }
 func (UnimplementedStreamsServer) Read(context.Context, *ReadRequest) (*ReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Read not implemented")
@@ -252,6 +274,24 @@ func _Streams_Append_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(StreamsServer).Append(ctx, req.(*AppendRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Streams_BatchAppend_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BatchAppendRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamsServer).BatchAppend(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Streams_BatchAppend_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamsServer).BatchAppend(ctx, req.(*BatchAppendRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -410,6 +450,10 @@ var Streams_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Append",
 			Handler:    _Streams_Append_Handler,
+		},
+		{
+			MethodName: "BatchAppend",
+			Handler:    _Streams_BatchAppend_Handler,
 		},
 		{
 			MethodName: "Read",

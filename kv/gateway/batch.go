@@ -1,0 +1,113 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	// batchTimeout is the default of BatchAppendRequest.timeout_ms.
+	batchTimeout = 5 * time.Second
+	// batchStreamsMax bounds the appends of one command, and so the time for which it holds the latches of its streams.
+	batchStreamsMax = 500
+)
+
+// batchItem is one append of a BatchAppend.
+type batchItem struct {
+	append  *vipkvpb.AppendRequest
+	outcome *vipkvpb.AppendOutcome // nil: not carried out
+}
+
+// BatchAppend implements vipkvpb.StreamsServer. All ranges work at the same time, each on one command of the batch at a
+// time. Once a command was sent, the only error of the whole call is an internal one, whose outcome is unknown.
+func (g *Gateway) BatchAppend(
+	ctx context.Context, req *vipkvpb.BatchAppendRequest,
+) (*vipkvpb.BatchAppendResponse, error) {
+	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
+		return nil, err // the parts for single ranges could be valid
+	}
+	timeout := cmp.Or(time.Duration(req.TimeoutMs)*time.Millisecond, batchTimeout)
+	ctx, cancel := g.cfg.Wait.WithTimeout(ctx, timeout)
+	defer cancel()
+	items, tenant := make([]*batchItem, len(req.Appends)), principal(ctx).Tenant()
+	for i, a := range req.Appends {
+		items[i] = &batchItem{append: a}
+	}
+	key := func(i *batchItem) []byte { return keys.StreamHead(tenant, i.append.Stream) }
+	err := coordinator.AtOnce(ctx, g.cfg.Commits, items, key, func(here []*batchItem) error {
+		return g.appendInRange(ctx, here, req.RequestId)
+	})
+	if errors.Is(err, errBatchFailed) { // other errors are those of the search for ranges
+		return nil, status.Error(codes.Internal, err.Error())
+	}
+	later := &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
+		Reason: "the range of the stream was not reached in time"}}
+	undone, out := &vipkvpb.AppendOutcome{Error: later.Detail()}, &vipkvpb.BatchAppendResponse{}
+	for _, i := range items {
+		out.Outcomes = append(out.Outcomes, cmp.Or(i.outcome, undone))
+	}
+	return out, nil
+}
+
+var errBatchFailed = errors.New("a command of a batch failed")
+
+// appendInRange carries out those of the items that have no outcome yet. Then it sends the appends to locked streams
+// one by one, so that they wait for the transactions.
+func (g *Gateway) appendInRange(
+	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
+) error {
+	open := slices.DeleteFunc(slices.Clone(items), func(i *batchItem) bool { return i.outcome != nil })
+	for part := range slices.Chunk(open, batchStreamsMax) {
+		if err := g.appendPart(ctx, part, id); err != nil {
+			return err
+		}
+	}
+	for _, i := range items {
+		if i.outcome.GetError().GetThrottled() != nil && ctx.Err() == nil {
+			if err := g.appendPart(ctx, []*batchItem{i}, id); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart only if no attempt can take
+// effect: if the client has given no request id, the next command gets another one.
+func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
+	req := &vipkvpb.BatchAppendRequest{RequestId: id}
+	for _, i := range part {
+		req.Appends = append(req.Appends, i.append)
+	}
+	resp, err := execute[*vipkvpb.BatchAppendResponse](ctx, g, req)
+	var typed rpcerr.Error
+	switch {
+	case err == nil:
+		for n, i := range part {
+			i.outcome = resp.Outcomes[n]
+		}
+	case errors.As(err, &typed) && rpcerr.RetryOf(err) != rpcerr.Elsewhere:
+		outcome := &vipkvpb.AppendOutcome{Error: typed.Detail()}
+		for _, i := range part {
+			i.outcome = outcome
+		}
+	case errors.Is(err, mvcc.ErrApart):
+		return err
+	case rpcerr.RetryOf(err) == rpcerr.Final:
+		return fmt.Errorf("%w: %v", errBatchFailed, err)
+	}
+	return nil // after any other error, the router has given up without an effect
+}
