@@ -78,3 +78,12 @@ func TestCommitNumbers(t *testing.T) {
 	run("get a\nget b", "txn -", exitOK, "a    6\nb    7\n")
 	run(`{"mutations": [{"key": "a", "add": 3, "value": "1"}]}`, "kv commit -", exitUsage, "only with a key")
 }
+
+func TestFanOut(t *testing.T) {
+	run := session(t)
+	run("", "stream fan-out x a b --client-id m", exitOK, "a       ok, 1 to 1\nb       ok, 1 to 1\n")
+	run("x", "stream fan-out - b c --client-id m", exitOK, "b       appended before: 1 to 1\nc       ok, 1 to 1\n")
+	run("", "stream fan-out y c d --client-id m", exitConflict, "d       ok, 1 to 1\n")
+	run("", "stream fan-out y c --client-id m --json", exitConflict, `{"outcomes":[{"error":{"code":"conflict"`)
+	run(strings.Repeat("x", valueMax), "stream fan-out - a b c d e", exitUsage, "5.0 MiB")
+}

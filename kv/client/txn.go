@@ -47,8 +47,8 @@ func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error)
 		}
 		written, err := tx.commit(ctx)
 		var changed *rpcerr.ConditionFailedError
-		var unknown *rpcerr.AmbiguousError // an earlier attempt of the commit may still take effect
-		if !errors.As(err, &changed) || errors.As(err, &unknown) {
+		// After an AmbiguousError, an earlier attempt of the commit may still take effect.
+		if !errors.As(err, &changed) || isAmbiguous(err) {
 			return written, err
 		}
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
@@ -214,5 +215,43 @@ func TestAppendWithAPermission(t *testing.T) {
 	}
 	if count, err := acme.Get(ctx, []byte("sent")); err != nil || count.Version != h.LastVersion {
 		t.Errorf("the count has another version than the last message: %+v, %v", count, err)
+	}
+}
+
+// One record goes to 5,000 inboxes. After a split, the same request finds it in all of them.
+func TestFanOut(t *testing.T) {
+	c := newCluster(t, 3)
+	acme, ctx := c.tenant("acme"), t.Context()
+	id, err := acme.NewRequestID(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	appends := make([]client.Append, 5000)
+	for i := range appends {
+		appends[i] = client.Append{Stream: fmt.Sprint("inbox/", i), Records: []client.Record{{Body: make([]byte, 80)}}}
+	}
+	for round, name := range []string{"inbox/2", "inbox/4"} {
+		at := keys.StreamPrefix(proto.TenantID(c.tenantID("acme")), []byte(name))
+		if _, err := c.admin.Admin().SplitRange(ctx, at); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		outcomes, err := acme.BatchAppend(ctx, appends, client.BatchAppendOptions{RequestID: id})
+		t.Logf("round %d took %s", round, time.Since(began))
+		for i, o := range outcomes {
+			if err != nil || o.LastSeq != 1 || round == 1 && !o.Duplicate {
+				t.Fatalf("round %d, inbox %d: %+v, %v", round, i, o, err)
+			}
+		}
+	}
+	records := uint64(0)
+	for s, err := range acme.Streams(ctx, "inbox/") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		records += s.Head.LastSeq
+	}
+	if records != 5000 {
+		t.Errorf("the inboxes have %d records", records)
 	}
 }

@@ -51,6 +51,8 @@ type Cluster struct {
 		store   store
 		signer  *signer
 		resumed int // connections that resumed a TLS session
+
+		afterAppend func(stream string) error
 	}
 }
 
@@ -167,6 +169,13 @@ func (c *Cluster) After(f Fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.after = f
+}
+
+// AfterAppend sets a function that runs after each append of a BatchAppend. Its error replaces the outcome. nil: none.
+func (c *Cluster) AfterAppend(f func(stream string) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.afterAppend = f
 }
 
 // Calls returns the calls of a method so far, or all calls if method is empty.

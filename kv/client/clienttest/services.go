@@ -2,13 +2,17 @@ package clienttest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -215,4 +219,38 @@ func (n *streamsServer) Head(ctx context.Context, r *vipkvpb.HeadRequest) (res *
 		return nil
 	})
 	return res, err
+}
+
+func (n *streamsServer) BatchAppend(ctx context.Context, r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendResponse, error) {
+	n.c.mu.Lock()
+	after := n.c.mu.afterAppend
+	n.c.mu.Unlock()
+	res := &vipkvpb.BatchAppendResponse{}
+	for _, a := range r.Appends {
+		a = gproto.CloneOf(a)
+		a.RequestId = r.RequestId
+		appended, err := n.Append(ctx, a)
+		if after != nil {
+			err = cmp.Or(after(string(a.Stream)), err)
+		}
+		outcome := &vipkvpb.AppendOutcome{Appended: appended}
+		var refusal rpcerr.Error
+		if errors.As(err, &refusal) {
+			outcome = &vipkvpb.AppendOutcome{Error: refusal.Detail()}
+		} else if err != nil {
+			return nil, err
+		}
+		res.Outcomes = append(res.Outcomes, outcome)
+	}
+	return res, nil
+}
+
+func (n *streamsServer) BatchHead(ctx context.Context, r *vipkvpb.BatchHeadRequest) (*vipkvpb.BatchHeadResponse, error) {
+	res := &vipkvpb.BatchHeadResponse{}
+	return res, n.data(ctx, func(_ *store, t *tenant) error {
+		for _, name := range r.Streams {
+			res.Heads = append(res.Heads, t.streams[string(name)].head())
+		}
+		return nil
+	})
 }

@@ -33,7 +33,7 @@ type tenant struct {
 	keys        map[string]*vipkvpb.Item
 	deleted     map[string]uint64 // version of each key's last deletion
 	streams     map[string]*stream
-	requests    map[reqid.ID]request
+	requests    map[requestKey]request
 }
 
 // issued is a credential and its text.
@@ -47,6 +47,12 @@ type stream struct {
 	floor   uint64
 	records []*vipkvpb.Record          // records[i] has number i+1
 	byID    map[string]*vipkvpb.Record // by client id
+}
+
+// requestKey identifies a write. The appends of a batch have the same id.
+type requestKey struct {
+	id     reqid.ID
+	stream string
 }
 
 // request is the recorded answer to a request id, with a hash of the request.
@@ -77,7 +83,7 @@ func (s *store) createTenant(name string) (*tenant, string, error) {
 		keys:     make(map[string]*vipkvpb.Item),
 		streams:  make(map[string]*stream),
 		deleted:  make(map[string]uint64),
-		requests: make(map[reqid.ID]request),
+		requests: make(map[requestKey]request),
 	}
 	s.tenants[name] = t
 	return t, s.createCredential(t, "").text, nil
@@ -111,8 +117,11 @@ func once[T proto.Message](s *store, t *tenant, req identified, f func() (T, err
 	if err != nil {
 		return answer, false, err
 	}
-	content := sha256.Sum256(b)
-	if r, ok := t.requests[id]; ok {
+	content, key := sha256.Sum256(b), requestKey{id: id}
+	if a, ok := req.(*vipkvpb.AppendRequest); ok {
+		key.stream = string(a.Stream)
+	}
+	if r, ok := t.requests[key]; ok {
 		if r.content != content {
 			return answer, false, &rpcerr.RequestReusedError{RequestReused: &vipkvpb.RequestReused{}}
 		}
@@ -120,7 +129,7 @@ func once[T proto.Message](s *store, t *tenant, req identified, f func() (T, err
 	}
 	answer, err = f()
 	if err == nil {
-		t.requests[id] = request{content, proto.Clone(answer)}
+		t.requests[key] = request{content, proto.Clone(answer)}
 	}
 	return answer, false, err
 }
