@@ -70,7 +70,7 @@ type Op struct {
 	Limit    int      `json:"limit,omitempty"`    // maximum number of items to read
 	Backward bool     `json:"backward,omitempty"` // read from the end
 	TTLMs    int64    `json:"ttl_ms,omitempty"`   // time to live of the value written; 0: for ever
-	With     Part     `json:"with,omitempty"`     // append: its transaction reads or writes a key
+	With     Part     `json:"with,omitempty"`     // append: what else the same call does
 	Result   string   `json:"result,omitempty"`
 	List     []string `json:"list,omitempty"`
 	Txn      []Mop    `json:"txn,omitempty"`

@@ -141,13 +141,18 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	}
 }
 
-// appendOnce appends the records, in a transaction if op.With is set. The transaction requires that the plain key with
+// appendOnce appends the records, in the way that op.With says. A transaction requires that the plain key with
 // the stream's name does not exist, or deletes it. So either the stream or the key decides the outcome, and no value
 // is left that the history would have to explain.
 func appendOnce(
 	ctx context.Context, s Store, op *history.Op, records []client.Record,
 ) (client.Appended, error) {
 	t := client.Transaction{Appends: []client.Append{{Stream: op.Key, Records: records}}}
+	if c, ok := s.(*client.Client); ok && op.With == history.PartAppend { // a Store has no batches
+		batch := append(t.Appends, client.Append{Stream: op.Key + "+", Records: records})
+		outcomes, _ := c.BatchAppend(ctx, batch, client.BatchAppendOptions{})
+		return outcomes[0].Appended, outcomes[0].Err
+	}
 	switch op.With {
 	case history.PartRead:
 		t.Conditions = []client.Condition{{Key: []byte(op.Key)}}

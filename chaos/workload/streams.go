@@ -13,7 +13,8 @@ const (
 )
 
 // streams: clients append records under unique ids, retry while the outcome is unknown, and read whole streams.
-// Record numbers must have no gaps, and each id must occur once. A third of the appends are transactions.
+// Record numbers must have no gaps, and each id must occur once. A third of the appends are transactions,
+// and a sixth are in batches.
 type streams struct{ groups }
 
 func newStreams(o Options) Workload {
@@ -35,5 +36,5 @@ func (w *streams) Draw(r *rand.Rand, place int) history.Op {
 
 // drawWith draws the field With of an append.
 func drawWith(r *rand.Rand) history.Part {
-	return [6]history.Part{history.PartRead, history.PartWrite}[r.IntN(6)]
+	return [6]history.Part{history.PartRead, history.PartWrite, history.PartAppend}[r.IntN(6)]
 }
