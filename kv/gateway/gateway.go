@@ -196,6 +196,13 @@ func (g *Gateway) Delete(
 	return execute[*vipkvpb.DeleteResponse](ctx, g, req)
 }
 
+// DeleteRange implements vipkvpb.KVServer.
+func (g *Gateway) DeleteRange(
+	ctx context.Context, req *vipkvpb.DeleteRangeRequest,
+) (*vipkvpb.DeleteRangeResponse, error) {
+	return execute[*vipkvpb.DeleteRangeResponse](ctx, g, req)
+}
+
 // Add implements vipkvpb.KVServer.
 func (g *Gateway) Add(
 	ctx context.Context, req *vipkvpb.AddRequest,
@@ -208,6 +215,17 @@ func (g *Gateway) SetMax(
 	ctx context.Context, req *vipkvpb.SetMaxRequest,
 ) (*vipkvpb.NumberResponse, error) {
 	return execute[*vipkvpb.NumberResponse](ctx, g, req)
+}
+
+// Begin implements vipkvpb.KVServer.
+func (g *Gateway) Begin(
+	ctx context.Context, _ *vipkvpb.BeginRequest,
+) (*vipkvpb.BeginResponse, error) {
+	at, err := g.cfg.Commits.Begin(ctx)
+	if err != nil { // another node may reach the oracle
+		return nil, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
+	}
+	return &vipkvpb.BeginResponse{At: uint64(at)}, nil
 }
 
 // Commit implements vipkvpb.KVServer.

@@ -24,6 +24,8 @@ func price(s *admission.Share, request any) error {
 		return page(s, &r.MaxBytes)
 	case *vipkvpb.BatchAppendRequest: // the handler refuses more appends
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
+	case *vipkvpb.DeleteRangeRequest:
+		return s.Expect(expectedBatchBytes) // for its tombstones: the request is small, its work is not
 	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest:
 		return s.Expect(expectedBatchBytes)
 	}

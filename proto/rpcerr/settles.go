@@ -43,7 +43,8 @@ func Settles(err error, request any) bool {
 			return r.ExpectLastSeq == nil || *r.ExpectLastSeq < conflict.LastSeq
 		}
 		return settlesWrite(err, nil)
-	case *vipkvpb.AddRequest, *vipkvpb.SetMaxRequest, *vipkvpb.BatchAppendRequest:
+	case *vipkvpb.AddRequest, *vipkvpb.SetMaxRequest, *vipkvpb.BatchAppendRequest,
+		*vipkvpb.DeleteRangeRequest:
 		return settlesWrite(err, nil)
 	case *vipkvpb.TruncateRequest, *vipkvpb.ReplaceRequest, *vipkvpb.RedactRequest,
 		*vipkvpb.RetainRequest:

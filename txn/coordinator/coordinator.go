@@ -102,6 +102,11 @@ func (c *Coordinator) outlive(ctx context.Context) (context.Context, context.Can
 	return ctx, func() { stop(); cancel() }
 }
 
+// Begin returns a fresh timestamp for the reads of a transaction.
+func (c *Coordinator) Begin(ctx context.Context) (proto.Timestamp, error) {
+	return c.cfg.Oracle.Timestamps(ctx, 1)
+}
+
 // Commit carries out a valid request with a request id whose keys may lie in any ranges.
 func (c *Coordinator) Commit(
 	ctx context.Context, tenant proto.TenantID, req *vipkvpb.CommitRequest,

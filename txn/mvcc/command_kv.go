@@ -20,6 +20,8 @@ func (c *Command) ofKV() error {
 		return c.put(r)
 	case *vipkvpb.DeleteRequest:
 		return c.delete(r)
+	case *vipkvpb.DeleteRangeRequest:
+		return c.deleteRange(r)
 	case *vipkvpb.AddRequest:
 		return c.add(r)
 	case *vipkvpb.SetMaxRequest:

@@ -7,8 +7,8 @@
 // The life of a command: Parse checks its limits, and says whether it needs a timestamp and which keys to latch.
 // Evaluate carries it out, by get, batchGet (read.go), scan (scan.go), change (Put, Delete and Commit: write.go),
 // append, retain (append.go), read, truncate (stream_read.go), head, batchHead, list (rows.go), replace, redact
-// (record.go) and erase (erase.go). They add their writes to eval.batch, and the change of the stored bytes to
-// eval.delta.
+// (record.go), batchAppend (append_batch.go), deleteRange (delete_range.go) and erase (erase.go). They add their writes
+// to eval.batch, and the change of the stored bytes to eval.delta.
 //
 // A Walk (gc.go) removes old versions. It is not a command of a client: package txn runs it in the background and
 // proposes the commands that it returns.

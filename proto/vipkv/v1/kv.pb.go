@@ -721,6 +721,198 @@ func (x *DeleteResponse) GetDuplicate() bool {
 	return false
 }
 
+type DeleteRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // inclusive; empty: from the first key
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty: to the last key
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`      // required: from Begin, a read or a write. Keys with a newer version stay
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRangeRequest) Reset() {
+	*x = DeleteRangeRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRangeRequest) ProtoMessage() {}
+
+func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
+func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DeleteRangeRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *DeleteRangeRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *DeleteRangeRequest) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+type DeleteRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Deleted       uint64                 `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`                     // number of keys; without those that an earlier attempt has deleted
+	ResumeKey     []byte                 `protobuf:"bytes,2,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"` // the start of the next call; empty: the span is done
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRangeResponse) Reset() {
+	*x = DeleteRangeResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRangeResponse) ProtoMessage() {}
+
+func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
+func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DeleteRangeResponse) GetDeleted() uint64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *DeleteRangeResponse) GetResumeKey() []byte {
+	if x != nil {
+		return x.ResumeKey
+	}
+	return nil
+}
+
+type BeginRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRequest) Reset() {
+	*x = BeginRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRequest) ProtoMessage() {}
+
+func (x *BeginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRequest.ProtoReflect.Descriptor instead.
+func (*BeginRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{13}
+}
+
+type BeginResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginResponse) Reset() {
+	*x = BeginResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginResponse) ProtoMessage() {}
+
+func (x *BeginResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginResponse.ProtoReflect.Descriptor instead.
+func (*BeginResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *BeginResponse) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
 type AddRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -732,7 +924,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +936,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +949,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AddRequest) GetKey() []byte {
@@ -792,7 +984,7 @@ type SetMaxRequest struct {
 
 func (x *SetMaxRequest) Reset() {
 	*x = SetMaxRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +996,7 @@ func (x *SetMaxRequest) String() string {
 func (*SetMaxRequest) ProtoMessage() {}
 
 func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +1009,7 @@ func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxRequest.ProtoReflect.Descriptor instead.
 func (*SetMaxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetMaxRequest) GetKey() []byte {
@@ -852,7 +1044,7 @@ type NumberResponse struct {
 
 func (x *NumberResponse) Reset() {
 	*x = NumberResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +1056,7 @@ func (x *NumberResponse) String() string {
 func (*NumberResponse) ProtoMessage() {}
 
 func (x *NumberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +1069,7 @@ func (x *NumberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberResponse.ProtoReflect.Descriptor instead.
 func (*NumberResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NumberResponse) GetValue() int64 {
@@ -911,7 +1103,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1115,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1128,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -966,7 +1158,7 @@ type Unchanged struct {
 
 func (x *Unchanged) Reset() {
 	*x = Unchanged{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1170,7 @@ func (x *Unchanged) String() string {
 func (*Unchanged) ProtoMessage() {}
 
 func (x *Unchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1183,7 @@ func (x *Unchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unchanged.ProtoReflect.Descriptor instead.
 func (*Unchanged) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Unchanged) GetStart() []byte {
@@ -1035,7 +1227,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1239,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1252,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1151,7 +1343,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1355,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1368,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CommitRequest) GetConditions() []*Condition {
@@ -1225,7 +1417,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1429,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1442,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1285,7 +1477,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1489,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1502,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -1344,7 +1536,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1548,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1561,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -1447,7 +1639,18 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"H\n" +
 	"\x0eDeleteResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"b\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"L\n" +
+	"\x12DeleteRangeRequest\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\"N\n" +
+	"\x13DeleteRangeResponse\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12\x1d\n" +
+	"\n" +
+	"resume_key\x18\x02 \x01(\fR\tresumeKey\"\x0e\n" +
+	"\fBeginRequest\"\x1f\n" +
+	"\rBeginResponse\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\"b\n" +
 	"\n" +
 	"AddRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
@@ -1497,15 +1700,17 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xa5\x04\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xb0\x05\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
 	"\x04Scan\x12\x15.vipkv.v1.ScanRequest\x1a\x16.vipkv.v1.ScanResponse\"\x03\x90\x02\x01\x122\n" +
 	"\x03Put\x12\x14.vipkv.v1.PutRequest\x1a\x15.vipkv.v1.PutResponse\x12;\n" +
-	"\x06Delete\x12\x17.vipkv.v1.DeleteRequest\x1a\x18.vipkv.v1.DeleteResponse\x125\n" +
+	"\x06Delete\x12\x17.vipkv.v1.DeleteRequest\x1a\x18.vipkv.v1.DeleteResponse\x12J\n" +
+	"\vDeleteRange\x12\x1c.vipkv.v1.DeleteRangeRequest\x1a\x1d.vipkv.v1.DeleteRangeResponse\x125\n" +
 	"\x03Add\x12\x14.vipkv.v1.AddRequest\x1a\x18.vipkv.v1.NumberResponse\x12;\n" +
-	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12;\n" +
+	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
+	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x12;\n" +
 	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12@\n" +
 	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
@@ -1521,68 +1726,76 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_vipkv_v1_kv_proto_goTypes = []any{
-	(*GetRequest)(nil),       // 0: vipkv.v1.GetRequest
-	(*GetResponse)(nil),      // 1: vipkv.v1.GetResponse
-	(*BatchGetRequest)(nil),  // 2: vipkv.v1.BatchGetRequest
-	(*Item)(nil),             // 3: vipkv.v1.Item
-	(*BatchGetResponse)(nil), // 4: vipkv.v1.BatchGetResponse
-	(*ScanRequest)(nil),      // 5: vipkv.v1.ScanRequest
-	(*ScanResponse)(nil),     // 6: vipkv.v1.ScanResponse
-	(*PutRequest)(nil),       // 7: vipkv.v1.PutRequest
-	(*PutResponse)(nil),      // 8: vipkv.v1.PutResponse
-	(*DeleteRequest)(nil),    // 9: vipkv.v1.DeleteRequest
-	(*DeleteResponse)(nil),   // 10: vipkv.v1.DeleteResponse
-	(*AddRequest)(nil),       // 11: vipkv.v1.AddRequest
-	(*SetMaxRequest)(nil),    // 12: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),   // 13: vipkv.v1.NumberResponse
-	(*Condition)(nil),        // 14: vipkv.v1.Condition
-	(*Unchanged)(nil),        // 15: vipkv.v1.Unchanged
-	(*Mutation)(nil),         // 16: vipkv.v1.Mutation
-	(*CommitRequest)(nil),    // 17: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),   // 18: vipkv.v1.CommitResponse
-	(*LocateRequest)(nil),    // 19: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),   // 20: vipkv.v1.LocateResponse
-	(*RequestId)(nil),        // 21: vipkv.v1.RequestId
-	(*AppendRequest)(nil),    // 22: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),   // 23: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),       // 24: vipkv.v1.RangeRoute
+	(*GetRequest)(nil),          // 0: vipkv.v1.GetRequest
+	(*GetResponse)(nil),         // 1: vipkv.v1.GetResponse
+	(*BatchGetRequest)(nil),     // 2: vipkv.v1.BatchGetRequest
+	(*Item)(nil),                // 3: vipkv.v1.Item
+	(*BatchGetResponse)(nil),    // 4: vipkv.v1.BatchGetResponse
+	(*ScanRequest)(nil),         // 5: vipkv.v1.ScanRequest
+	(*ScanResponse)(nil),        // 6: vipkv.v1.ScanResponse
+	(*PutRequest)(nil),          // 7: vipkv.v1.PutRequest
+	(*PutResponse)(nil),         // 8: vipkv.v1.PutResponse
+	(*DeleteRequest)(nil),       // 9: vipkv.v1.DeleteRequest
+	(*DeleteResponse)(nil),      // 10: vipkv.v1.DeleteResponse
+	(*DeleteRangeRequest)(nil),  // 11: vipkv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil), // 12: vipkv.v1.DeleteRangeResponse
+	(*BeginRequest)(nil),        // 13: vipkv.v1.BeginRequest
+	(*BeginResponse)(nil),       // 14: vipkv.v1.BeginResponse
+	(*AddRequest)(nil),          // 15: vipkv.v1.AddRequest
+	(*SetMaxRequest)(nil),       // 16: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),      // 17: vipkv.v1.NumberResponse
+	(*Condition)(nil),           // 18: vipkv.v1.Condition
+	(*Unchanged)(nil),           // 19: vipkv.v1.Unchanged
+	(*Mutation)(nil),            // 20: vipkv.v1.Mutation
+	(*CommitRequest)(nil),       // 21: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),      // 22: vipkv.v1.CommitResponse
+	(*LocateRequest)(nil),       // 23: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),      // 24: vipkv.v1.LocateResponse
+	(*RequestId)(nil),           // 25: vipkv.v1.RequestId
+	(*AppendRequest)(nil),       // 26: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 27: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),          // 28: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	3,  // 1: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	21, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
-	14, // 6: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
-	16, // 7: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	21, // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
-	15, // 9: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	22, // 10: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	23, // 11: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	24, // 12: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	25, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	18, // 6: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
+	20, // 7: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
+	25, // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	19, // 9: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	26, // 10: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	27, // 11: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	28, // 12: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
 	0,  // 13: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
 	2,  // 14: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
 	5,  // 15: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
 	7,  // 16: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
 	9,  // 17: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	11, // 18: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	12, // 19: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	17, // 20: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	19, // 21: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	1,  // 22: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	4,  // 23: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	6,  // 24: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	8,  // 25: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	10, // 26: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 27: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	13, // 28: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	18, // 29: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	20, // 30: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
+	11, // 18: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	15, // 19: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	16, // 20: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	13, // 21: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	21, // 22: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	23, // 23: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	1,  // 24: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	4,  // 25: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	6,  // 26: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	8,  // 27: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	10, // 28: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	12, // 29: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	17, // 30: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	17, // 31: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	14, // 32: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	22, // 33: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	24, // 34: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	24, // [24:35] is the sub-list for method output_type
+	13, // [13:24] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -1596,7 +1809,7 @@ func file_vipkv_v1_kv_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
-	file_vipkv_v1_kv_proto_msgTypes[16].OneofWrappers = []any{
+	file_vipkv_v1_kv_proto_msgTypes[20].OneofWrappers = []any{
 		(*Mutation_Add)(nil),
 		(*Mutation_SetMax)(nil),
 	}
@@ -1606,7 +1819,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

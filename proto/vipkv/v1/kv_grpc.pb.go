@@ -19,15 +19,17 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	KV_Get_FullMethodName      = "/vipkv.v1.KV/Get"
-	KV_BatchGet_FullMethodName = "/vipkv.v1.KV/BatchGet"
-	KV_Scan_FullMethodName     = "/vipkv.v1.KV/Scan"
-	KV_Put_FullMethodName      = "/vipkv.v1.KV/Put"
-	KV_Delete_FullMethodName   = "/vipkv.v1.KV/Delete"
-	KV_Add_FullMethodName      = "/vipkv.v1.KV/Add"
-	KV_SetMax_FullMethodName   = "/vipkv.v1.KV/SetMax"
-	KV_Commit_FullMethodName   = "/vipkv.v1.KV/Commit"
-	KV_Locate_FullMethodName   = "/vipkv.v1.KV/Locate"
+	KV_Get_FullMethodName         = "/vipkv.v1.KV/Get"
+	KV_BatchGet_FullMethodName    = "/vipkv.v1.KV/BatchGet"
+	KV_Scan_FullMethodName        = "/vipkv.v1.KV/Scan"
+	KV_Put_FullMethodName         = "/vipkv.v1.KV/Put"
+	KV_Delete_FullMethodName      = "/vipkv.v1.KV/Delete"
+	KV_DeleteRange_FullMethodName = "/vipkv.v1.KV/DeleteRange"
+	KV_Add_FullMethodName         = "/vipkv.v1.KV/Add"
+	KV_SetMax_FullMethodName      = "/vipkv.v1.KV/SetMax"
+	KV_Begin_FullMethodName       = "/vipkv.v1.KV/Begin"
+	KV_Commit_FullMethodName      = "/vipkv.v1.KV/Commit"
+	KV_Locate_FullMethodName      = "/vipkv.v1.KV/Locate"
 )
 
 // KVClient is the client API for KV service.
@@ -42,11 +44,18 @@ type KVClient interface {
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
+	// DeleteRange deletes the keys of a span that were not written after a timestamp. One call deletes up to 10,000 keys of
+	// one range, atomically, and says where the next call continues. It needs no request id: a call that is repeated, or
+	// arrives late, deletes nothing that was written since.
+	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*DeleteRangeResponse, error)
 	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps its
 	// time to live. If the result does not fit into 64 bits, or the value is no number: NotNumber.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*NumberResponse, error)
 	// SetMax raises such a value to a number, if it is smaller.
 	SetMax(ctx context.Context, in *SetMaxRequest, opts ...grpc.CallOption) (*NumberResponse, error)
+	// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
+	// and a Commit with their versions and spans as conditions makes them a transaction. The cluster keeps no state for it.
+	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
@@ -111,6 +120,16 @@ func (c *kVClient) Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *kVClient) DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*DeleteRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteRangeResponse)
+	err := c.cc.Invoke(ctx, KV_DeleteRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*NumberResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NumberResponse)
@@ -125,6 +144,16 @@ func (c *kVClient) SetMax(ctx context.Context, in *SetMaxRequest, opts ...grpc.C
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NumberResponse)
 	err := c.cc.Invoke(ctx, KV_SetMax_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginResponse)
+	err := c.cc.Invoke(ctx, KV_Begin_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -163,11 +192,18 @@ type KVServer interface {
 	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
 	Put(context.Context, *PutRequest) (*PutResponse, error)
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
+	// DeleteRange deletes the keys of a span that were not written after a timestamp. One call deletes up to 10,000 keys of
+	// one range, atomically, and says where the next call continues. It needs no request id: a call that is repeated, or
+	// arrives late, deletes nothing that was written since.
+	DeleteRange(context.Context, *DeleteRangeRequest) (*DeleteRangeResponse, error)
 	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps its
 	// time to live. If the result does not fit into 64 bits, or the value is no number: NotNumber.
 	Add(context.Context, *AddRequest) (*NumberResponse, error)
 	// SetMax raises such a value to a number, if it is smaller.
 	SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error)
+	// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
+	// and a Commit with their versions and spans as conditions makes them a transaction. The cluster keeps no state for it.
+	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
@@ -197,11 +233,17 @@ func (UnimplementedKVServer) Put(context.Context, *PutRequest) (*PutResponse, er
 func (UnimplementedKVServer) Delete(context.Context, *DeleteRequest) (*DeleteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
 }
+func (UnimplementedKVServer) DeleteRange(context.Context, *DeleteRangeRequest) (*DeleteRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteRange not implemented")
+}
 func (UnimplementedKVServer) Add(context.Context, *AddRequest) (*NumberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
 }
 func (UnimplementedKVServer) SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetMax not implemented")
+}
+func (UnimplementedKVServer) Begin(context.Context, *BeginRequest) (*BeginResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Begin not implemented")
 }
 func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
@@ -320,6 +362,24 @@ func _KV_Delete_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_DeleteRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).DeleteRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_DeleteRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).DeleteRange(ctx, req.(*DeleteRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Add_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AddRequest)
 	if err := dec(in); err != nil {
@@ -352,6 +412,24 @@ func _KV_SetMax_Handler(srv interface{}, ctx context.Context, dec func(interface
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KVServer).SetMax(ctx, req.(*SetMaxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_Begin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Begin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Begin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Begin(ctx, req.(*BeginRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -420,12 +498,20 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _KV_Delete_Handler,
 		},
 		{
+			MethodName: "DeleteRange",
+			Handler:    _KV_DeleteRange_Handler,
+		},
+		{
 			MethodName: "Add",
 			Handler:    _KV_Add_Handler,
 		},
 		{
 			MethodName: "SetMax",
 			Handler:    _KV_SetMax_Handler,
+		},
+		{
+			MethodName: "Begin",
+			Handler:    _KV_Begin_Handler,
 		},
 		{
 			MethodName: "Commit",
