@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -28,5 +30,49 @@ func newDel(a *app, enc *codec) *cobra.Command {
 		},
 	}
 	c.Flags().Uint64Var(&o.IfVersion, "if-version", 0, "delete only if the key has this version")
+	return c
+}
+
+const delRangeHelp = `Deletes all keys with a prefix, or from --start to before --end. Keys that are
+written meanwhile stay. The keys go in steps, so after an error some may have been deleted: run
+the command again. To delete all or none, use the step delete-prefix of vipkv txn.`
+
+func newDelRange(a *app, enc *codec) *cobra.Command {
+	var prefix, start, end string
+	var all bool
+	c := &cobra.Command{
+		Use: "del-range", Short: "Delete a span of keys", Long: delRangeHelp, Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			// An empty variable in a script must not widen the span.
+			if all == (prefix+start+end != "") || (start == "") != (end == "") {
+				return usagef("", "give --prefix, or both --start and --end, or --all")
+			}
+			var span client.ScanOptions
+			if err := scanBounds(&span, enc, prefix, start, end); err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			d, err := cl.DeleteRange(c.Context(), span.Start, span.End, client.DeleteRangeOptions{})
+			if err != nil && !bytes.Equal(d.Next, span.Start) {
+				return failf(exitAmbiguous, "run the command again to delete the rest",
+					"the keys before %s are deleted, then: %w", quote(d.Next), err)
+			}
+			if err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(object{"deleted": d.Keys})
+			}
+			return a.printf("ok, %d deleted\n", d.Keys)
+		},
+	}
+	c.Flags().StringVar(&prefix, "prefix", "", "delete keys with this prefix")
+	c.Flags().StringVar(&start, "start", "", "first key to delete")
+	c.Flags().StringVar(&end, "end", "", "delete keys before this one")
+	c.Flags().BoolVar(&all, "all", false, "delete all keys of the tenant; its streams stay")
 	return c
 }

@@ -22,6 +22,7 @@ If another client changes what the steps have read, they run again. Each argumen
   put KEY VALUE        the value is the rest of the line
   add KEY NUMBER       add to a value that is a whole number; a missing key counts as 0
   delete KEY
+  delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
   abort                end without an effect
 
@@ -125,7 +126,7 @@ func parseStep(line string) (s txnStep, err error) {
 		if hasKey {
 			err = errors.New("abort stands alone")
 		}
-	case "get", "delete", "scan":
+	case "get", "delete", "delete-prefix", "scan":
 		if !hasKey || hasValue {
 			err = fmt.Errorf("%s takes one key", s.verb)
 		}
@@ -157,6 +158,10 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 			tx.Delete(s.key)
 		case "append":
 			tx.Append(string(s.key), client.Record{Body: []byte(s.value)})
+		case "delete-prefix":
+			if err := tx.DeleteRange(ctx, s.key, client.PrefixEnd(s.key)); err != nil {
+				return nil, err
+			}
 		case "get":
 			item, err := tx.Get(ctx, s.key)
 			if err != nil {

@@ -87,3 +87,15 @@ func TestFanOut(t *testing.T) {
 	run("", "stream fan-out y c --client-id m --json", exitConflict, `{"outcomes":[{"error":{"code":"conflict"`)
 	run(strings.Repeat("x", valueMax), "stream fan-out - a b c d e", exitUsage, "5.0 MiB")
 }
+
+func TestDelRange(t *testing.T) {
+	run := session(t)
+	run("put a1 x\nput a2 x\nput a3 x\nput b x\nput c1 x\nput d x", "txn -", exitOK, "ok")
+	for _, flags := range []string{"", "--prefix=", "--start a --end=", "--all --prefix a"} {
+		run("", "kv del-range "+flags, exitUsage, "give --prefix")
+	}
+	run("", "kv del-range --prefix a", exitOK, "ok, 3 deleted")
+	run("", "kv del-range --start a --end c1 --json", exitOK, `{"deleted":1}`)
+	run("put c2 x\ndelete-prefix c\nput c3 x\nscan c", "txn -", exitOK, "VALUE\nc3   x\n")
+	run("", "kv del-range --all", exitOK, "ok, 2 deleted")
+}

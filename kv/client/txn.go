@@ -10,7 +10,10 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -30,6 +33,18 @@ type Tx struct {
 	read map[string]uint64 // version of each key that was read; 0: it did not exist
 	Transaction
 	writes map[string]int // index of each key's mutation
+}
+
+// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
+// even if they run at the same time or in several processes. Txn does not need it.
+func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
+	err = c.do(ctx, call{name: "begin",
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
+			res, err := vipkvpb.NewKVClient(conn).Begin(ctx, &vipkvpb.BeginRequest{}, opts...)
+			at = res.GetAt()
+			return err
+		}})
+	return at, err
 }
 
 // Txn runs a transaction. f reads and writes keys with tx. When f returns nil, Txn commits the writes. If another
@@ -126,6 +141,11 @@ func (tx *Tx) Append(stream string, records ...Record) {
 // the caller has seen must stay unchanged until the transaction commits. The transaction must not write during a
 // Scan.
 func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error] {
+	return tx.scan(ctx, ScanOptions{Start: start, End: end})
+}
+
+func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
+	start, end := o.Start, o.End
 	return func(yield func(Item, error) bool) {
 		seen := end // the end of the part that the caller has seen
 		defer func() {
@@ -134,7 +154,7 @@ func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error
 				tx.Unchanged = append(tx.Unchanged, part)
 			}
 		}()
-		for item, err := range tx.merged(ctx, start, end) {
+		for item, err := range tx.merged(ctx, o) {
 			if !yield(item, err) || err != nil {
 				if seen = start; err == nil {
 					seen = append(bytes.Clone(item.Key), 0)
@@ -146,11 +166,11 @@ func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error
 }
 
 // merged returns the stored items of a span together with the transaction's own writes.
-func (tx *Tx) merged(ctx context.Context, start, end []byte) iter.Seq2[Item, error] {
+func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		var own []string // keys in the span that the transaction has written, from the next one on
 		for key := range tx.writes {
-			if key >= string(start) && (len(end) == 0 || key < string(end)) {
+			if key >= string(o.Start) && (len(o.End) == 0 || key < string(o.End)) {
 				own = append(own, key)
 			}
 		}
@@ -164,7 +184,7 @@ func (tx *Tx) merged(ctx context.Context, start, end []byte) iter.Seq2[Item, err
 			}
 			return true
 		}
-		for o := (ScanOptions{Start: start, End: end, At: tx.at}); ; {
+		for o.At = tx.at; ; {
 			page, err := tx.c.ScanPage(ctx, o)
 			if err != nil {
 				yield(Item{}, err)

@@ -255,3 +255,39 @@ func TestFanOut(t *testing.T) {
 		t.Errorf("the inboxes have %d records", records)
 	}
 }
+
+// Keys are written while a DeleteRange passes over them. Exactly the keys with a newer version stay.
+func TestDeleteRangeBesideWrites(t *testing.T) {
+	c := newCluster(t, 3)
+	acme, ctx := c.tenant("acme"), t.Context()
+	c.splitAt("acme", "3", "6")
+	var fill client.Transaction
+	for i := range 100 {
+		fill.Mutations = append(fill.Mutations, client.Mutation{Key: fmt.Append(nil, i)})
+	}
+	if _, err := acme.Commit(ctx, fill); err != nil {
+		t.Fatal(err)
+	}
+	var writers sync.WaitGroup
+	written := make([]client.Written, len(fill.Mutations))
+	for i, m := range fill.Mutations {
+		writers.Go(func() {
+			_, err := acme.Get(ctx, m.Key) // puts the key into the leader's memory
+			if i%2 == 0 {
+				written[i], err = acme.Put(ctx, m.Key, nil, client.PutOptions{})
+			}
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				t.Error(err)
+			}
+		})
+	}
+	d, err := acme.DeleteRange(ctx, nil, nil, client.DeleteRangeOptions{})
+	if writers.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	for i, m := range fill.Mutations {
+		if _, err := acme.Get(ctx, m.Key); (err == nil) != (written[i].Version > d.At) {
+			t.Errorf("key %s, written at %d, deleted up to %d: %v", m.Key, written[i].Version, d.At, err)
+		}
+	}
+}

@@ -111,6 +111,39 @@ func (n *kvServer) Delete(ctx context.Context, r *vipkvpb.DeleteRequest) (res *v
 	return res, err
 }
 
+// deleteStep is the number of keys that one DeleteRange deletes. It is small, so that tests see several steps.
+const deleteStep = 2
+
+func (n *kvServer) DeleteRange(ctx context.Context, r *vipkvpb.DeleteRangeRequest) (*vipkvpb.DeleteRangeResponse, error) {
+	res := &vipkvpb.DeleteRangeResponse{}
+	return res, n.data(ctx, func(s *store, t *tenant) error {
+		version := s.next()
+		if r.At == 0 || r.At >= version {
+			return rpcerr.Invalid("at", "must be a timestamp of the past")
+		}
+		for _, item := range t.span(r.Start, r.End) {
+			if res.Deleted == deleteStep {
+				res.ResumeKey = item.Key
+				break
+			}
+			if item.Version <= r.At {
+				delete(t.keys, string(item.Key))
+				t.deleted[string(item.Key)] = version
+				res.Deleted++
+			}
+		}
+		return nil
+	})
+}
+
+func (n *kvServer) Begin(ctx context.Context, _ *vipkvpb.BeginRequest) (*vipkvpb.BeginResponse, error) {
+	res := &vipkvpb.BeginResponse{}
+	return res, n.data(ctx, func(s *store, _ *tenant) error {
+		res.At = s.next()
+		return nil
+	})
+}
+
 func (n *kvServer) Add(ctx context.Context, r *vipkvpb.AddRequest) (*vipkvpb.NumberResponse, error) {
 	return number(ctx, n, r, r.Key, func(was int64) int64 { return was + r.By })
 }

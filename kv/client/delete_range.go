@@ -1,0 +1,79 @@
+package client
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// DeleteRangeOptions of a DeleteRange.
+type DeleteRangeOptions struct {
+	At uint64 // keys that were written after this timestamp stay; 0: the beginning of the call
+}
+
+// Deleted says how far a DeleteRange has got.
+type Deleted struct {
+	Keys uint64 // number of deleted keys; too small if an answer was lost
+	// After an error, a DeleteRange from Next with the option At deletes the rest.
+	Next []byte
+	At   uint64
+}
+
+// DeleteRange deletes the keys in [start, end); an empty end is the end of all keys. Keys that are written meanwhile
+// stay. It takes steps of up to 10,000 keys, in their order, and Options.Timeout applies to each. Only a step is
+// atomic, so after an error some keys may have been deleted. Tx.DeleteRange deletes all or none.
+func (c *Client) DeleteRange(
+	ctx context.Context, start, end []byte, o DeleteRangeOptions,
+) (d Deleted, err error) {
+	if d = (Deleted{Next: start, At: o.At}); d.At == 0 {
+		if d.At, err = c.Begin(ctx); err != nil {
+			return d, err
+		}
+	}
+	for {
+		var res *vipkvpb.DeleteRangeResponse
+		req := &vipkvpb.DeleteRangeRequest{Start: d.Next, End: end, At: d.At}
+		err := c.do(ctx, call{name: "delete range", key: routeOfKey(d.Next), writes: true,
+			invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+				res, err = vipkvpb.NewKVClient(conn).DeleteRange(ctx, req, opts...)
+				return err
+			}})
+		if err != nil {
+			return d, err
+		}
+		if d.Keys, d.Next = d.Keys+res.Deleted, res.ResumeKey; len(d.Next) == 0 {
+			return d, nil
+		}
+	}
+}
+
+// The limits of the keys that a transaction deletes: those of a Commit.
+const (
+	txnDeletesMax  = 100_000
+	txnDeleteBytes = 4 << 20
+)
+
+// DeleteRange deletes the keys in [start, end) that the transaction sees; an empty end is the end of all keys. It scans
+// the span, and each key counts as a mutation. If another client writes to the span, the transaction runs again.
+func (tx *Tx) DeleteRange(ctx context.Context, start, end []byte) error {
+	var found [][]byte
+	size := 0
+	for item, err := range tx.scan(ctx, ScanOptions{Start: start, End: end, KeysOnly: true}) {
+		if err != nil {
+			return err
+		}
+		if found = append(found, item.Key); len(found) > txnDeletesMax {
+			return rpcerr.TooLarge("number of keys to delete", len(found), txnDeletesMax)
+		}
+		if size += len(item.Key); size > txnDeleteBytes {
+			return rpcerr.TooLarge("size of the keys to delete", size, txnDeleteBytes)
+		}
+	}
+	for _, key := range found {
+		tx.Delete(key)
+	}
+	return nil
+}
