@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/kv/client/clienttest"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 func TestTxn(t *testing.T) {
@@ -49,9 +50,10 @@ func TestTxn(t *testing.T) {
 }
 
 // session returns a function that runs a command on one cluster, and checks its exit code and a part of its output.
-func session(t *testing.T) func(in, command string, code int, want string) {
+func session(t *testing.T, locks ...*vipkvpb.Lock) func(in, command string, code int, want string) {
 	cluster := clienttest.Start(t, 1)
 	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t")}
+	cluster.ShowLocks("t", locks...)
 	return func(in, command string, code int, want string) {
 		t.Helper()
 		got, out, errs := vipkv(t, in, slices.Concat(base, strings.Fields(command))...)

@@ -235,6 +235,20 @@ func (g *Gateway) Commit(
 	return execute[*vipkvpb.CommitResponse](ctx, g, req)
 }
 
+// Versions implements vipkvpb.KVServer.
+func (g *Gateway) Versions(
+	ctx context.Context, req *vipkvpb.VersionsRequest,
+) (*vipkvpb.VersionsResponse, error) {
+	return execute[*vipkvpb.VersionsResponse](ctx, g, req)
+}
+
+// Locks implements vipkvpb.KVServer.
+func (g *Gateway) Locks(
+	ctx context.Context, req *vipkvpb.LocksRequest,
+) (*vipkvpb.LocksResponse, error) {
+	return execute[*vipkvpb.LocksResponse](ctx, g, req)
+}
+
 // Locate implements vipkvpb.KVServer.
 func (g *Gateway) Locate(
 	ctx context.Context, req *vipkvpb.LocateRequest,

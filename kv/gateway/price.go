@@ -26,7 +26,8 @@ func price(s *admission.Share, request any) error {
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.DeleteRangeRequest:
 		return s.Expect(expectedBatchBytes) // for its tombstones: the request is small, its work is not
-	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest:
+	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest,
+		*vipkvpb.VersionsRequest, *vipkvpb.LocksRequest:
 		return s.Expect(expectedBatchBytes)
 	}
 	if s.Rule.Writes || s.Rule.Public {

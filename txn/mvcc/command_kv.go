@@ -28,6 +28,10 @@ func (c *Command) ofKV() error {
 		return c.setMax(r)
 	case *vipkvpb.CommitRequest:
 		return c.commit(r)
+	case *vipkvpb.VersionsRequest:
+		return c.versions(r)
+	case *vipkvpb.LocksRequest:
+		return c.locks(r)
 	}
 	return c.ofStreams()
 }

@@ -32,6 +32,7 @@ type tenant struct {
 	credentials []issued
 	keys        map[string]*vipkvpb.Item
 	deleted     map[string]uint64 // version of each key's last deletion
+	locks       []*vipkvpb.Lock   // see ShowLocks
 	streams     map[string]*stream
 	requests    map[requestKey]request
 }

@@ -1466,6 +1466,420 @@ func (x *CommitResponse) GetAppended() []*AppendResponse {
 	return nil
 }
 
+type VersionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Before        uint64                 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"` // only older versions; 0: no bound
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionsRequest) Reset() {
+	*x = VersionsRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionsRequest) ProtoMessage() {}
+
+func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
+func (*VersionsRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *VersionsRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *VersionsRequest) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+type VersionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          *Lock                  `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`         // absent: the key is not locked
+	Versions      []*StoredVersion       `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"` // newest first; at most 1,000
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`        // continue with before = the last version
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionsResponse) Reset() {
+	*x = VersionsResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionsResponse) ProtoMessage() {}
+
+func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
+func (*VersionsResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *VersionsResponse) GetLock() *Lock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+func (x *VersionsResponse) GetVersions() []*StoredVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *VersionsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type StoredVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Transaction   uint64                 `protobuf:"varint,2,opt,name=transaction,proto3" json:"transaction,omitempty"` // start timestamp of the transaction over several ranges that wrote it; 0: none
+	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	ExpiresMs     int64                  `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // 0: never
+	Bytes         uint32                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                          // as stored: compressed and encrypted, with its header
+	RequestId     []byte                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`  // of a Commit, only the first mutation has it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredVersion) Reset() {
+	*x = StoredVersion{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredVersion) ProtoMessage() {}
+
+func (x *StoredVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
+func (*StoredVersion) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *StoredVersion) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *StoredVersion) GetTransaction() uint64 {
+	if x != nil {
+		return x.Transaction
+	}
+	return 0
+}
+
+func (x *StoredVersion) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+func (x *StoredVersion) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *StoredVersion) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *StoredVersion) GetRequestId() []byte {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+// Lock is a change that a transaction over several ranges has prepared. Calls that need its key or stream wait.
+type Lock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	On            *Lockable              `protobuf:"bytes,1,opt,name=on,proto3" json:"on,omitempty"`
+	Primary       *Lockable              `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`                 // where the transaction's outcome is decided
+	Transaction   uint64                 `protobuf:"varint,3,opt,name=transaction,proto3" json:"transaction,omitempty"`        // its start timestamp
+	UntilMs       int64                  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // after this time of the cluster, the next call that meets the lock ends the transaction
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lock) Reset() {
+	*x = Lock{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lock) ProtoMessage() {}
+
+func (x *Lock) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lock.ProtoReflect.Descriptor instead.
+func (*Lock) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Lock) GetOn() *Lockable {
+	if x != nil {
+		return x.On
+	}
+	return nil
+}
+
+func (x *Lock) GetPrimary() *Lockable {
+	if x != nil {
+		return x.Primary
+	}
+	return nil
+}
+
+func (x *Lock) GetTransaction() uint64 {
+	if x != nil {
+		return x.Transaction
+	}
+	return 0
+}
+
+func (x *Lock) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+// Lockable is a key or a stream.
+type Lockable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lockable) Reset() {
+	*x = Lockable{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lockable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lockable) ProtoMessage() {}
+
+func (x *Lockable) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
+func (*Lockable) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Lockable) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Lockable) GetStream() bool {
+	if x != nil {
+		return x.Stream
+	}
+	return false
+}
+
+type LocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ResumeToken   []byte                 `protobuf:"bytes,1,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // of the previous page
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocksRequest) Reset() {
+	*x = LocksRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocksRequest) ProtoMessage() {}
+
+func (x *LocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
+func (*LocksRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *LocksRequest) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
+type LocksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Locks         []*Lock                `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`                                // keys, then streams, each in their order
+	ResumeToken   []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // empty: no more locks. A page without locks may have one: continue with it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocksResponse) Reset() {
+	*x = LocksResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocksResponse) ProtoMessage() {}
+
+func (x *LocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
+func (*LocksResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *LocksResponse) GetLocks() []*Lock {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+func (x *LocksResponse) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
 type LocateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`  // routing form: space byte ('k' or 's'), then the key or the stream's encoded name
@@ -1477,7 +1891,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1903,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1916,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -1536,7 +1950,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1962,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1975,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -1693,14 +2107,43 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
-	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"M\n" +
+	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\";\n" +
+	"\x0fVersionsRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\x04R\x06before\"\x7f\n" +
+	"\x10VersionsResponse\x12\"\n" +
+	"\x04lock\x18\x01 \x01(\v2\x0e.vipkv.v1.LockR\x04lock\x123\n" +
+	"\bversions\x18\x02 \x03(\v2\x17.vipkv.v1.StoredVersionR\bversions\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\xb9\x01\n" +
+	"\rStoredVersion\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12 \n" +
+	"\vtransaction\x18\x02 \x01(\x04R\vtransaction\x12\x18\n" +
+	"\adeleted\x18\x03 \x01(\bR\adeleted\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\rR\x05bytes\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x06 \x01(\fR\trequestId\"\x95\x01\n" +
+	"\x04Lock\x12\"\n" +
+	"\x02on\x18\x01 \x01(\v2\x12.vipkv.v1.LockableR\x02on\x12,\n" +
+	"\aprimary\x18\x02 \x01(\v2\x12.vipkv.v1.LockableR\aprimary\x12 \n" +
+	"\vtransaction\x18\x03 \x01(\x04R\vtransaction\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\"6\n" +
+	"\bLockable\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"1\n" +
+	"\fLocksRequest\x12!\n" +
+	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\"X\n" +
+	"\rLocksResponse\x12$\n" +
+	"\x05locks\x18\x01 \x03(\v2\x0e.vipkv.v1.LockR\x05locks\x12!\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"M\n" +
 	"\rLocateRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xb0\x05\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xb7\x06\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -1711,7 +2154,9 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x03Add\x12\x14.vipkv.v1.AddRequest\x1a\x18.vipkv.v1.NumberResponse\x12;\n" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
 	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x12;\n" +
-	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12@\n" +
+	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
+	"\bVersions\x12\x19.vipkv.v1.VersionsRequest\x1a\x1a.vipkv.v1.VersionsResponse\"\x03\x90\x02\x01\x12=\n" +
+	"\x05Locks\x12\x16.vipkv.v1.LocksRequest\x1a\x17.vipkv.v1.LocksResponse\"\x03\x90\x02\x01\x12@\n" +
 	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
@@ -1726,7 +2171,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*GetRequest)(nil),          // 0: vipkv.v1.GetRequest
 	(*GetResponse)(nil),         // 1: vipkv.v1.GetResponse
@@ -1751,54 +2196,70 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*Mutation)(nil),            // 20: vipkv.v1.Mutation
 	(*CommitRequest)(nil),       // 21: vipkv.v1.CommitRequest
 	(*CommitResponse)(nil),      // 22: vipkv.v1.CommitResponse
-	(*LocateRequest)(nil),       // 23: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),      // 24: vipkv.v1.LocateResponse
-	(*RequestId)(nil),           // 25: vipkv.v1.RequestId
-	(*AppendRequest)(nil),       // 26: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 27: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),          // 28: vipkv.v1.RangeRoute
+	(*VersionsRequest)(nil),     // 23: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),    // 24: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),       // 25: vipkv.v1.StoredVersion
+	(*Lock)(nil),                // 26: vipkv.v1.Lock
+	(*Lockable)(nil),            // 27: vipkv.v1.Lockable
+	(*LocksRequest)(nil),        // 28: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),       // 29: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),       // 30: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),      // 31: vipkv.v1.LocateResponse
+	(*RequestId)(nil),           // 32: vipkv.v1.RequestId
+	(*AppendRequest)(nil),       // 33: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 34: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),          // 35: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	3,  // 1: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	25, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	18, // 6: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	20, // 7: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	25, // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	19, // 9: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	26, // 10: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	27, // 11: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	28, // 12: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	0,  // 13: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	2,  // 14: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	5,  // 15: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	7,  // 16: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	9,  // 17: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	11, // 18: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	15, // 19: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	16, // 20: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	13, // 21: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	21, // 22: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	23, // 23: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	1,  // 24: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	4,  // 25: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	6,  // 26: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	8,  // 27: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	10, // 28: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	12, // 29: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	17, // 30: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	17, // 31: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	14, // 32: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	22, // 33: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	24, // 34: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	24, // [24:35] is the sub-list for method output_type
-	13, // [13:24] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	33, // 10: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	34, // 11: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	26, // 12: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	25, // 13: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	27, // 14: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	27, // 15: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	26, // 16: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	35, // 17: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	0,  // 18: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	2,  // 19: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	5,  // 20: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	7,  // 21: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	9,  // 22: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	11, // 23: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	15, // 24: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	16, // 25: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	13, // 26: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	21, // 27: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	23, // 28: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	28, // 29: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	30, // 30: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	1,  // 31: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	4,  // 32: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	6,  // 33: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	8,  // 34: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	10, // 35: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	12, // 36: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	17, // 37: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	17, // 38: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	14, // 39: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	22, // 40: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	24, // 41: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	29, // 42: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	31, // 43: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	31, // [31:44] is the sub-list for method output_type
+	18, // [18:31] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -1819,7 +2280,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,8 @@ const (
 	KV_SetMax_FullMethodName      = "/vipkv.v1.KV/SetMax"
 	KV_Begin_FullMethodName       = "/vipkv.v1.KV/Begin"
 	KV_Commit_FullMethodName      = "/vipkv.v1.KV/Commit"
+	KV_Versions_FullMethodName    = "/vipkv.v1.KV/Versions"
+	KV_Locks_FullMethodName       = "/vipkv.v1.KV/Locks"
 	KV_Locate_FullMethodName      = "/vipkv.v1.KV/Locate"
 )
 
@@ -58,6 +60,11 @@ type KVClient interface {
 	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// Versions is for debugging. It returns the lock and the stored versions of a key, without values. It waits for no
+	// transaction.
+	Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error)
+	// Locks is for debugging. It returns a page of the keys and streams that transactions have locked.
+	Locks(ctx context.Context, in *LocksRequest, opts ...grpc.CallOption) (*LocksResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
 }
@@ -170,6 +177,26 @@ func (c *kVClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *kVClient) Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VersionsResponse)
+	err := c.cc.Invoke(ctx, KV_Versions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) Locks(ctx context.Context, in *LocksRequest, opts ...grpc.CallOption) (*LocksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LocksResponse)
+	err := c.cc.Invoke(ctx, KV_Locks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LocateResponse)
@@ -206,6 +233,11 @@ type KVServer interface {
 	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
+	// Versions is for debugging. It returns the lock and the stored versions of a key, without values. It waits for no
+	// transaction.
+	Versions(context.Context, *VersionsRequest) (*VersionsResponse, error)
+	// Locks is for debugging. It returns a page of the keys and streams that transactions have locked.
+	Locks(context.Context, *LocksRequest) (*LocksResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
 	mustEmbedUnimplementedKVServer()
@@ -247,6 +279,12 @@ func (UnimplementedKVServer) Begin(context.Context, *BeginRequest) (*BeginRespon
 }
 func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
+}
+func (UnimplementedKVServer) Versions(context.Context, *VersionsRequest) (*VersionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Versions not implemented")
+}
+func (UnimplementedKVServer) Locks(context.Context, *LocksRequest) (*LocksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Locks not implemented")
 }
 func (UnimplementedKVServer) Locate(context.Context, *LocateRequest) (*LocateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Locate not implemented")
@@ -452,6 +490,42 @@ func _KV_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_Versions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VersionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Versions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Versions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Versions(ctx, req.(*VersionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_Locks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LocksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Locks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Locks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Locks(ctx, req.(*LocksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Locate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LocateRequest)
 	if err := dec(in); err != nil {
@@ -516,6 +590,14 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Commit",
 			Handler:    _KV_Commit_Handler,
+		},
+		{
+			MethodName: "Versions",
+			Handler:    _KV_Versions_Handler,
+		},
+		{
+			MethodName: "Locks",
+			Handler:    _KV_Locks_Handler,
 		},
 		{
 			MethodName: "Locate",

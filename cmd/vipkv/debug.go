@@ -1,0 +1,156 @@
+package main
+
+import (
+	"cmp"
+	"encoding/hex"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const debugMVCCHelp = `Shows the stored versions of a key, the newest first, and its lock if it has
+one. It waits for no transaction, and shows no values. Garbage collection removes a version some
+time after the next one has become 15 minutes old (the setting history).
+
+TRANSACTION is the start timestamp of a transaction over several ranges. BYTES is the size on
+the disk. The command needs a credential of the tenant.`
+
+const debugLocksHelp = `Shows the keys and streams that transactions over several ranges have
+locked. A lock normally lasts for milliseconds. If it is still there after UNTIL, the node that
+committed the transaction has failed. Then the next read or write of the key or stream finishes
+or aborts the transaction, as its PRIMARY says. The command needs a credential of the tenant.`
+
+func newDebug(a *app) *cobra.Command {
+	return newGroup("debug", "Show versions of keys and locks of transactions",
+		newDebugMVCC(a), newDebugLocks(a))
+}
+
+func newDebugMVCC(a *app) *cobra.Command {
+	var enc codec
+	var before uint64
+	c := &cobra.Command{
+		Use: "mvcc KEY", Short: "Show the stored versions of a key", Long: debugMVCCHelp,
+		Args: argsBetween(1, 1),
+		RunE: func(c *cobra.Command, args []string) error {
+			key, err := enc.decode("key", args[0])
+			if err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			page, err := cl.Versions(c.Context(), key, before)
+			if err == nil && page.Lock == nil && len(page.Versions) == 0 {
+				err = client.ErrNotFound
+			}
+			if err != nil {
+				return keyError(key, err)
+			}
+			return a.printVersions(page)
+		},
+	}
+	c.Flags().BoolVar(&enc.hex, "hex", false, "the key is hexadecimal")
+	c.Flags().Uint64Var(&before, "before", 0, "show only versions that are older than this one")
+	return c
+}
+
+func (a *app) printVersions(page *vipkvpb.VersionsResponse) error {
+	rows := [][]string{{"VERSION", "TIME", "KIND", "BYTES", "EXPIRES", "TRANSACTION", "REQUEST ID"}}
+	list := []object{}
+	for _, v := range page.Versions {
+		kind, transaction, id := "put", "-", hex.EncodeToString(v.RequestId)
+		if v.Deleted {
+			kind = "delete"
+		}
+		if v.Transaction != 0 {
+			transaction = u64(v.Transaction)
+		}
+		rows = append(rows, []string{u64(v.Version), instant(proto.Timestamp(v.Version).Physical()),
+			kind, u64(uint64(v.Bytes)), instant(v.ExpiresMs), transaction, cmp.Or(id, "-")})
+		list = append(list, object{"version": v.Version, "deleted": v.Deleted, "bytes": v.Bytes,
+			"expires_ms": v.ExpiresMs, "transaction": v.Transaction, "request_id": id})
+	}
+	if a.json {
+		return a.printJSON(object{"lock": lockJSON(page.Lock), "versions": list, "more": page.More})
+	}
+	if l := page.Lock; l != nil {
+		err := a.printf("locked by transaction %d until %s; its primary is %s\n",
+			l.Transaction, instant(l.UntilMs), lockableText(l.Primary))
+		if err != nil {
+			return err
+		}
+	}
+	if page.More {
+		defer a.note("more versions follow: --before " + rows[len(rows)-1][0] + " shows them")
+	}
+	return a.table(rows)
+}
+
+func newDebugLocks(a *app) *cobra.Command {
+	var limit uint
+	c := &cobra.Command{
+		Use: "locks", Short: "Show the keys and streams that transactions have locked",
+		Long: debugLocksHelp, Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			rows, list, more := [][]string{{"LOCKED", "TRANSACTION", "UNTIL", "PRIMARY"}}, []object{}, false
+			for l, err := range cl.Locks(c.Context()) {
+				if err != nil {
+					return err
+				}
+				if more = limit > 0 && uint(len(list)) == limit; more {
+					break
+				}
+				list, rows = append(list, lockJSON(l)), append(rows, []string{
+					lockableText(l.On), u64(l.Transaction), instant(l.UntilMs), lockableText(l.Primary)})
+			}
+			switch {
+			case a.json:
+				return a.printJSON(object{"locks": list, "more": more})
+			case len(list) == 0:
+				return a.printf("no locks\n")
+			case more:
+				defer a.note("more locks follow: --limit N shows more, --limit 0 all")
+			}
+			return a.table(rows)
+		},
+	}
+	c.Flags().UintVar(&limit, "limit", 100, "maximum number of locks; 0: no limit")
+	return c
+}
+
+func lockJSON(l *vipkvpb.Lock) object {
+	if l == nil {
+		return nil
+	}
+	return object{"transaction": l.Transaction, "until_ms": l.UntilMs}.
+		bytes(lockableKind(l.On), l.On.GetName()).
+		bytes("primary_"+lockableKind(l.Primary), l.Primary.GetName())
+}
+
+func lockableKind(l *vipkvpb.Lockable) string {
+	if l.GetStream() {
+		return "stream"
+	}
+	return "key"
+}
+
+func lockableText(l *vipkvpb.Lockable) string { return lockableKind(l) + " " + quote(l.GetName()) }
+
+// instant formats a time in milliseconds since 1970; 0 is none.
+func instant(ms int64) string {
+	if ms == 0 {
+		return "-"
+	}
+	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
+}

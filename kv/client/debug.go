@@ -1,0 +1,48 @@
+package client
+
+import (
+	"context"
+	"iter"
+
+	"google.golang.org/grpc"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Versions is for debugging. It returns the lock of a key, and a page of its stored versions that are older than
+// before; 0: the newest ones. It returns no values: GetAt reads them.
+func (c *Client) Versions(
+	ctx context.Context, key []byte, before uint64,
+) (res *vipkvpb.VersionsResponse, err error) {
+	req := &vipkvpb.VersionsRequest{Key: key, Before: before}
+	err = c.do(ctx, call{name: "list versions", key: routeOfKey(key),
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			res, err = vipkvpb.NewKVClient(conn).Versions(ctx, req, opts...)
+			return err
+		}})
+	return res, err
+}
+
+// Locks is for debugging. It returns the keys and streams that transactions have locked, range by range and not at one
+// moment. It ends after the first error.
+func (c *Client) Locks(ctx context.Context) iter.Seq2[*vipkvpb.Lock, error] {
+	return func(yield func(*vipkvpb.Lock, error) bool) {
+		for res := (*vipkvpb.LocksResponse)(nil); res == nil || len(res.ResumeToken) > 0; {
+			req := &vipkvpb.LocksRequest{ResumeToken: res.GetResumeToken()}
+			err := c.do(ctx, call{name: "list locks",
+				invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+					res, err = vipkvpb.NewKVClient(conn).Locks(ctx, req, opts...)
+					return err
+				}})
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, lock := range res.Locks {
+				if !yield(lock, nil) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/storage"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// maxLocksBytes is the size at which a page of locks ends.
+const maxLocksBytes = 256 << 10
+
+func (c *Command) versions(r *vipkvpb.VersionsRequest) error {
+	key := keys.Plain(c.Tenant, r.Key)
+	c.reads(KindLatest, key)
+	c.run = func(e *eval) (gproto.Message, error) {
+		return e.versions(key, min(proto.Timestamp(r.Before-1), keys.NewestVersion)) // 0 wraps around
+	}
+	return validKey("key", r.Key)
+}
+
+// versions describes the intent of a key, and a page of its versions from newest on.
+func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsResponse, error) {
+	if err := e.checkHolds(key); err != nil {
+		return nil, err
+	}
+	resp := &vipkvpb.VersionsResponse{}
+	_, err := e.lookup(key, 0)
+	if met, ok := errors.AsType[*LockedError](err); ok {
+		resp.Lock, e.own, err = e.describe(met), met.Start, nil // the next lookup passes the intent
+	}
+	if err != nil || newest == 0 {
+		return resp, err
+	}
+	f, err := e.lookup(key, newest)
+	for read, prefix := 0, keys.Data(key); err == nil && f.ts != 0; f, err = e.older(prefix) {
+		if resp.More = len(resp.Versions) == maxListItems || read >= maxScanBytes; resp.More {
+			break
+		}
+		v := &vipkvpb.StoredVersion{Version: uint64(f.ts), Deleted: f.kind == kindTombstone,
+			ExpiresMs: f.expiry, Bytes: uint32(f.size)}
+		if f.start != f.ts {
+			v.Transaction = uint64(f.start)
+		}
+		if f.request {
+			v.RequestId = bytes.Clone(f.id[:])
+		}
+		resp.Versions, read = append(resp.Versions, v), read+f.size
+	}
+	return resp, err
+}
+
+func (e *eval) describe(met *LockedError) *vipkvpb.Lock {
+	lockable := func(key []byte) *vipkvpb.Lockable {
+		if prefix, _, ok := streamPart(key); ok {
+			return &vipkvpb.Lockable{Name: streamName(prefix), Stream: true}
+		}
+		return &vipkvpb.Lockable{Name: key[keys.TenantLength+1:]}
+	}
+	return &vipkvpb.Lock{Transaction: uint64(met.Start), UntilMs: met.UntilMillis,
+		On: lockable(met.Key), Primary: lockable(keys.FromRouting(e.Tenant, met.Primary))}
+}
+
+// locks parses a request whose resume token is a key in routing form.
+func (c *Command) locks(r *vipkvpb.LocksRequest) error {
+	s := span{keys.Plain(c.Tenant, nil), keys.Replicated(c.Tenant, keys.SpaceStreams+1, nil)}
+	if len(r.ResumeToken) > 0 {
+		from := keys.FromRouting(c.Tenant, r.ResumeToken)
+		if len(from) > 2*MaxKeyBytes || !keys.Within(from, s.lo, s.hi) {
+			return rpcerr.Invalid("resume_token", "does not belong to a list of locks")
+		}
+		s.lo = from
+	}
+	c.Spans = []Span{{Start: s.lo, End: s.hi}}
+	c.run = func(e *eval) (gproto.Message, error) { return e.locks(s) }
+	return nil
+}
+
+// locks returns the first intents of a span. It asks for a timestamp that no version has, so the engine skips all
+// blocks without intents.
+func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
+	if err := e.checkHolds(s.lo); err != nil {
+		return nil, err
+	}
+	next := e.clip(s.lo, s.hi).hi
+	lower, upper := keys.DataSpan(s.lo, next)
+	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper,
+		MinTS: uint64(keys.NewestVersion), MaxTS: uint64(keys.NewestVersion)})
+	if err != nil {
+		return nil, fmt.Errorf("look for intents: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	resp = &vipkvpb.LocksResponse{}
+	visits, read, size := 0, 0, 0
+	for ok := it.SeekGE(lower); ok; ok = it.NextPrefix() {
+		k, v := it.Item()
+		key, _, err := keys.ParseData(k)
+		if err != nil {
+			return nil, rpcerr.Integrity(err.Error())
+		}
+		if visits == maxScanVisits || read >= maxScanBytes || size >= maxLocksBytes {
+			next = key
+			break
+		}
+		if visits, read = visits+1, read+len(k)+len(v); keys.Split(k) < len(k) {
+			continue
+		}
+		in, err := parseIntent(v)
+		if err != nil {
+			return nil, err
+		}
+		lock := e.describe(in.met(key))
+		resp.Locks, size = append(resp.Locks, lock), size+gproto.Size(lock)
+	}
+	if bytes.Compare(next, s.hi) < 0 {
+		resp.ResumeToken = bytes.Clone(keys.Routing(next))
+	}
+	return resp, nil
+}
