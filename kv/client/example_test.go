@@ -1,10 +1,12 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -106,5 +108,36 @@ func TestExampleUsage(t *testing.T) {
 	cluster := clienttest.Start(t, 3)
 	if err := exampleUsage(t.Context(), cluster.Endpoints(), cluster.Tenant("example")); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// exampleTransfer moves money between two accounts.
+func exampleTransfer(ctx context.Context, c *client.Client) (err error) {
+	_, err = c.Txn(ctx, func(tx *client.Tx) error {
+		for account, change := range map[string]int{"account/1": -5, "account/2": 5} {
+			item, err := tx.Get(ctx, []byte(account))
+			balance, notNumber := strconv.Atoi(string(item.Value))
+			if err != nil || notNumber != nil || balance+change < 0 {
+				return cmp.Or(err, notNumber, errors.New("not enough money"))
+			}
+			tx.Put(item.Key, []byte(strconv.Itoa(balance+change)))
+		}
+		return nil
+	})
+	return err
+}
+
+func TestExampleTransfer(t *testing.T) {
+	c, ctx := open(t, clienttest.Start(t, 1), client.Options{}), t.Context()
+	accounts := [][]byte{[]byte("account/1"), []byte("account/2")}
+	for _, key := range accounts {
+		if _, err := c.Put(ctx, key, []byte("7"), client.PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first, second := exampleTransfer(ctx, c), exampleTransfer(ctx, c)
+	items, _, err := c.BatchGet(ctx, accounts, 0)
+	if first != nil || second == nil || err != nil || string(items[0].Value) != "2" || string(items[1].Value) != "12" {
+		t.Errorf("%v, then %v: %v, %v", first, second, items, err)
 	}
 }
