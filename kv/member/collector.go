@@ -50,11 +50,7 @@ type collector struct {
 // run walks over all led ranges, round after round, until ctx ends.
 func (c *collector) run(ctx context.Context) error {
 	for c.wait.Sleep(ctx, min(c.history/roundsInHistory, roundMax)) == nil {
-		for _, id := range c.led() {
-			if err := c.walk(ctx, id); err != nil && ctx.Err() == nil && !transient(err) {
-				c.log.Warn("garbage collection failed", "range", uint64(id), "error", err)
-			}
-		}
+		c.round(ctx)
 		if err := c.reclaim(ctx); err != nil && ctx.Err() == nil {
 			c.log.Warn("the space of deleted data was not freed", "error", err)
 		}
@@ -102,16 +98,12 @@ func (c *collector) low() bool {
 	return disk.FreeBytes < 2*disk.ReserveBytes
 }
 
-// transient reports whether a retry may succeed: the range has changed or is busy, or the timestamp oracle
-// is unreachable.
+// transient reports whether a retry may succeed: the range has changed or is busy.
 func transient(err error) bool {
 	var e rpcerr.Error
 	var damaged *rpcerr.IntegrityError
-	return errors.As(err, &e) && !errors.As(err, &damaged) || errors.Is(err, errNoTimestamp)
+	return errors.As(err, &e) && !errors.As(err, &damaged)
 }
-
-// errNoTimestamp marks errors of the oracle.
-var errNoTimestamp = errors.New("no timestamp for garbage collection")
 
 func (c *collector) led() (ids []proto.RangeID) {
 	c.store.Statuses(func(st *replica.Status) bool {
@@ -124,20 +116,34 @@ func (c *collector) led() (ids []proto.RangeID) {
 	return ids
 }
 
-// walk removes from one range the versions that are older than the history and superseded.
-func (c *collector) walk(ctx context.Context, id proto.RangeID) error {
+// round walks once over all led ranges. They share one timestamp, so that an idle range costs no call to the oracle.
+func (c *collector) round(ctx context.Context) {
 	now, err := c.oracle.Timestamps(ctx, 1)
 	if err != nil {
-		return errors.Join(errNoTimestamp, err)
+		return // the next round tries again
 	}
-	w := mvcc.NewWalk(proto.MakeTimestamp(now.Physical()-c.history.Milliseconds(), 0))
+	safe := proto.MakeTimestamp(now.Physical()-c.history.Milliseconds(), 0)
+	for _, id := range c.led() {
+		if err := c.walk(ctx, id, safe); err != nil && ctx.Err() == nil && !transient(err) {
+			c.log.Warn("garbage collection failed", "range", uint64(id), "error", err)
+		}
+	}
+}
+
+// walk removes from one range the versions that no read at or above safe sees.
+func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Timestamp) (err error) {
+	w := mvcc.NewWalk(safe)
 	for done := false; !done; {
 		begun, before := c.evenMs(), w.Removed()
 		if done, err = c.executor.Collect(ctx, id, w); err != nil {
 			return err
 		}
 		c.removed.Add(w.Removed() - before)
-		if err := c.wait.Sleep(ctx, c.rest(c.evenMs()-begun)); err != nil {
+		took := c.evenMs() - begun
+		if done && took == 0 {
+			break // a rest would cost more than the walk of an idle range did
+		}
+		if err := c.wait.Sleep(ctx, c.rest(took)); err != nil {
 			return err
 		}
 	}
