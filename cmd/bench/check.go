@@ -98,7 +98,7 @@ func (c *cluster) syncsOnQuorum(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	before, err := c.countSyncs(ctx)
+	before, err := c.sum(ctx, c.syncs+"_count")
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (c *cluster) syncsOnQuorum(ctx context.Context) error {
 		}
 	}
 	_, flushes := deviceWrites(dir)
-	after, err := c.countSyncs(ctx)
+	after, err := c.sum(ctx, c.syncs+"_count")
 	switch flushes -= flushesBefore; {
 	case err != nil:
 		return err
@@ -143,7 +143,8 @@ func countsFlushes(dir string) (bool, error) {
 }
 
 // countSyncs returns how often the nodes have synced their logs.
-func (c *cluster) countSyncs(ctx context.Context) (sum int, err error) {
+// sum adds up a metric of all nodes.
+func (c *cluster) sum(ctx context.Context, metric string) (sum int, err error) {
 	for _, url := range c.metrics {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
@@ -155,9 +156,9 @@ func (c *cluster) countSyncs(ctx context.Context) (sum int, err error) {
 		}
 		text, err := io.ReadAll(answer.Body)
 		_ = answer.Body.Close() // it was read
-		_, rest, found := strings.Cut(string(text), "\n"+c.syncs+"_count ")
+		_, rest, found := strings.Cut(string(text), "\n"+metric+" ")
 		if err != nil || !found {
-			return 0, fmt.Errorf("%s has no %s: %w", url, c.syncs, err)
+			return 0, fmt.Errorf("%s has no %s: %w", url, metric, err)
 		}
 		sum += int(number(rest))
 	}

@@ -13,13 +13,13 @@ import (
 func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	r := result{Cell: c.String(), cell: c}
 	for i := range b.windows {
-		turns := []*cluster{b.vipkv, b.etcd}
+		turns := []*cluster{b.vipkv, b.peer}
 		if i%2 == 1 {
 			slices.Reverse(turns)
 		}
 		for _, s := range turns {
 			m := meter{
-				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.etcd.pids),
+				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.peer.pids),
 				dir: filepath.Dir(s.data[0]),
 			}
 			f, err := c.measure(ctx, s, m, b.window)
@@ -29,7 +29,7 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 			if s == b.vipkv {
 				r.VIPKV = append(r.VIPKV, f)
 			} else {
-				r.Etcd = append(r.Etcd, f)
+				r.Peer = append(r.Peer, f)
 			}
 		}
 	}
@@ -39,7 +39,7 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 // checkBalances fails if transfers have changed the sum of all accounts.
 func (b *bench) checkBalances(ctx context.Context) error {
 	const page = 1000
-	for _, s := range []*cluster{b.vipkv, b.etcd} {
+	for _, s := range []*cluster{b.vipkv, b.peer} {
 		sum := 0
 		for at := 0; at < accounts; at += page {
 			values, err := s.stores[0].Scan(ctx, accountName(at), accountName(at+page))
@@ -63,7 +63,7 @@ func (b *bench) checkBalances(ctx context.Context) error {
 
 // close closes the clients and kills the nodes.
 func (b *bench) close() (err error) {
-	for _, s := range []*cluster{b.vipkv, b.etcd} {
+	for _, s := range []*cluster{b.vipkv, b.peer} {
 		if s == nil {
 			continue
 		}

@@ -38,7 +38,8 @@ type options struct {
 	dir, json               string
 	cells                   []cell
 	window                  time.Duration
-	windows                 int
+	windows, ranges         int
+	saturateFor             time.Duration
 }
 
 func parse() (o options, err error) {
@@ -48,6 +49,9 @@ func parse() (o options, err error) {
 	flag.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
 	flag.DurationVar(&o.window, "window", 3*time.Second, "length of a window")
 	flag.IntVar(&o.windows, "windows", 5, "windows of each system in each cell")
+	flag.IntVar(&o.ranges, "ranges", 0, "compare this many ranges with one, instead of with etcd")
+	flag.DurationVar(&o.saturateFor, "saturate", 0,
+		"with -ranges: run the first cell for this long, and count false alarms between stores")
 	all := flag.Bool("all", false, "also measure cells without a target")
 	only := flag.String("only", "", "measure only cells that match, such as '^(put|get), 64$'")
 	flag.Parse()
@@ -57,6 +61,8 @@ func parse() (o options, err error) {
 		return o, fmt.Errorf("-only: %w", err)
 	case flag.NArg() > 0:
 		return o, fmt.Errorf("unknown argument %q", flag.Arg(0))
+	case o.ranges < 0 || o.ranges > keys || o.saturateFor > 0 && o.ranges == 0:
+		return o, fmt.Errorf("-ranges must be from 1 to %d", keys)
 	case o.windows < 1 || o.window < 100*time.Millisecond:
 		return o, errors.New("-windows must be at least 1, and -window at least 100ms")
 	}
@@ -72,8 +78,9 @@ func parse() (o options, err error) {
 // bench is one run of the command.
 type bench struct {
 	options
-	vipkv, etcd *cluster
-	nodes       *proc.Cluster // of vipkv
+	vipkv *cluster
+	peer  *cluster      // etcd, or with -ranges a VIPKV of one range
+	nodes *proc.Cluster // of vipkv
 }
 
 func run(ctx context.Context) (err error) {
@@ -90,6 +97,12 @@ func run(ctx context.Context) (err error) {
 	fmt.Printf("Load of the machine before: %s\n", r.Load)
 	b := bench{options: o}
 	defer func() { err = errors.Join(err, b.close()) }()
+	switch {
+	case o.saturateFor > 0:
+		return b.saturate(ctx, dir)
+	case o.ranges > 0:
+		return b.grow(ctx, dir)
+	}
 	if err := b.start(ctx, dir); err != nil {
 		return err
 	}
@@ -125,11 +138,11 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return fmt.Errorf("start VIPKV: %w", err)
 	}
-	b.etcd, err = startEtcd(ctx, b.etcdBinary, filepath.Join(dir, "etcd"))
+	b.peer, err = startEtcd(ctx, b.etcdBinary, filepath.Join(dir, "etcd"))
 	if err != nil {
 		return fmt.Errorf("start etcd: %w", err)
 	}
-	for _, s := range []*cluster{b.vipkv, b.etcd} {
+	for _, s := range []*cluster{b.vipkv, b.peer} {
 		if err := s.connect(ctx); err != nil {
 			return err
 		}
@@ -137,10 +150,10 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 			return err
 		}
 	}
-	if err := checkVIPKV(ctx, b.vipkv, b.etcd, b.nodes); err != nil {
+	if err := checkVIPKV(ctx, b.vipkv, b.peer, b.nodes); err != nil {
 		return err
 	}
 	fmt.Println("Both use TLS and credentials, sync writes on a quorum, and read the newest value.")
 	fmt.Println("VIPKV encrypts values on the disk and has three replicas of each range.")
-	return errors.Join(b.vipkv.fill(ctx), b.etcd.fill(ctx))
+	return errors.Join(b.vipkv.fill(ctx), b.peer.fill(ctx))
 }

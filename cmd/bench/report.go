@@ -22,7 +22,7 @@ type report struct {
 type result struct {
 	Cell  string    `json:"cell"`
 	VIPKV []figures `json:"vipkv"`
-	Etcd  []figures `json:"etcd"`
+	Peer  []figures `json:"etcd"`
 	cell  cell
 }
 
@@ -56,7 +56,7 @@ func (r *result) printVerdicts(w io.Writer) {
 		rows = []target{{figure: rate}, {figure: p99}}
 	}
 	for _, t := range rows {
-		ours, theirs := median(r.VIPKV, t.figure), median(r.Etcd, t.figure)
+		ours, theirs := median(r.VIPKV, t.figure), median(r.Peer, t.figure)
 		goal, verdict := "-", "-"
 		if t.ratio > 0 {
 			goal, verdict = strconv.FormatFloat(t.ratio, 'g', -1, 64), t.verdict(ours/theirs)
@@ -85,7 +85,7 @@ func (r *report) printFigures(w io.Writer) {
 	fmt.Fprintf(w, "\n| %-13s | system | %s |\n", "cell", strings.Join(names, " | "))
 	fmt.Fprintln(w, strings.Repeat("|---", len(names)+2)+"|")
 	for _, c := range r.Cells {
-		for i, windows := range [][]figures{c.VIPKV, c.Etcd} {
+		for i, windows := range [][]figures{c.VIPKV, c.Peer} {
 			fmt.Fprintf(w, "| %-13s | %-6s |", c.Cell, [...]string{"VIPKV", "etcd"}[i])
 			for _, name := range names {
 				fmt.Fprintf(w, " %*s |", len(name), short(median(windows, name)))
@@ -101,7 +101,7 @@ func (r *report) printFigures(w io.Writer) {
 func (r *report) others() float64 {
 	var all []figures
 	for _, c := range r.Cells {
-		all = slices.Concat(all, c.VIPKV, c.Etcd)
+		all = slices.Concat(all, c.VIPKV, c.Peer)
 	}
 	return median(all, others)
 }
@@ -109,7 +109,7 @@ func (r *report) others() float64 {
 // failed returns how many operations failed in all windows.
 func (r *report) failed() (n int) {
 	for _, c := range r.Cells {
-		for _, f := range slices.Concat(c.VIPKV, c.Etcd) {
+		for _, f := range slices.Concat(c.VIPKV, c.Peer) {
 			n += int(f[failures])
 		}
 	}
