@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	routesMax   = 10_000                 // a full cache is emptied
+	routesMax   = 100_000                // a full cache is emptied
 	locateEvery = 500 * time.Millisecond // pause after a failed Locate, or one without a leader
 	// routeAge is how long a route is used without asking again. A former leader forwards calls to the new one, so
 	// answers do not show that the range moved, or was split.
@@ -94,17 +94,18 @@ func (c *routeCache) update(ranges []*vipkvpb.RangeRoute, now time.Time) {
 		if len(r.end) > 0 && bytes.Compare(r.start, r.end) >= 0 {
 			continue
 		}
-		newer := func(o *route) bool { return o.rangeID == r.rangeID && o.version > r.version }
-		if slices.ContainsFunc(c.mu.routes, newer) {
-			continue
+		routes := c.mu.routes
+		from := sort.Search(len(routes), func(i int) bool {
+			return len(routes[i].end) == 0 || bytes.Compare(routes[i].end, r.start) > 0
+		})
+		to := from
+		for to < len(routes) && routes[to].overlaps(r) {
+			to++
 		}
-		c.mu.routes = slices.DeleteFunc(c.mu.routes, func(o *route) bool {
-			return o.rangeID == r.rangeID || o.overlaps(r)
-		})
-		i := sort.Search(len(c.mu.routes), func(i int) bool {
-			return bytes.Compare(c.mu.routes[i].start, r.start) > 0
-		})
-		c.mu.routes = slices.Insert(c.mu.routes, i, r)
+		newer := func(o *route) bool { return o.rangeID == r.rangeID && o.version > r.version }
+		if !slices.ContainsFunc(routes[from:to], newer) {
+			c.mu.routes = slices.Replace(routes, from, to, r)
+		}
 	}
 }
 
