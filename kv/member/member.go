@@ -224,6 +224,7 @@ func (m *Member) heard(d *internalpb.Descriptor, leader proto.StoreID) {
 	m.router.Heard(d, leader)
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
 		m.client.heard(m.peers.nodeOf(leader).GetPeerAddress())
+		m.server.pauses.GiveUp(func(struct{}) bool { return true })
 	}
 }
 

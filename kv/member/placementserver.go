@@ -18,15 +18,17 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
 )
 
 // activationRetry is the pause after a failed activation, activationTimeout bounds one activation, and
-// leadershipEvery is the time between two checks of leadership.
+// leadershipEvery is the time between two checks of leadership while it changes, and settledEvery otherwise.
 const (
 	activationRetry   = 500 * time.Millisecond
 	activationTimeout = 10 * time.Second
 	leadershipEvery   = 20 * time.Millisecond
+	settledEvery      = 500 * time.Millisecond
 )
 
 // placementServer serves the placement driver and the timestamp oracle while this node leads the system range.
@@ -40,6 +42,8 @@ type placementServer struct {
 	oracle *tso.Oracle
 	peers  *Peers
 	links  *links
+	// pauses holds the waits between checks of leadership. A new leader of the system range ends them.
+	pauses wait.Attempts[struct{}]
 }
 
 // leading returns the term in which this node leads the system range, or 0. It returns the term only after the node
@@ -90,7 +94,7 @@ func (s *placementServer) runDriver(ctx context.Context) error {
 // runWhileLeading starts a task in each term in which it should be active, and stops it afterwards.
 func (s *placementServer) runWhileLeading(ctx context.Context, t *leaderTask) error {
 	active, retry := uint64(0), s.cfg.EvenMs()
-	for s.cfg.Wait.Sleep(ctx, leadershipEvery) == nil {
+	for s.pause(ctx, active) == nil {
 		term := t.term()
 		if term == active || s.cfg.EvenMs() < retry {
 			continue
@@ -117,6 +121,22 @@ func (s *placementServer) runWhileLeading(ctx context.Context, t *leaderTask) er
 		s.cfg.Logger.Info(t.name+" started", "term", term)
 	}
 	return nil
+}
+
+// pause waits until the next check of a task. active is the term in which the task runs, or 0.
+func (s *placementServer) pause(ctx context.Context, active uint64) error {
+	pause, end := s.cfg.Wait.WithTimeout(ctx, settledEvery)
+	defer end()
+	defer s.pauses.Begin(struct{}{}, end)()
+	var term uint64
+	if st, ok := s.store.Status(proto.SystemRange); ok && st.Leads {
+		term = st.Term
+	}
+	if term != active {
+		return s.cfg.Wait.Sleep(ctx, leadershipEvery)
+	}
+	_ = s.cfg.Wait.Await(pause, nil) // returns when pause ends
+	return ctx.Err()
 }
 
 // startingPause is the time after which to ask a new placement driver again.
