@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
@@ -22,25 +23,25 @@ var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 // ends.
 //
 // A size is the replicated counter in the range's state, so a new leader continues with the old leader's value.
-// RunSplits checks the sizes at every interval, and also when publish reports a large range. Unless a check has split
-// all large ranges, the next check waits for the interval: otherwise every write to a range that cannot be split
-// would cause another check.
+// RunSplits checks the sizes when publish reports a large range. Unless a check has split all large ranges, the next
+// check waits for SplitInterval: otherwise every write to a range that cannot be split would cause another check.
 func (s *Calls) RunSplits(ctx context.Context) {
 	refused := map[proto.RangeID]uint64{} // range -> size at which it could not be split
-	wake := s.large
-	for s.cfg.SplitBytes > 0 && ctx.Err() == nil {
-		look, cancel := s.cfg.Wait.WithTimeout(ctx, s.cfg.SplitInterval)
-		_ = s.cfg.Wait.Await(look, wake) // an error means that the interval is over
-		cancel()
-		if wake = nil; ctx.Err() == nil && s.splitLarge(ctx, refused) {
-			wake = s.large
+	for s.cfg.Wait.Await(ctx, s.large) == nil {
+		ids := s.tooLarge(refused)
+		if !s.splitAll(ctx, ids, refused) && s.cfg.Wait.Sleep(ctx, s.cfg.SplitInterval) != nil {
+			return
+		}
+		if len(ids) > 0 {
+			wait.Signal(s.large) // an idle range reports nothing, also if it is still too large
 		}
 	}
 }
 
-// splitLarge splits the ranges that are too large. It returns true if there were any and all splits succeeded.
-func (s *Calls) splitLarge(ctx context.Context, refused map[proto.RangeID]uint64) bool {
-	ids := s.tooLarge(refused)
+// splitAll splits ranges in the middle. It returns true if there were any and all splits succeeded.
+func (s *Calls) splitAll(
+	ctx context.Context, ids []proto.RangeID, refused map[proto.RangeID]uint64,
+) bool {
 	all := len(ids) > 0
 	for _, id := range ids {
 		_, _, err := s.Split(ctx, id, nil)
