@@ -5,6 +5,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
 // Campaigner exports campaigner.
@@ -16,3 +17,11 @@ func (s *Calls) Campaigner(
 
 // HeldBytes returns the bytes that Config.UnsyncedBytesMax limits.
 func (s *Store) HeldBytes() int64 { return s.budget.held() }
+
+// Block keeps the worker of a range busy until release is closed.
+func (s *Store) Block(id proto.RangeID, release <-chan struct{}) {
+	s.workerOf(id).post(func(*replica.Core) { <-release })
+}
+
+// Withdrawals returns how often this store has withdrawn its support.
+func (s *Store) Withdrawals() uint64 { return s.liveness.withdrawals.Load() }

@@ -106,6 +106,11 @@ func (s *Store) runSupport(ctx context.Context) {
 		}
 		if longest <= int64(limit) {
 			s.AdvanceSupport()
+			continue
 		}
+		s.changeSupport(func(t *support.Table, now int64) []*internalpb.RaftMessage {
+			t.Advance(now) // the other workers must still learn of failed stores
+			return nil
+		})
 	}
 }

@@ -53,7 +53,8 @@ func (r *replica) destroy(next uint64) {
 		r.failProposals()
 		r.failReads()
 	}
-	r.doomed = max(r.doomed, next)
+	r.doomed, r.statusDirty = max(r.doomed, next), true
+	r.publish() // a read must not find a leader whose data is deleted already
 	r.c.mark(r)
 }
 

@@ -66,15 +66,20 @@ func (r *replica) watchDisk() {
 	if !r.leads() || st.LeadTransferee != raft.None {
 		return
 	}
-	to, _ := r.handOver(last, r.transferees)
-	if to == 0 { // every candidate was tried in this term
-		r.transferees = nil
-		to, _ = r.handOver(last, nil)
-	}
-	if to != 0 {
+	if r.tryNextSuccessor(last) {
 		fault.Reached("left-slow-disk")
-		r.transferees = append(r.transferees, to)
 	}
+}
+
+// tryNextSuccessor begins a transfer to a voter that holds index minMatch, and reports whether there is one. It tries
+// all such voters before it tries one of them again.
+func (r *replica) tryNextSuccessor(minMatch uint64) bool {
+	to, _ := r.handOver(minMatch, r.transferees)
+	if to == 0 {
+		r.transferees = nil
+		to, _ = r.handOver(minMatch, nil)
+	}
+	return to != 0
 }
 
 // handOver transfers leadership to the recently active voter with the longest log that holds index minMatch and is

@@ -95,8 +95,9 @@ func (r *replica) needsNewTerm() bool {
 // regainLease transfers leadership again after a failed transfer, because only a new term brings a lease back.
 func (r *replica) regainLease() {
 	if r.needsNewTerm() && r.ticks-r.transferredAt >= transferAgainAfter*r.c.cfg.ElectionTicks {
-		to, _ := r.handOver(r.acked.AppliedIndex, nil)
-		fault.Sometimes("transfer-for-lease", to != 0)
+		if r.tryNextSuccessor(r.acked.AppliedIndex) {
+			fault.Reached("transfer-for-lease")
+		}
 	}
 }
 

@@ -201,6 +201,9 @@ func (c *Core) TransferLeader(id proto.RangeID, to proto.ReplicaID) {
 
 func (r *replica) transferLeader(to uint64) {
 	r.transferred, r.transferredAt = r.soft.HardState.GetTerm(), r.ticks
+	if !slices.Contains(r.transferees, proto.ReplicaID(to)) {
+		r.transferees = append(r.transferees, proto.ReplicaID(to))
+	}
 	r.node.TransferLeader(to)
 	r.c.mark(r)
 }

@@ -78,8 +78,7 @@ type replica struct {
 	// logWrites lists the parts that this replica has in LogSteps in flight, oldest first. beginLogWrite appends,
 	// endLogWrite removes.
 	logWrites []logWrite
-	// transferees lists the followers to which watchDisk has tried to transfer leadership in this term, because this
-	// store's disk is slow. It is empty on followers.
+	// transferees lists the followers to which this leader has tried to transfer leadership in its term.
 	transferees []proto.ReplicaID
 	// promise is this follower's promise to its leader. follow makes it, and endPromise ends it.
 	promise promise
@@ -432,7 +431,8 @@ func (r *replica) publish() {
 	}
 	r.c.eff.Statuses = append(r.c.eff.Statuses, Status{
 		Range: r.id, Replica: r.replicaID, Descriptor: r.acked.Desc,
-		Term: r.soft.HardState.GetTerm(), Leader: proto.ReplicaID(r.soft.Lead), Leads: r.leads(),
+		Term: r.soft.HardState.GetTerm(), Leader: proto.ReplicaID(r.soft.Lead),
+		Leads:       r.leads() && r.doomed == 0,
 		AppliedTerm: r.acked.AppliedTerm, Applied: r.acked.AppliedIndex, Commit: r.soft.HardState.GetCommit(),
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.acked.Bytes)),
 		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.full,

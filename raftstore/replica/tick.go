@@ -102,6 +102,8 @@ func (r *replica) tickFollower() {
 		if n := r.c.cfg.HeartbeatTicks; r.leaderlessTicks > 2*n && r.leaderlessTicks%n == 0 {
 			r.inquire()
 		}
+	case r.soft.RaftState == raft.StateCandidate && len(r.logWrites) > 0:
+		// The election timeout begins when the requests for votes are sent (I17).
 	case !r.opensElection():
 		r.node.Tick()
 	case r.c.campaigns >= campaignsMax && r.id != proto.SystemRange:
@@ -151,7 +153,7 @@ func (r *replica) idle() bool {
 		len(r.readQueue)+len(r.readWait) > 0 || r.space.full != nil || r.space.lagging > 0 {
 		return false
 	}
-	idle := quorum(r.state.Desc, r.hasPromised)
+	idle := quorum(r.state.Desc, r.hasPromised) && r.node.BasicStatus().LeadTransferee == raft.None
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr trackerProgress) {
 		p := replicaByID(r.state.Desc, id)
 		if !r.c.pair(p.GetStoreId()).Silent && (!r.hasPromised(p) || pr.Match != r.log.last) {
