@@ -1,6 +1,7 @@
 package proc_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -88,14 +89,14 @@ func (s *story) runImport(t *testing.T, appended int) error {
 	return nil
 }
 
-// While messages are imported and ranges split, the node that leads the most ranges is killed, and restarted after 2
-// s. The import must still complete, with each message once and in order.
+// While messages are imported and ranges split, the node that leads the most ranges is killed, and restarted
+// soon. The import must still complete, with each message once and in order.
 func (s *story) importUnderFire(t *testing.T) {
 	ctx, c := within(t, importWithin), s.c
 	done := make(chan error, 1)
 	began := time.Now()
 	go func() { done <- s.runImport(t, s.messages.count) }()
-	ranges := func() int {
+	ranges := func(ctx context.Context) int {
 		r, err := c.Ranges(ctx)
 		if err != nil {
 			return 0
@@ -103,29 +104,34 @@ func (s *story) importUnderFire(t *testing.T) {
 		return len(r)
 	}
 	ended := func() bool { return len(done) > 0 }
-	first := ranges()
-	for ranges() < first+3 && !ended() { // until ranges have begun to split
+	first := ranges(ctx)
+	for ranges(ctx) < first+3 && !ended() { // until ranges have begun to split
 		time.Sleep(50 * time.Millisecond)
 	}
-	atKill, victim := ranges(), leading(t, c)
+	atKill, victim := ranges(ctx), leading(t, c)
 	must(t, c.Kill(victim))
 	if ended() {
 		t.Fatal("the import was over before the fault")
 	}
-	time.Sleep(2 * time.Second)
+	// On a fast machine, the import could end within a fixed time.
+	for down := within(t, 2*time.Second); down.Err() == nil && ranges(down) < atKill+3; {
+		time.Sleep(50 * time.Millisecond)
+	}
 	must(t, c.Start(victim))
 	midway := ended()
 	must(t, <-done)
 	took := time.Since(began)
 	must(t, c.WaitHealthy(ctx, 3))
+	must(t, proc.WaitFor(ctx, repairWithin, "ranges split after the kill", func() (string, error) {
+		if n := ranges(ctx); n < acceptRanges || n <= atKill {
+			return fmt.Sprintf("%d ranges, %d at the kill; want at least %d", n, atKill, acceptRanges), nil
+		}
+		return "", nil
+	}))
 	all, err := c.Ranges(ctx)
 	must(t, err)
 	t.Logf("%d messages in %v; %d ranges at the start, %d when node %d was killed, %d at the end; leaders %v",
 		s.messages.count, took.Round(time.Second), first, atKill, victim, len(all), proc.Leaders(all))
-	if len(all) < acceptRanges || len(all) <= atKill {
-		t.Errorf("%d ranges at the end, %d at the kill; want at least %d, and splits after the kill", len(all), atKill,
-			acceptRanges)
-	}
 	if midway {
 		t.Error("the import ended while the node was dead: nothing of it ran with the node back")
 	}

@@ -16,19 +16,11 @@ import (
 const year = 365 * 24 * time.Hour
 
 // oracle waits until the system range has a running leader and returns that node, which hands out timestamps.
-func oracle(t *testing.T, c *proc.Cluster) (n int) {
+func oracle(t *testing.T, c *proc.Cluster) int {
 	t.Helper()
-	must(t, proc.WaitFor(t.Context(), smokePatience, "the leader of the system range", func() (string, error) {
-		ranges, err := c.Ranges(t.Context())
-		if err != nil {
-			return err.Error(), nil
-		}
-		if n = int(ranges[0].LeaderStore); n == 0 || !c.Running(n) {
-			return "it is not known", nil
-		}
-		return "", nil
-	}))
-	return n
+	ranges, err := c.LedRanges(t.Context())
+	must(t, err)
+	return int(ranges[0].LeaderStore)
 }
 
 // The wall clock of one node is wrong by minutes or years: of the node that hands out timestamps, of its successor,

@@ -134,12 +134,9 @@ func TestDiskFails(t *testing.T) {
 // leadingLargest returns the leader of the largest range, which holds the ledger.
 func leadingLargest(t *testing.T, c *proc.Cluster) int {
 	t.Helper()
-	ranges, err := c.Ranges(t.Context())
+	ranges, err := c.LedRanges(t.Context())
 	must(t, err)
 	largest := slices.MaxFunc(ranges, func(a, b *vipkvpb.RangeInfo) int { return cmp.Compare(a.Bytes, b.Bytes) })
-	if largest.LeaderStore == 0 {
-		t.Fatalf("range %d has no leader", largest.Id)
-	}
 	return int(largest.LeaderStore)
 }
 

@@ -84,6 +84,12 @@ func TestSmoke(t *testing.T) {
 		time.Sleep(3 * time.Second)
 	})
 
+	must(t, proc.WaitFor(ctx, smokePatience, "enough happens for a verdict", func() (string, error) {
+		if n := load.Count(run.Ops(), 0, 0); n.OK < smokeOps || n.Acked < smokeWrites {
+			return n.String(), nil
+		}
+		return "", nil
+	}))
 	run.Stop()
 	must(t, run.Final(within(t, smokePatience)))
 	ops := run.Ops()
@@ -91,7 +97,7 @@ func TestSmoke(t *testing.T) {
 	must(t, err)
 	all, elections := load.Count(ops, 0, 0), proc.Terms(after)-proc.Terms(before)
 	t.Logf("in all: %v; %d elections, %d ranges at the end", all, elections, len(after))
-	if all.OK < smokeOps || all.Acked < smokeWrites || elections < 2 {
+	if elections < 2 {
 		t.Errorf("too little happened for a verdict: %v, %d elections", all, elections)
 	}
 	if all.Failed > all.OK/10 {
@@ -105,15 +111,16 @@ func TestSmoke(t *testing.T) {
 	must(t, judge.Err(judge.All(ops, nil, judge.Options{Dump: dump})))
 }
 
-// leading returns the node that leads the most ranges.
-func leading(t *testing.T, c *proc.Cluster) int {
+// leading waits until a range has a leader, and returns the node that leads the most ranges.
+func leading(t *testing.T, c *proc.Cluster) (n int) {
 	t.Helper()
-	ranges, err := c.Ranges(t.Context())
-	must(t, err)
-	n := proc.MostLeaders(ranges, 0)
-	if n == 0 {
-		t.Fatal("no range has a leader")
-	}
+	must(t, proc.WaitFor(t.Context(), smokePatience, "a range has a leader", func() (string, error) {
+		ranges, err := c.Ranges(t.Context())
+		if n = proc.MostLeaders(ranges, 0); n == 0 {
+			return "none has", err
+		}
+		return "", nil
+	}))
 	return n
 }
 

@@ -165,6 +165,25 @@ func Leaders(ranges []*vipkvpb.RangeInfo) map[int]int {
 	return out
 }
 
+// LedRanges waits until every range has a leader that runs, and lists all ranges.
+func (c *Cluster) LedRanges(ctx context.Context) (ranges []*vipkvpb.RangeInfo, err error) {
+	err = WaitFor(ctx, startWithin, "all ranges have leaders", func() (_ string, err error) {
+		if ranges, err = c.Ranges(ctx); err != nil {
+			return err.Error(), nil
+		}
+		for _, r := range ranges {
+			if r.LeaderStore == 0 || !c.Running(int(r.LeaderStore)) {
+				return fmt.Sprintf("range %d has none", r.Id), nil
+			}
+		}
+		if len(ranges) == 0 {
+			return "no range is reported", nil
+		}
+		return "", nil
+	})
+	return ranges, err
+}
+
 // MostLeaders returns the node that leads the most ranges, not counting except. It returns the lowest one in a tie, and
 // 0 if there is none.
 func MostLeaders(ranges []*vipkvpb.RangeInfo, except int) (best int) {
