@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -30,37 +31,28 @@ func unmount(_ context.Context, h *hurt) error {
 	if err := h.c.Kill(n); err != nil {
 		return err
 	}
+	own, err := h.c.Identity(n).Member()
+	if err != nil {
+		return err
+	}
 	if err := d.Detach(); err != nil {
 		return err
 	}
 	if err := h.c.Launch(n, "--init"); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		id, err := h.c.Identity(n).Member()
 		if err != nil {
 			return false, "", err
 		}
-		if err := h.c.Kill(n); err != nil {
-			return false, "", err
-		}
-		if err := d.Attach(); err != nil {
-			return false, "", err
-		}
 		if id == nil {
 			said, err := proc.Tail(h.c.Log(n), 64<<10)
-			if err != nil {
-				return false, "", err
-			}
-			return strings.Contains(said, "has made a cluster before"), "it waited for its disk", nil
-		}
-		own, err := h.c.Identity(n).Member()
-		if err != nil {
-			return false, "", err
+			return strings.Contains(said, "has made a cluster before"), "it waited for its disk", err
 		}
 		return id.Member.Cluster != own.Member.Cluster,
 			fmt.Sprintf("at its address it was %v for a while", id.Member), nil
-	}
+	}, func() error { return errors.Join(h.c.Kill(n), d.Attach()) })
 	return nil
 }
 
@@ -90,12 +82,12 @@ func twin(ctx context.Context, h *hurt) error {
 	if err != nil {
 		return err
 	}
-	h.mend = func(ctx context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		reason, err := proc.Waits(ctx, http.DefaultTransport, second.HTTP)
-		if cerr := second.Close(); err == nil {
-			err = cerr
+		if err != nil { // it may not listen yet
+			return false, err.Error(), nil
 		}
-		return reason != "", "the second process waits: " + reason, err
-	}
+		return reason != "", "the second process waits: " + reason, nil
+	}, second.Close)
 	return nil
 }

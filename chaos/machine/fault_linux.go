@@ -36,6 +36,18 @@ type hurt struct {
 	mend func(ctx context.Context) (bit bool, evidence string, err error)
 }
 
+// mendAfter sets mend for a fault whose effect may come late on a busy machine. The fault lasts until look sees the
+// effect, but at most goOnWithin longer than planned. Then undo ends it.
+func (h *hurt) mendAfter(look func() (bit bool, evidence string, err error), undo func() error) {
+	h.mend = func(context.Context) (bit bool, evidence string, err error) {
+		goOn(func() bool {
+			bit, evidence, err = look()
+			return bit || err != nil
+		})
+		return bit, evidence, errors.Join(err, undo())
+	}
+}
+
 // node returns the only node that is hit.
 func (h *hurt) node() int { return h.nodes[0] }
 
@@ -105,15 +117,8 @@ func everyone(_ context.Context, c *Cluster, _ *rand.Rand) ([]int, error) { retu
 
 // leader returns the node that leads the most ranges.
 func leader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
-	ranges, err := c.Ranges(ctx)
-	if err != nil {
-		return nil, err
-	}
-	n := proc.MostLeaders(ranges, 0)
-	if n == 0 {
-		return nil, errors.New("no range has a leader")
-	}
-	return []int{n}, nil
+	ranges, err := c.LedRanges(ctx)
+	return []int{proc.MostLeaders(ranges, 0)}, err
 }
 
 // Faults returns all faults of this package.

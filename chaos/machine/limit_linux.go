@@ -34,14 +34,10 @@ func starve(_ context.Context, h *hurt) error {
 	if err := g.LimitCPU(starvedShare); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		after, err := g.Throttled()
-		if err != nil {
-			return false, "", err
-		}
-		return after > before, fmt.Sprintf("it had to wait for its share %d times", after-before),
-			g.LimitCPU(0)
-	}
+		return after > before, fmt.Sprintf("it had to wait for its share %d times", after-before), err
+	}, func() error { return g.LimitCPU(0) })
 	return nil
 }
 
@@ -55,17 +51,14 @@ func squeeze(_ context.Context, h *hurt) error {
 	if err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		_, after, err := g.Memory()
-		if err != nil {
-			return false, "", err
-		}
 		evidence := fmt.Sprintf("it ran against its limit of %d MiB %d times", limit>>20, after-before)
 		if !p.Running() {
 			evidence += ", and was killed for it"
 		}
-		return after > before, evidence, g.LimitMemory(0)
-	}
+		return after > before, evidence, err
+	}, func() error { return g.LimitMemory(0) })
 	return nil
 }
 

@@ -51,10 +51,9 @@ func (h *hurt) cut(ways []way, each bool) {
 		before[i] = network.Counters(w.from, w.to).Cut
 		network.Cut(w.from, w.to)
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		dropped, silent := uint64(0), 0
 		for i, w := range ways {
-			network.Set(w.from, w.to, netns.Link{})
 			n := network.Counters(w.from, w.to).Cut - before[i]
 			if dropped += n; n == 0 {
 				silent++
@@ -63,7 +62,12 @@ func (h *hurt) cut(ways []way, each bool) {
 		bit := dropped > 0 && (silent == 0 || !each)
 		return bit, fmt.Sprintf("%d packets dropped on %d of %d ways", dropped, len(ways)-silent,
 			len(ways)), nil
-	}
+	}, func() error {
+		for _, w := range ways {
+			network.Set(w.from, w.to, netns.Link{})
+		}
+		return nil
+	})
 }
 
 func isolate(_ context.Context, h *hurt) error {

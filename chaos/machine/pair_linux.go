@@ -23,13 +23,13 @@ func pairFaults() []Fault {
 // leaderAndOracle returns two nodes: the one that leads the most ranges, apart from the leader of the system range,
 // and the leader of the system range.
 func leaderAndOracle(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
-	ranges, err := c.Ranges(ctx)
+	ranges, err := c.LedRanges(ctx)
 	if err != nil {
 		return nil, err
 	}
 	oracle := int(ranges[0].LeaderStore)
-	if oracle == 0 || len(c.Nodes()) < 2 {
-		return nil, errors.New("the system range has no leader, or there is only one node")
+	if len(c.Nodes()) < 2 {
+		return nil, errors.New("there is only one node")
 	}
 	best := cmp.Or(proc.MostLeaders(ranges, oracle), c.others(oracle)[0])
 	return []int{best, oracle}, nil

@@ -73,15 +73,10 @@ func stop(_ context.Context, h *hurt) error {
 	if err := h.signalAll(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		states, err := threadStates(h.c.Process(h.node()).PID())
-		if err != nil {
-			return false, "", err
-		}
-		stopped := strings.Count(states, "T") == len(states)
-		evidence := "states of its threads: " + states
-		return stopped, evidence, h.signalAll(syscall.SIGCONT)
-	}
+		return strings.Count(states, "T") == len(states), "states of its threads: " + states, err
+	}, func() error { return h.signalAll(syscall.SIGCONT) })
 	return nil
 }
 

@@ -25,7 +25,7 @@ const (
 	finalWithin = 5 * time.Minute
 	// Limit for ending a fault, including its waits. It holds even if the run is cancelled.
 	mendWithin = 10 * time.Minute
-	// goOnWithin is how much longer a fault lasts on a slow machine, until the healthy majority has taken writes.
+	// goOnWithin is how much longer a fault or the load lasts on a slow machine, until enough has happened.
 	goOnWithin = time.Minute
 )
 
@@ -83,6 +83,7 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (r *report.Run, err error
 		return r, err
 	}
 	time.Sleep(s.Rest)
+	goOn(func() bool { return load.Count(work.Ops(), 0, 0).OK >= okAtLeast })
 	work.Stop()
 	final, done := context.WithTimeout(ctx, finalWithin)
 	defer done()
@@ -113,9 +114,8 @@ func (c *Cluster) hurt(ctx context.Context, s Scenario, work *load.Load, r *repo
 	case <-ctx.Done():
 	case <-time.After(s.Hold):
 	}
-	few := func() bool { return load.Count(work.Ops(), start, work.Now()).Acked < ackedAtLeast }
-	for until := time.Now().Add(goOnWithin); s.Fault.Minority && few() && time.Now().Before(until); {
-		time.Sleep(100 * time.Millisecond)
+	if s.Fault.Minority {
+		goOn(func() bool { return load.Count(work.Ops(), start, work.Now()).Acked >= ackedAtLeast })
 	}
 	always, done := context.WithTimeout(context.WithoutCancel(ctx), mendWithin)
 	defer done()
@@ -145,4 +145,11 @@ func conclude(r *report.Run, s Scenario, ops []history.Op, dump *check.Dump) {
 	guard := &check.Guard{MinOK: okAtLeast}
 	r.Verdicts = judge.All(ops, r.Faults, judge.Options{Dump: dump, Guard: guard})
 	r.Facts = append(r.Facts, report.Fact{Name: "in all", Value: load.Count(ops, 0, 0).String()})
+}
+
+// goOn waits until done returns true, but at most for goOnWithin. The caller judges the result.
+func goOn(done func() bool) {
+	for until := time.Now().Add(goOnWithin); !done() && time.Now().Before(until); {
+		time.Sleep(100 * time.Millisecond)
+	}
 }

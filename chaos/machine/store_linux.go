@@ -50,15 +50,12 @@ func stall(_ context.Context, h *hurt) error {
 	if err := d.Freeze(stallMax); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		states, err := threadStates(p.PID())
-		if err != nil {
-			return false, "", err
-		}
 		blocked := strings.Count(states, "D")
 		return blocked > 0 || !p.Running(),
-			fmt.Sprintf("%d of %d threads waited for the disk", blocked, len(states)), d.Thaw()
-	}
+			fmt.Sprintf("%d of %d threads waited for the disk", blocked, len(states)), err
+	}, d.Thaw)
 	return nil
 }
 
@@ -95,22 +92,23 @@ func slow(_ context.Context, h *hurt) error {
 	if err != nil {
 		return err
 	}
-	before, err := h.latency()
+	var before time.Duration
+	goOn(func() bool { // other programs may use the disk just now
+		before, err = h.latency()
+		return err != nil || before <= slowAtLeast
+	})
 	if err != nil {
 		return err
 	}
 	if err := h.box().group.SlowWrites(device, slowWrites); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
+	h.mendAfter(func() (bool, string, error) {
 		during, err := h.latency()
-		if err != nil {
-			return false, "", err
-		}
 		return during > slowAtLeast && during > 2*before,
 			fmt.Sprintf("a synced write took %v, %v before", during.Round(time.Millisecond),
-				before.Round(time.Millisecond)), h.box().group.SlowWrites(device, 0)
-	}
+				before.Round(time.Millisecond)), err
+	}, func() error { return h.box().group.SlowWrites(device, 0) })
 	return nil
 }
 
