@@ -198,6 +198,7 @@ func TestAgainstACluster(t *testing.T) {
 
 // The exec driver runs its commands directly. The ssh driver runs them through a script in place of ssh.
 func testCommands(t *testing.T, d *demo) {
+	d.healthy(t)
 	calls := filepath.Join(d.dir, "ssh.calls")
 	shim := d.write(t, "ssh", "#!/bin/sh\necho \"$1 $2\" >> "+calls+"\nshift 2\nexec sh -c \"$*\"\n")
 	vars := map[uint64]map[string]string{}
@@ -209,14 +210,16 @@ func testCommands(t *testing.T, d *demo) {
 		Seed: 1, WarmUp: time.Second, Workloads: []string{"register", "canary"}, Ranges: -1, Nodes: vars,
 		Driver: DriverPlan{
 			Exec: &ExecPlan{map[string]Template{"restart": {
-				Do: "kill -TERM {{.Vars.pid}}", Undo: "true", Check: "! kill -0 {{.Vars.pid}} 2>&-"}}},
+				Do:   "kill -TERM {{.Vars.pid}}; while kill -0 {{.Vars.pid}} 2>&-; do sleep 0.1; done",
+				Undo: "true", Check: "! kill -0 {{.Vars.pid}} 2>&-"}}},
 			SSH: &SSHPlan{Command: []string{shim, "-oBatchMode=yes", "user@{{.Host}}"},
 				Faults: map[string]Template{"pause": {
 					Do: "kill -STOP {{.Vars.pid}}", Undo: "kill -CONT {{.Vars.pid}}"}}},
 		},
 		Faults: FaultPlan{Script: []Step{
 			{At: 0, Fault: "restart", Target: "node:2", Hold: 3 * time.Second},
-			{At: 4 * time.Second, Fault: "pause", Target: "node:3", Hold: 3 * time.Second},
+			// Its effect shows only when the others answer, for which they may need a new placement driver.
+			{At: 4 * time.Second, Fault: "pause", Target: "node:3", Hold: 10 * time.Second},
 		}},
 	}, Options{Journal: filepath.Join(d.dir, "commands.journal"), Understood: true, Progress: &progress})
 	if err != nil {
@@ -234,25 +237,28 @@ func testCommands(t *testing.T, d *demo) {
 
 // A command that fails may have done half of its work. It is undone at once and proves nothing.
 func testHalfInjected(t *testing.T, d *demo) {
+	d.healthy(t)
 	mark := filepath.Join(d.dir, "undone")
+	var progress bytes.Buffer
 	seen, err := Run(t.Context(), d.cluster(), Plan{WarmUp: 2 * time.Second, Workloads: []string{"set"},
 		Driver: DriverPlan{Exec: &ExecPlan{map[string]Template{"isolate": {Do: "echo no; exit 3", Undo: "touch " + mark}}}},
 		Faults: FaultPlan{Script: []Step{{Fault: "isolate", Target: "node:1", Hold: 3 * time.Second}}},
-	}, Options{Journal: filepath.Join(d.dir, "half.journal"), Understood: true})
+	}, Options{Journal: filepath.Join(d.dir, "half.journal"), Understood: true, Progress: &progress})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if o, why := seen.Conclude(); o != report.Void || !strings.Contains(strings.Join(why, ""), "exit status 3: no") {
 		t.Errorf("%s: %v\n%s", o, why, Text(seen))
 	}
-	if took := time.Duration(seen.Faults[0].End - seen.Faults[0].Start); took > 2*time.Second || !exists(mark) {
-		t.Errorf("undone after %v: %v", took, exists(mark))
+	if !strings.Contains(progress.String(), "isolate on node 1 for 0s") || !exists(mark) {
+		t.Errorf("undone: %v\n%s", exists(mark), progress.String())
 	}
 }
 
 const gentle = "suite: smoke\ndriver: {processes: {}}\nduration: 5s\n"
 
 func testRefusals(t *testing.T, d *demo) {
+	d.healthy(t)
 	_, made := d.run(t, "tenant", "credential", "create", "demo")
 	full := fmt.Sprintf("tenant: {name: demo, credential: %s}\n", strings.TrimSpace(made))
 	put := d.command("kv", "put", "k", "v", "--credential", strings.TrimSpace(made))
@@ -280,22 +286,34 @@ func testRefusals(t *testing.T, d *demo) {
 	}
 }
 
-// A run by command line, with kills, pauses and a report.
+// Runs by command line, with reports. Faults of ranges have a run of their own: a pause waits until it is safe, so it
+// could still last when a leader is to be transferred to the paused node.
 func testProcesses(t *testing.T, d *demo) {
-	plan := d.write(t, "smoke.yaml", gentle+`warm-up: 1s
-seed: 5
-faults:
-  script:
-    - {at: 0s, fault: kill, target: leader, hold: 3s}
+	seen := d.passes(t, `    - {at: 0s, fault: kill, target: leader, hold: 3s}
     - {at: 4s, fault: pause, target: placement, hold: 3s}
-    - {at: 15s, fault: kill, target: all}
-    - {at: 16s, fault: transfer-leader, hold: 1s}
-    - {at: 17s, fault: split, hold: 1s}
-    - {at: 18s, fault: disconnect, hold: 1s}
-    - {at: 18s, fault: hot-key, hold: 1s}
+    - {at: 8s, fault: kill, target: all}
 budgets: {ops.min: "100", gap.kill.max: 30s}
 `)
-	dir := filepath.Join(d.dir, "report")
+	if len(seen.Faults) != 2 || len(seen.Skipped) != 1 ||
+		!strings.Contains(seen.Skipped[0].Reason, "quorum") {
+		t.Errorf("%+v, skipped %+v", seen.Faults, seen.Skipped)
+	}
+	seen = d.passes(t, `    - {at: 0s, fault: hot-key, hold: 8s}
+    - {at: 4s, fault: transfer-leader, hold: 1s}
+    - {at: 6s, fault: split, hold: 1s}
+    - {at: 7s, fault: disconnect, hold: 1s}
+`)
+	if len(seen.Faults) != 4 || len(seen.Skipped) != 0 {
+		t.Errorf("%+v, skipped %+v", seen.Faults, seen.Skipped)
+	}
+}
+
+// passes runs a script of faults on the healthy cluster. The run must pass and leave a report.
+func (d *demo) passes(t *testing.T, script string) *report.Run {
+	t.Helper()
+	d.healthy(t)
+	plan := d.write(t, "smoke.yaml", gentle+"warm-up: 1s\nseed: 5\nfaults:\n  script:\n"+script)
+	dir := filepath.Join(t.TempDir(), "report")
 	code, out := d.run(t, "chaos", "run", "--plan", plan, "--i-understand", "--report", dir, "--json")
 	var seen struct {
 		report.Run
@@ -308,16 +326,13 @@ budgets: {ops.min: "100", gap.kill.max: 30s}
 	if code != 0 || err != nil || seen.Outcome != report.Pass {
 		t.Fatalf("exit %d, %v:\n%s", code, err, out)
 	}
-	if len(seen.Faults) != 6 || len(seen.Skipped) != 1 ||
-		!strings.Contains(seen.Skipped[0].Reason, "quorum") {
-		t.Errorf("%+v, skipped %+v", seen.Faults, seen.Skipped)
-	}
 	if _, err := os.Stat(filepath.Join(dir, "index.html")); err != nil {
 		t.Error(err)
 	}
 	if code, out := d.run(t, "chaos", "check", filepath.Join(dir, "history.ndjson")); code != 0 {
 		t.Errorf("checked again: exit %d: %s", code, out)
 	}
+	return &seen.Run
 }
 
 // A plan may take all quorums away. The run then ends as soon as too few writes are acknowledged, and heals the
