@@ -38,6 +38,7 @@ func (c *clocks) wrong(what string, n int, ahead time.Duration, fault func()) {
 	gap := c.during(what, 50, func() {
 		c.sleep(time.Second)
 		fault()
+		c.put("first", 0) // its answer may come an election after its timestamp
 		c.put("short", 3*time.Second)
 		c.sleep(2 * time.Second)
 		if _, err := c.store.Get(c.t.Context(), []byte("short")); err != nil {

@@ -101,6 +101,7 @@ func TestNewClusterAtAnOldAddress(t *testing.T) {
 		w.impostor("a new cluster has the leader's address", w.leader(), w.EmptyDirs(), true, "")
 		w.PowerLoss(1, 2, 3)
 		own := w.Replace(1, w.EmptyDirs())
+		w.sleep(time.Millisecond) // clients take the answers that had arrived
 		from := w.load.Now()
 		w.Launch(1, true)
 		w.sleep(3 * time.Second)

@@ -124,9 +124,13 @@ func (w *world) mend() {
 	must(w.t, w.WaitHealthy(w.t.Context(), w.live))
 }
 
-// finish stops the load, reads everything back, checks the history, and closes the cluster.
+// finish stops the load when it has acked acknowledged writes, reads everything back, checks the history, and closes
+// the cluster.
 func (w *world) finish(acked int) {
 	w.t.Helper()
+	for until := time.Now().Add(time.Minute); w.count(0).Acked < acked && time.Now().Before(until); {
+		w.sleep(time.Second)
+	}
 	w.load.Stop()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
