@@ -50,10 +50,10 @@ test-all: ## the tests that make test leaves out (half an hour; some need root)
 	@$(STAGE) nullcipher $(MAKE) nullcipher
 	@$(STAGE) no-faults $(MAKE) no-faults
 	@$(STAGE) costs $(MAKE) costs
-	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "./tools/twice.sh $(MAKE) processes"
+	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines
-	@$(STAGE) bubble ./tools/twice.sh $(MAKE) bubble
-	@$(STAGE) chaos-short ./tools/twice.sh $(MAKE) chaos-short
+	@$(STAGE) bubble $(MAKE) bubble
+	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
 
 unit: ## the tests of all packages that have no other target, and those with failing disks
