@@ -52,4 +52,6 @@
 //
 // How to test it: go test ./encryption; the files in testdata/golden must open forever; go test -tags nullcipher
 // ./encryption proves that the null cipher shows plaintext; go test -fuzz FuzzEnvelopeOpen; go test -bench .
+//
+// Decided in ADR 0020 (root keys).
 package encryption

@@ -34,4 +34,6 @@
 // Config.NowMs.
 //
 // How to test it: `go test -race ./placement/...`; call Tick and Flush directly with a fake clock, as TestCluster does.
+//
+// Decided in ADR 0006 (two stores), 0016 (identity of nodes).
 package placement

@@ -17,4 +17,6 @@
 // Goroutines and locks: none.
 //
 // How to test it: `go test ./proto/...`; the formats are pinned by tests beside each package.
+//
+// Decided in ADR 0003 (messages between nodes).
 package proto

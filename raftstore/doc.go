@@ -74,4 +74,6 @@
 // Package raftstoretest runs clusters on crashable disks, on a network that can be cut. The tests here crash stores at
 // every operation on a file, break disks, tear logs, and split, move and replace ranges under load. They compare disks
 // and replicas with the acknowledged writes. `go test -race ./raftstore/...`; BenchmarkPropose measures.
+//
+// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0025 (leases).
 package raftstore

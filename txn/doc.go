@@ -65,4 +65,6 @@
 //
 // To test: go test ./txn/... has the latches against a model (latch_test.go), groups (group_test.go), executors over
 // txntest.Engine with lost proposals and responses (executor_test.go), and txntest.RunEngine for any engine.
+//
+// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory).
 package txn

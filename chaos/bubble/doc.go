@@ -25,4 +25,6 @@
 // test's goroutine.
 //
 // How to test it: make bubble, or go test -race ./chaos/bubble -run NAME -v for one scenario.
+//
+// Decided in ADR 0010 (ways of running).
 package bubble

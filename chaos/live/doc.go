@@ -32,4 +32,6 @@
 //
 // How to test it: go test ./chaos/live; the end-to-end tests run a cluster of real processes for a minute. The
 // processes and exec drivers are tested on real nodes, the ssh driver with a script in place of ssh.
+//
+// Decided in ADR 0010 (ways of running).
 package live

@@ -19,4 +19,6 @@
 //
 // How to test it: make chaos-short, as root; make chaos for the long run. With CHAOS_REQUIRE=1 a test fails if the
 // machine lacks a capability.
+//
+// Decided in ADR 0010 (ways of running).
 package machine

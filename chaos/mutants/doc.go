@@ -24,4 +24,6 @@
 //
 // If a change of the product removes the text of an edit, make lint fails and names the mutant, the function and the
 // text. Then mend the edit, so that the mutant breaks the same rule as before.
+//
+// Decided in ADR 0024 (mutants).
 package mutants

@@ -3,4 +3,6 @@
 // restarted node keeps its addresses. Probe measures how long writes were not acknowledged.
 //
 // Each process is signalled by its own PID, and the kernel kills it when the thread that started it ends.
+//
+// Decided in ADR 0010 (ways of running).
 package proc

@@ -85,4 +85,6 @@
 // without the tag.
 //
 // One goroutine owns all state.
+//
+// Decided in ADR 0010 (ways of running).
 package sim

@@ -50,4 +50,6 @@
 //
 // How to test it: go test ./kv/client. Package clienttest has an in-memory server that follows the comments in
 // proto/vipkv/v1, with fault injection.
+//
+// Decided in ADR 0014 (TLS for clients), 0015 (request ids), 0026 (pipes).
 package client

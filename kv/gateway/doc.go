@@ -20,4 +20,6 @@
 // Goroutines and locks: none of its own.
 //
 // How to test it: `go test ./kv/gateway`; the tests of package kv/node cover the whole path.
+//
+// Decided in ADR 0015 (request ids), 0019 (admission), 0026 (pipes).
 package gateway

@@ -31,4 +31,6 @@
 // Run returns. No lock is held across a call or I/O.
 //
 // How to test it: `go test ./kv/node` runs clusters in one process on real files; chaos/proc runs real processes.
+//
+// Decided in ADR 0014 (TLS for clients), 0016 (identity of nodes), 0022 (a new authority).
 package node

@@ -21,4 +21,6 @@
 //	I3. A connection belongs to one process as long as it lasts. PeerOf returns that process.
 //
 // How to test it: go test ./kv/peering.
+//
+// Decided in ADR 0016 (identity of nodes).
 package peering

@@ -21,4 +21,6 @@
 // Goroutines and locks: none of its own; Router.mu guards the cache and is not held during calls.
 //
 // How to test it: `go test ./kv/route`; the tests of package kv/node cover the whole path.
+//
+// Decided in ADR 0015 (request ids), 0028 (fast elections).
 package route

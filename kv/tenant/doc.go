@@ -47,4 +47,6 @@
 //
 // How to test it: go test ./kv/tenant/...; tenanttest has an in-memory SystemKV and the suite that every SystemKV
 // passes.
+//
+// Decided in ADR 0014 (TLS for clients), 0020 (root keys).
 package tenant

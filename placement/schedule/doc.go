@@ -39,4 +39,6 @@
 //
 // How to test it: `go test ./placement/schedule`. testdata/ holds stories; TestAnyClusterConverges checks the main
 // property.
+//
+// Decided in ADR 0006 (two stores), 0011 (slow disks).
 package schedule

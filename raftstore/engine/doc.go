@@ -52,4 +52,6 @@
 // How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel,
 // the stories in testdata, a power loss and a fault at every file operation, and damage in the log. A change of any
 // option that decides bytes on disk needs a new FormatVersion.
+//
+// Decided in ADR 0002 (dependencies).
 package engine

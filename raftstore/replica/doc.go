@@ -107,4 +107,6 @@
 //
 // Stories in testdata, one claim a file, against the in-memory engine: go test ./raftstore/replica. Runs with faults,
 // from a seed: go test ./chaos/sim. The seeded bugs that those runs must find are in package chaos/mutants.
+//
+// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0025 (leases), 0028 (fast elections).
 package replica

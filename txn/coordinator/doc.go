@@ -44,4 +44,6 @@
 // places, and the mutex of answers guards the fields of answers; no goroutine waits while it holds one of them.
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
+//
+// Decided in ADR 0027 (transactions).
 package coordinator

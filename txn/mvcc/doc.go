@@ -164,4 +164,7 @@
 //
 // To test: go test ./txn/mvcc. It has models of plain keys and of streams, which are split into ranges at random,
 // with a recount after each command and garbage collection in between, and stories of garbage collection in testdata.
+//
+// Decided in ADR 0005 (rows of streams), 0015 (request ids), 0017 (ids of records), 0021 (garbage), 0027
+// (transactions).
 package mvcc

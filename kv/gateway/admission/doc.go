@@ -31,4 +31,6 @@
 // and Connection.mu are never held during a call or I/O; Control.mu is taken before Connection.mu.
 //
 // How to test it: go test ./kv/gateway/...
+//
+// Decided in ADR 0019 (admission).
 package admission
