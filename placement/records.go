@@ -1,12 +1,12 @@
 package placement
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -44,7 +44,7 @@ func record(key []byte, m gproto.Message) (KV, error) {
 // BootstrapDescriptors returns the two ranges of a new cluster, each with one voter on the first store. The system
 // range has the span of tenant 0, the first user range everything else.
 func BootstrapDescriptors(store proto.StoreID) []*internalpb.Descriptor {
-	border := binary.BigEndian.AppendUint32(nil, uint32(proto.SystemTenant)+1)
+	border := keys.TenantPrefix(proto.SystemTenant + 1)
 	descriptor := func(id proto.RangeID, start, end []byte) *internalpb.Descriptor {
 		return &internalpb.Descriptor{
 			RangeId: uint64(id), Start: start, End: end, Epoch: &internalpb.Epoch{Version: 1, Conf: 1},

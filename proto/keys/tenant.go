@@ -40,6 +40,13 @@ func TenantPrefix(tenant proto.TenantID) []byte {
 	return binary.BigEndian.AppendUint32(make([]byte, 0, TenantLength), uint32(tenant))
 }
 
+// TenantOf returns the tenant of a replicated key. A shorter bound of a span counts as if zero bytes followed it.
+func TenantOf(key []byte) proto.TenantID {
+	var id [TenantLength]byte
+	copy(id[:], key)
+	return proto.TenantID(binary.BigEndian.Uint32(id[:]))
+}
+
 // TenantSpan bounds all replicated keys of a tenant.
 func TenantSpan(tenant proto.TenantID) (start, end []byte) {
 	if tenant > MaxTenant {

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -157,7 +156,7 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 	if err != nil {
 		return Refused, err.Error()
 	}
-	if err := r.checkOps(&batch, w.Tenant); err != nil {
+	if err := r.checkOps(&batch, proto.TenantID(w.Tenant)); err != nil {
 		return Refused, err.Error()
 	}
 	r.c.eff.Apply.Batch.Append(&batch)
@@ -220,14 +219,14 @@ func (r *replica) checkDeletes(b *storage.Batch) error {
 }
 
 // checkOps returns an error unless all keys in b belong to the tenant and lie in the range's span.
-func (r *replica) checkOps(b *storage.Batch, tenant uint32) error {
+func (r *replica) checkOps(b *storage.Batch, tenant proto.TenantID) error {
 	d := r.state.Desc
 	for op := range b.Ops {
 		key, _, err := keys.ParseData(op.Key)
 		if err != nil {
 			return err
 		}
-		if len(key) < 4 || binary.BigEndian.Uint32(key) != tenant {
+		if len(key) < keys.TenantLength || keys.TenantOf(key) != tenant {
 			return fmt.Errorf("a key is not of tenant %d", tenant)
 		}
 		if !keys.Within(key, d.Start, d.End) {
@@ -240,18 +239,11 @@ func (r *replica) checkOps(b *storage.Batch, tenant uint32) error {
 		if err != nil {
 			return err
 		}
-		if len(d.End) > 0 && bytes.Compare(end, d.End) > 0 || binary.BigEndian.Uint32(pad4(end)) != tenant {
+		if len(d.End) > 0 && bytes.Compare(end, d.End) > 0 || keys.TenantOf(end) != tenant {
 			return fmt.Errorf("a deleted span ends outside the range or the tenant")
 		}
 	}
 	return nil
-}
-
-func pad4(b []byte) []byte {
-	if len(b) >= 4 {
-		return b
-	}
-	return append(append([]byte(nil), b...), 0, 0, 0, 0)
 }
 
 func (r *replica) applyChange(e *raftpb.Entry, cmd *internalpb.Command, ch *internalpb.ChangeReplicasCommand,

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -89,7 +89,7 @@ func (r *replica) judgeSpace() {
 // ofSystem tells whether the range begins in the system tenant's data. Low disk space never stops writes to it.
 func (r *replica) ofSystem() bool {
 	start := r.state.Desc.GetStart()
-	return len(start) < 4 || binary.BigEndian.Uint32(start) == uint32(proto.SystemTenant)
+	return len(start) < keys.TenantLength || keys.TenantOf(start) == proto.SystemTenant
 }
 
 func (r *replica) hasSpace(p *internalpb.Replica) bool {

@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -210,9 +209,7 @@ func (s *sweep) candidate() ([]byte, error) {
 // nextPlainSpace returns the beginning of the next space of plain keys after a key of another space. more is false if
 // there is none.
 func nextPlainSpace(key []byte) (start []byte, more bool) {
-	var id [keys.TenantLength]byte
-	copy(id[:], key)
-	tenant := proto.TenantID(binary.BigEndian.Uint32(id[:]))
+	tenant := keys.TenantOf(key)
 	if len(key) <= keys.TenantLength || key[keys.TenantLength] < byte(keys.SpacePlain) {
 		return keys.Plain(tenant, nil), true
 	}

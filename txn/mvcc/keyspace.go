@@ -108,7 +108,7 @@ func streamPart(key []byte) (prefix, rest []byte, ok bool) {
 // range is never split inside the system tenant, nor between a stream's first open record and the end of its tail block
 // (I5). Earlier parts of a stream are split only at existing records.
 func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
-	if len(key) < keys.TenantLength || binary.BigEndian.Uint32(key) == uint32(proto.SystemTenant) {
+	if len(key) < keys.TenantLength || keys.TenantOf(key) == proto.SystemTenant {
 		return nil, nil
 	}
 	prefix, rest, ok := streamPart(key)
@@ -118,7 +118,7 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	if rest[0] != keys.PartRecords || len(rest) != 1+seqBytes {
 		return prefixEnd(prefix), nil
 	}
-	tenant := proto.TenantID(binary.BigEndian.Uint32(key))
+	tenant := keys.TenantOf(key)
 	e := &eval{Env: &Env{Reader: r, Tenant: tenant, Began: 1}} // no intent changes the result
 	e.Start, e.End = keys.TenantSpan(tenant)
 	at, err := e.splitPoint(streamKeys{prefix}, key, binary.BigEndian.Uint64(rest[1:]))

@@ -3,7 +3,6 @@ package txntest
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync"
 
@@ -237,7 +236,7 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if g := cmd.GetCollect(); g != nil {
 		data, delta, past = g.Batch, g.DeltaBytes, g.Past
 	} else {
-		prefix = binary.BigEndian.AppendUint32(nil, cmd.GetWrite().GetTenant())
+		prefix = keys.TenantPrefix(ids.TenantID(cmd.GetWrite().GetTenant()))
 	}
 	batch, err := storage.Decode(bytes.Clone(data))
 	if err != nil {
