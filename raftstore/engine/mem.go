@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 
@@ -228,7 +227,8 @@ func (d *MemDisk) writeLocked(b *storage.Batch) error {
 		return decodeErr
 	}
 	d.shared = nil
-	return errors.Join(err, applyBatch(d.live, &own))
+	applyBatch(d.live, &own)
+	return err
 }
 
 // injectedLocked counts a write or sync, and returns the error of FailAfter if this is the chosen one.
@@ -242,7 +242,7 @@ func (d *MemDisk) injectedLocked() error {
 	return d.injected
 }
 
-func applyBatch(t *btree.BTreeG[item], b *storage.Batch) error {
+func applyBatch(t *btree.BTreeG[item], b *storage.Batch) {
 	for op := range b.Ops {
 		switch op.Kind {
 		case storage.OpSet:
@@ -253,7 +253,6 @@ func applyBatch(t *btree.BTreeG[item], b *storage.Batch) error {
 			deleteSpan(t, Span{op.Key, op.Value})
 		}
 	}
-	return nil
 }
 
 func deleteSpan(t *btree.BTreeG[item], s Span) {

@@ -134,7 +134,8 @@ func replay(t *btree.BTreeG[item], f frame) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return applyBatch(t, &b)
+	applyBatch(t, &b)
+	return nil
 }
 
 // tear keeps the first keep unsynced bytes. A frame that is cut in the middle has zeros after the cut. The frames
