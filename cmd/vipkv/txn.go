@@ -52,7 +52,8 @@ type txnStep struct {
 var errAborted = errors.New("aborted")
 
 func newTxn(a *app) *cobra.Command {
-	return &cobra.Command{
+	var o client.TxnOptions
+	cmd := &cobra.Command{
 		Use: "txn STEP...|-", Short: "Run several steps as one transaction", Long: txnHelp,
 		Args: argsBetween(1, txnStepsMax),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -67,7 +68,7 @@ func newTxn(a *app) *cobra.Command {
 			defer cl.Close()
 			var seen []client.Item
 			var appends []client.Append
-			written, err := cl.Txn(c.Context(), func(tx *client.Tx) (err error) {
+			written, err := cl.TxnWith(c.Context(), o, func(tx *client.Tx) (err error) {
 				seen, err = runSteps(c.Context(), tx, steps)
 				appends = tx.Appends
 				return err
@@ -81,6 +82,9 @@ func newTxn(a *app) *cobra.Command {
 			return a.printTxn(written, seen, appends)
 		},
 	}
+	cmd.Flags().BoolVar(&o.Snapshot, "snapshot", false,
+		"snapshot isolation: run again only if others change a key that the steps write")
+	return cmd
 }
 
 func (a *app) txnSteps(args []string) (steps []txnStep, err error) {

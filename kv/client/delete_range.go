@@ -57,7 +57,7 @@ const (
 )
 
 // DeleteRange deletes the keys in [start, end) that the transaction sees; an empty end is the end of all keys. It scans
-// the span, and each key counts as a mutation. If another client writes to the span, the transaction runs again.
+// the span, with the effects of a Scan, and each key counts as a mutation.
 func (tx *Tx) DeleteRange(ctx context.Context, start, end []byte) error {
 	var found [][]byte
 	size := 0

@@ -22,15 +22,18 @@ const (
 	// The pause after a conflict doubles from txnPauseMin to txnPauseMax. A random part of it is left out.
 	txnPauseMin = 2 * time.Millisecond
 	txnPauseMax = 100 * time.Millisecond
+	// batchGetMax is the number of keys that a BatchGet may have.
+	batchGetMax = 1000
 )
 
 // Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its
 // writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
 // that got it has returned. Changes that the caller adds to Numbers are committed too, but reads do not show them.
 type Tx struct {
-	c    *Client
-	at   uint64            // timestamp of the reads; 0: nothing was read yet
-	read map[string]uint64 // version of each key that was read; 0: it did not exist
+	c       *Client
+	at      uint64            // timestamp of the reads; 0: nothing was read yet
+	read    map[string]uint64 // version of each key that was read; 0: it did not exist
+	scanned []Unchanged       // spans that were read
 	Transaction
 	writes map[string]int // index of each key's mutation
 }
@@ -54,13 +57,25 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 //
 // After an AmbiguousError, the transaction may have been committed.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
+	return c.TxnWith(ctx, TxnOptions{}, f)
+}
+
+// TxnOptions of a transaction.
+type TxnOptions struct {
+	// Snapshot chooses snapshot isolation: the transaction runs again only if another client has changed a key that it
+	// writes. Keys that it only reads may have changed when it commits, so write skew is possible.
+	Snapshot bool
+}
+
+// TxnWith is Txn with options.
+func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error) (Written, error) {
 	pause := txnPauseMin
 	for attempt := 1; ; attempt++ {
 		tx := &Tx{c: c, read: map[string]uint64{}, writes: map[string]int{}}
 		if err := f(tx); err != nil {
 			return Written{}, err
 		}
-		written, err := tx.commit(ctx)
+		written, err := tx.commit(ctx, o.Snapshot)
 		var changed *rpcerr.ConditionFailedError
 		// After an AmbiguousError, an earlier attempt of the commit may still take effect.
 		if !errors.As(err, &changed) || isAmbiguous(err) {
@@ -76,14 +91,48 @@ func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error)
 }
 
 // commit returns at once if there is nothing to write: all reads show the same moment.
-func (tx *Tx) commit(ctx context.Context) (Written, error) {
+func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
 	}
+	if snapshot && tx.at != 0 {
+		if err := tx.watchOnlyWrites(ctx); err != nil {
+			return Written{}, err
+		}
+	}
+	tx.Unchanged = append(tx.Unchanged, tx.scanned...)
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {
 		tx.Conditions = append(tx.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
 	}
 	return tx.c.Commit(ctx, tx.Transaction)
+}
+
+// watchOnlyWrites replaces the transaction's reads by the versions that its written keys had at its timestamp.
+func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
+	versions, unread := map[string]uint64{}, [][]byte(nil)
+	for _, m := range tx.Mutations {
+		version, ok := tx.read[string(m.Key)]
+		if versions[string(m.Key)] = version; !ok {
+			unread = append(unread, m.Key)
+		}
+	}
+	for n := batchGetMax; len(unread) > 0; {
+		n = min(n, len(unread))
+		found, _, err := tx.c.BatchGet(ctx, unread[:n], tx.at)
+		if _, large := errors.AsType[*rpcerr.TooLargeError](err); large && n > 1 {
+			n /= 2 // the values do not fit into one answer
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for _, item := range found {
+			versions[string(item.Key)] = item.Version
+		}
+		unread = unread[n:]
+	}
+	tx.read, tx.scanned = versions, nil
+	return nil
 }
 
 // Get returns the value of a key, or ErrNotFound.
@@ -151,7 +200,7 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 		defer func() {
 			if len(seen) == 0 || bytes.Compare(start, seen) < 0 {
 				part := Unchanged{Start: start, End: seen, Since: tx.at}
-				tx.Unchanged = append(tx.Unchanged, part)
+				tx.scanned = append(tx.scanned, part)
 			}
 		}()
 		for item, err := range tx.merged(ctx, o) {

@@ -291,3 +291,41 @@ func TestDeleteRangeBesideWrites(t *testing.T) {
 		}
 	}
 }
+
+// With snapshot isolation, a transaction runs again for changes of the keys that it writes, and for no others.
+func TestSnapshotIsolation(t *testing.T) {
+	c := newCluster(t, 1)
+	acme, ctx := c.tenant("acme"), t.Context()
+	c.splitAt("acme", "c")
+	large := []string{"l1", "l2", "l3", "l4", "l5"} // too much for one BatchGet
+	for _, key := range large {
+		if _, err := acme.Put(ctx, []byte(key), make([]byte, 1<<20), client.PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for changed, want := range map[string]int{"read": 1, "scanned": 1, "both": 2, "written": 2, "l5": 2} {
+		runs := 0
+		_, err := acme.TxnWith(ctx, client.TxnOptions{Snapshot: true}, func(tx *client.Tx) (err error) {
+			for _, key := range []string{"read", "both"} {
+				if _, err := tx.Get(ctx, []byte(key)); err != nil && !errors.Is(err, client.ErrNotFound) {
+					return err
+				}
+			}
+			for _, err := range tx.Scan(ctx, []byte("s"), []byte("t")) {
+				if err != nil {
+					return err
+				}
+			}
+			for _, key := range append(large, "both", "written") {
+				tx.Put([]byte(key), nil)
+			}
+			if runs++; runs == 1 {
+				_, err = acme.Put(ctx, []byte(changed), nil, client.PutOptions{})
+			}
+			return err
+		})
+		if err != nil || runs != want {
+			t.Errorf("a change of %q: %d runs, %v", changed, runs, err)
+		}
+	}
+}
