@@ -34,6 +34,9 @@
 // It then gives up its latches, waits until the intent is gone, and starts again (locks.go). If the transaction's
 // coordinator seems to have failed, Config.Recover has the transaction ended.
 //
+// The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
+// them.
+//
 // Garbage collection is a command without latches (Executor.Collect): Begin, view, mvcc.Walk.Step, Engine.Propose.
 //
 // Invariants:

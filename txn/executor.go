@@ -119,11 +119,12 @@ type Executor struct {
 	cfg      Config
 	requests reqid.Window // the accepted request ids, by cfg.History
 
-	seen    atomic.Uint64  // the greatest timestamp that this executor got from the oracle
-	runners sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
-	windows windows
-	newest  *newest
-	locks   locks
+	seen     atomic.Uint64  // the greatest timestamp that this executor got from the oracle
+	runners  sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
+	windows  windows
+	newest   *newest
+	locks    locks
+	advisory advisory
 	// Long evaluations of one tenant take turns, so that they leave processors to other tenants.
 	turns *wait.Turns[turnUser]
 
@@ -146,6 +147,8 @@ func NewExecutor(cfg Config) *Executor {
 	e.turns = wait.NewTurns[turnUser](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.locks.byKey = make(map[string]*lock)
+	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
+	e.advisory.byKey = make(map[advisoryKey]*advisoryLock)
 	return e
 }
 
@@ -205,6 +208,8 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 		return c.write(ctx)
 	case mvcc.KindSnapshot:
 		return c.readAt(ctx)
+	case mvcc.KindLock:
+		return c.lock(ctx)
 	}
 	return c.readLatest(ctx)
 }

@@ -52,7 +52,7 @@ func TestRules(t *testing.T) {
 		"Admin": "GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile",
 	}
 	writes := map[string]string{
-		"KV": "Put Delete DeleteRange Add SetMax Commit", "Streams": "Append BatchAppend Replace Redact Truncate Retain",
+		"KV": "Put Delete DeleteRange Add SetMax Lock Commit", "Streams": "Append BatchAppend Replace Redact Truncate Retain",
 		"Admin": "CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
 			"RemoveNode DrainNode",

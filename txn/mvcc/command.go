@@ -117,6 +117,8 @@ const (
 	KindSnapshot
 	// KindWrite takes latches, then a fresh timestamp.
 	KindWrite
+	// KindLock takes or releases an advisory lock in the leader's memory. It is not evaluated.
+	KindLock
 )
 
 // Span is a part of the replicated keys, [Start, End), that a command reads or writes.

@@ -4,6 +4,8 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/reqid"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -28,6 +30,8 @@ func (c *Command) ofKV() error {
 		return c.setMax(r)
 	case *vipkvpb.CommitRequest:
 		return c.commit(r)
+	case *vipkvpb.LockRequest:
+		return c.lock(r)
 	case *vipkvpb.VersionsRequest:
 		return c.versions(r)
 	case *vipkvpb.LocksRequest:
@@ -109,6 +113,14 @@ func (c *Command) delete(r *vipkvpb.DeleteRequest) error {
 		return &vipkvpb.DeleteResponse{Version: uint64(ts), Duplicate: duplicate}, err
 	}
 	return nil
+}
+
+func (c *Command) lock(r *vipkvpb.LockRequest) error {
+	if _, err := reqid.Parse(r.Owner.GetId()); err != nil {
+		return rpcerr.Invalid("owner", "must be a UUID of version 7, as 16 bytes")
+	}
+	c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
+	return validKey("key", r.Key)
 }
 
 func (c *Command) commit(r *vipkvpb.CommitRequest) error {

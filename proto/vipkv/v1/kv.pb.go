@@ -913,6 +913,110 @@ func (x *BeginResponse) GetAt() uint64 {
 	return 0
 }
 
+type LockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Owner         *RequestId             `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`      // required, and the same for all calls of a transaction. The oldest waiting owner is next
+	Release       bool                   `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"` // has no effect unless the owner has the lock
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockRequest) Reset() {
+	*x = LockRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockRequest) ProtoMessage() {}
+
+func (x *LockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
+func (*LockRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *LockRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *LockRequest) GetOwner() *RequestId {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *LockRequest) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
+type LockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Held          bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"` // false: the call has waited for a quarter of a second; call again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockResponse) Reset() {
+	*x = LockResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockResponse) ProtoMessage() {}
+
+func (x *LockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
+func (*LockResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *LockResponse) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
 type AddRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -924,7 +1028,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1040,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1053,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddRequest) GetKey() []byte {
@@ -984,7 +1088,7 @@ type SetMaxRequest struct {
 
 func (x *SetMaxRequest) Reset() {
 	*x = SetMaxRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1100,7 @@ func (x *SetMaxRequest) String() string {
 func (*SetMaxRequest) ProtoMessage() {}
 
 func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1113,7 @@ func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxRequest.ProtoReflect.Descriptor instead.
 func (*SetMaxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetMaxRequest) GetKey() []byte {
@@ -1044,7 +1148,7 @@ type NumberResponse struct {
 
 func (x *NumberResponse) Reset() {
 	*x = NumberResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1160,7 @@ func (x *NumberResponse) String() string {
 func (*NumberResponse) ProtoMessage() {}
 
 func (x *NumberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1173,7 @@ func (x *NumberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberResponse.ProtoReflect.Descriptor instead.
 func (*NumberResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NumberResponse) GetValue() int64 {
@@ -1103,7 +1207,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1219,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1232,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1158,7 +1262,7 @@ type Unchanged struct {
 
 func (x *Unchanged) Reset() {
 	*x = Unchanged{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1274,7 @@ func (x *Unchanged) String() string {
 func (*Unchanged) ProtoMessage() {}
 
 func (x *Unchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1287,7 @@ func (x *Unchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unchanged.ProtoReflect.Descriptor instead.
 func (*Unchanged) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Unchanged) GetStart() []byte {
@@ -1227,7 +1331,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1343,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1356,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1343,7 +1447,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1459,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1472,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CommitRequest) GetConditions() []*Condition {
@@ -1417,7 +1521,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1429,7 +1533,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1442,7 +1546,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1476,7 +1580,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1592,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1605,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -1529,7 +1633,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1645,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1658,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -1592,7 +1696,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1708,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1721,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -1675,7 +1779,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1791,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1804,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -1742,7 +1846,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1858,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1871,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -1793,7 +1897,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1909,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1922,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -1838,7 +1942,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +1954,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +1967,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -1891,7 +1995,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2007,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2020,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -1950,7 +2054,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2066,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2079,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2064,7 +2168,13 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\"\x0e\n" +
 	"\fBeginRequest\"\x1f\n" +
 	"\rBeginResponse\x12\x0e\n" +
-	"\x02at\x18\x01 \x01(\x04R\x02at\"b\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\"d\n" +
+	"\vLockRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
+	"\x05owner\x18\x02 \x01(\v2\x13.vipkv.v1.RequestIdR\x05owner\x12\x18\n" +
+	"\arelease\x18\x03 \x01(\bR\arelease\"\"\n" +
+	"\fLockResponse\x12\x12\n" +
+	"\x04held\x18\x01 \x01(\bR\x04held\"b\n" +
 	"\n" +
 	"AddRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
@@ -2143,7 +2253,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xb7\x06\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xee\x06\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -2153,7 +2263,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\vDeleteRange\x12\x1c.vipkv.v1.DeleteRangeRequest\x1a\x1d.vipkv.v1.DeleteRangeResponse\x125\n" +
 	"\x03Add\x12\x14.vipkv.v1.AddRequest\x1a\x18.vipkv.v1.NumberResponse\x12;\n" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
-	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x12;\n" +
+	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x125\n" +
+	"\x04Lock\x12\x15.vipkv.v1.LockRequest\x1a\x16.vipkv.v1.LockResponse\x12;\n" +
 	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
 	"\bVersions\x12\x19.vipkv.v1.VersionsRequest\x1a\x1a.vipkv.v1.VersionsResponse\"\x03\x90\x02\x01\x12=\n" +
 	"\x05Locks\x12\x16.vipkv.v1.LocksRequest\x1a\x17.vipkv.v1.LocksResponse\"\x03\x90\x02\x01\x12@\n" +
@@ -2171,7 +2282,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*GetRequest)(nil),          // 0: vipkv.v1.GetRequest
 	(*GetResponse)(nil),         // 1: vipkv.v1.GetResponse
@@ -2188,78 +2299,83 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*DeleteRangeResponse)(nil), // 12: vipkv.v1.DeleteRangeResponse
 	(*BeginRequest)(nil),        // 13: vipkv.v1.BeginRequest
 	(*BeginResponse)(nil),       // 14: vipkv.v1.BeginResponse
-	(*AddRequest)(nil),          // 15: vipkv.v1.AddRequest
-	(*SetMaxRequest)(nil),       // 16: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),      // 17: vipkv.v1.NumberResponse
-	(*Condition)(nil),           // 18: vipkv.v1.Condition
-	(*Unchanged)(nil),           // 19: vipkv.v1.Unchanged
-	(*Mutation)(nil),            // 20: vipkv.v1.Mutation
-	(*CommitRequest)(nil),       // 21: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),      // 22: vipkv.v1.CommitResponse
-	(*VersionsRequest)(nil),     // 23: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),    // 24: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),       // 25: vipkv.v1.StoredVersion
-	(*Lock)(nil),                // 26: vipkv.v1.Lock
-	(*Lockable)(nil),            // 27: vipkv.v1.Lockable
-	(*LocksRequest)(nil),        // 28: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),       // 29: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),       // 30: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),      // 31: vipkv.v1.LocateResponse
-	(*RequestId)(nil),           // 32: vipkv.v1.RequestId
-	(*AppendRequest)(nil),       // 33: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 34: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),          // 35: vipkv.v1.RangeRoute
+	(*LockRequest)(nil),         // 15: vipkv.v1.LockRequest
+	(*LockResponse)(nil),        // 16: vipkv.v1.LockResponse
+	(*AddRequest)(nil),          // 17: vipkv.v1.AddRequest
+	(*SetMaxRequest)(nil),       // 18: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),      // 19: vipkv.v1.NumberResponse
+	(*Condition)(nil),           // 20: vipkv.v1.Condition
+	(*Unchanged)(nil),           // 21: vipkv.v1.Unchanged
+	(*Mutation)(nil),            // 22: vipkv.v1.Mutation
+	(*CommitRequest)(nil),       // 23: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),      // 24: vipkv.v1.CommitResponse
+	(*VersionsRequest)(nil),     // 25: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),    // 26: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),       // 27: vipkv.v1.StoredVersion
+	(*Lock)(nil),                // 28: vipkv.v1.Lock
+	(*Lockable)(nil),            // 29: vipkv.v1.Lockable
+	(*LocksRequest)(nil),        // 30: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),       // 31: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),       // 32: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),      // 33: vipkv.v1.LocateResponse
+	(*RequestId)(nil),           // 34: vipkv.v1.RequestId
+	(*AppendRequest)(nil),       // 35: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 36: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),          // 37: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	3,  // 1: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	32, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	32, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	32, // 4: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	32, // 5: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
-	18, // 6: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
-	20, // 7: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	32, // 8: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
-	19, // 9: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	33, // 10: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	34, // 11: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	26, // 12: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	25, // 13: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	27, // 14: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	27, // 15: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	26, // 16: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	35, // 17: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	0,  // 18: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	2,  // 19: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	5,  // 20: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	7,  // 21: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	9,  // 22: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	11, // 23: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	15, // 24: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	16, // 25: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	13, // 26: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	21, // 27: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	23, // 28: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	28, // 29: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	30, // 30: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	1,  // 31: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	4,  // 32: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	6,  // 33: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	8,  // 34: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	10, // 35: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	12, // 36: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	17, // 37: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	17, // 38: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	14, // 39: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	22, // 40: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	24, // 41: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	29, // 42: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	31, // 43: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	31, // [31:44] is the sub-list for method output_type
-	18, // [18:31] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	34, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 4: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	34, // 5: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 6: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	20, // 7: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
+	22, // 8: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
+	34, // 9: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	21, // 10: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	35, // 11: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	36, // 12: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	28, // 13: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	27, // 14: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	29, // 15: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	29, // 16: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	28, // 17: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	37, // 18: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	0,  // 19: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	2,  // 20: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	5,  // 21: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	7,  // 22: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	9,  // 23: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	11, // 24: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	17, // 25: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	18, // 26: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	13, // 27: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	15, // 28: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	23, // 29: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	25, // 30: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	30, // 31: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	32, // 32: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	1,  // 33: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	4,  // 34: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	6,  // 35: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	8,  // 36: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	10, // 37: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	12, // 38: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	19, // 39: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	19, // 40: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	14, // 41: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	16, // 42: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	24, // 43: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	26, // 44: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	31, // 45: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	33, // 46: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	33, // [33:47] is the sub-list for method output_type
+	19, // [19:33] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -2270,7 +2386,7 @@ func file_vipkv_v1_kv_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
-	file_vipkv_v1_kv_proto_msgTypes[20].OneofWrappers = []any{
+	file_vipkv_v1_kv_proto_msgTypes[22].OneofWrappers = []any{
 		(*Mutation_Add)(nil),
 		(*Mutation_SetMax)(nil),
 	}
@@ -2280,7 +2396,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,7 @@ const (
 	KV_Add_FullMethodName         = "/vipkv.v1.KV/Add"
 	KV_SetMax_FullMethodName      = "/vipkv.v1.KV/SetMax"
 	KV_Begin_FullMethodName       = "/vipkv.v1.KV/Begin"
+	KV_Lock_FullMethodName        = "/vipkv.v1.KV/Lock"
 	KV_Commit_FullMethodName      = "/vipkv.v1.KV/Commit"
 	KV_Versions_FullMethodName    = "/vipkv.v1.KV/Versions"
 	KV_Locks_FullMethodName       = "/vipkv.v1.KV/Locks"
@@ -58,12 +59,18 @@ type KVClient interface {
 	// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
 	// and a Commit with their versions and spans as conditions makes them a transaction. The cluster keeps no state for it.
 	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
+	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the order of
+	// the keys before the first read, and release them after the Commit. Such a lock is advisory: it holds up only other
+	// calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs its
+	// conditions.
+	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Versions is for debugging. It returns the lock and the stored versions of a key, without values. It waits for no
 	// transaction.
 	Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error)
-	// Locks is for debugging. It returns a page of the keys and streams that transactions have locked.
+	// Locks is for debugging. It returns a page of the keys and streams that Commits have locked. It does not show
+	// the advisory locks of Lock.
 	Locks(ctx context.Context, in *LocksRequest, opts ...grpc.CallOption) (*LocksResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
@@ -167,6 +174,16 @@ func (c *kVClient) Begin(ctx context.Context, in *BeginRequest, opts ...grpc.Cal
 	return out, nil
 }
 
+func (c *kVClient) Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LockResponse)
+	err := c.cc.Invoke(ctx, KV_Lock_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CommitResponse)
@@ -231,12 +248,18 @@ type KVServer interface {
 	// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
 	// and a Commit with their versions and spans as conditions makes them a transaction. The cluster keeps no state for it.
 	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
+	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the order of
+	// the keys before the first read, and release them after the Commit. Such a lock is advisory: it holds up only other
+	// calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs its
+	// conditions.
+	Lock(context.Context, *LockRequest) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Versions is for debugging. It returns the lock and the stored versions of a key, without values. It waits for no
 	// transaction.
 	Versions(context.Context, *VersionsRequest) (*VersionsResponse, error)
-	// Locks is for debugging. It returns a page of the keys and streams that transactions have locked.
+	// Locks is for debugging. It returns a page of the keys and streams that Commits have locked. It does not show
+	// the advisory locks of Lock.
 	Locks(context.Context, *LocksRequest) (*LocksResponse, error)
 	// Locate returns the nodes that serve a span. It is for clients that send requests directly to leaders.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
@@ -276,6 +299,9 @@ func (UnimplementedKVServer) SetMax(context.Context, *SetMaxRequest) (*NumberRes
 }
 func (UnimplementedKVServer) Begin(context.Context, *BeginRequest) (*BeginResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Begin not implemented")
+}
+func (UnimplementedKVServer) Lock(context.Context, *LockRequest) (*LockResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Lock not implemented")
 }
 func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
@@ -472,6 +498,24 @@ func _KV_Begin_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_Lock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Lock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Lock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Lock(ctx, req.(*LockRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CommitRequest)
 	if err := dec(in); err != nil {
@@ -586,6 +630,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Begin",
 			Handler:    _KV_Begin_Handler,
+		},
+		{
+			MethodName: "Lock",
+			Handler:    _KV_Lock_Handler,
 		},
 		{
 			MethodName: "Commit",
