@@ -22,7 +22,8 @@ the disk. The command needs a credential of the tenant.`
 const debugLocksHelp = `Shows the keys and streams that transactions over several ranges have
 locked. A lock normally lasts for milliseconds. If it is still there after UNTIL, the node that
 committed the transaction has failed. Then the next read or write of the key or stream finishes
-or aborts the transaction, as its PRIMARY says. The command needs a credential of the tenant.`
+or aborts the transaction, as its PRIMARY says. The command needs a credential of the tenant.
+It does not show the step lock of vipkv txn, which holds up no read or write.`
 
 func newDebug(a *app) *cobra.Command {
 	return newGroup("debug", "Show versions of keys and locks of transactions",

@@ -24,6 +24,7 @@ If another client changes what the steps have read, they run again. Each argumen
   delete KEY
   delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
+  lock KEY             take turns with other transactions that lock KEY, from the first step on
   abort                end without an effect
 
 A key with spaces is written in quotes, as in Go. This moves 5 from one account to another:
@@ -60,6 +61,11 @@ func newTxn(a *app) *cobra.Command {
 			steps, err := a.txnSteps(args)
 			if err != nil {
 				return &cliError{exitUsage, "vipkv txn --help lists the steps", err}
+			}
+			for _, s := range steps {
+				if s.verb == "lock" {
+					o.Lock = append(o.Lock, s.key)
+				}
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -130,7 +136,7 @@ func parseStep(line string) (s txnStep, err error) {
 		if hasKey {
 			err = errors.New("abort stands alone")
 		}
-	case "get", "delete", "delete-prefix", "scan":
+	case "get", "delete", "delete-prefix", "scan", "lock":
 		if !hasKey || hasValue {
 			err = fmt.Errorf("%s takes one key", s.verb)
 		}

@@ -101,3 +101,16 @@ func TestDelRange(t *testing.T) {
 	run("put c2 x\ndelete-prefix c\nput c3 x\nscan c", "txn -", exitOK, "VALUE\nc3   x\n")
 	run("", "kv del-range --all", exitOK, "ok, 2 deleted")
 }
+
+func TestTxnOptions(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	code, _, errs := vipkv(t, "", "-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"),
+		"txn", "--snapshot", "scan b", "lock a", "add a 1")
+	if code != exitOK {
+		t.Fatal(errs)
+	}
+	commit := cluster.Calls("Commit")[0].Request.(*vipkvpb.CommitRequest)
+	if n := len(cluster.Calls("Lock")); n != 2 || len(commit.Unchanged) != 0 {
+		t.Errorf("%d calls of Lock, and the commit %v", n, commit)
+	}
+}

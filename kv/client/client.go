@@ -64,12 +64,13 @@ func realWorld() *World {
 // Client talks to a cluster as one tenant, or as its administrator. Safe for concurrent use.
 type Client struct {
 	// Immutable after Open.
-	opts   Options
-	pool   *pool
-	routes *routeCache
-	clock  *clusterClock
-	gate   *gate
-	shared bool // the pool belongs to the Client on which WithCredential was called
+	opts     Options
+	pool     *pool
+	routes   *routeCache
+	clock    *clusterClock
+	gate     *gate
+	lockGate *gate // for the calls that wait for a lock: they must not keep its owner out of gate
+	shared   bool  // the pool belongs to the Client on which WithCredential was called
 	// refused, if set, is the error of every call: the credential must not be sent over the pool's connections.
 	refused error
 }
@@ -101,7 +102,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	clock := &clusterClock{machine: o.World.Clock}
 	return &Client{
-		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock}, nil
+		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock,
+		lockGate: newGate(o.World.Wait)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. It shares c's connections, which only
@@ -112,7 +114,7 @@ func (c *Client) WithCredential(credential string) *Client {
 	o.Credential = credential
 	return &Client{
 		opts: o, pool: c.pool, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: c.clock,
-		shared: true, refused: c.pool.trust.admits(credential)}
+		lockGate: newGate(o.World.Wait), shared: true, refused: c.pool.trust.admits(credential)}
 }
 
 // Close closes the connections. Calls in progress fail. On a client made by WithCredential, Close does nothing.

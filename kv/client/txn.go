@@ -65,20 +65,22 @@ type TxnOptions struct {
 	// Snapshot chooses snapshot isolation: the transaction runs again only if another client has changed a key that it
 	// writes. Keys that it only reads may have changed when it commits, so write skew is possible.
 	Snapshot bool
+	// Lock names up to 100 contended keys. Transactions that name the same key run one after the other, the oldest first,
+	// instead of all at once with one success. A lock holds up no other call, and ends after a second. It changes how
+	// often a transaction runs, never its result. If it is not free within Options.Timeout: *rpcerr.ThrottledError.
+	Lock [][]byte
 }
 
 // TxnWith is Txn with options.
 func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error) (Written, error) {
+	locks, err := c.newLocks(ctx, o.Lock)
+	if err != nil {
+		return Written{}, err
+	}
 	pause := txnPauseMin
 	for attempt := 1; ; attempt++ {
-		tx := &Tx{c: c, read: map[string]uint64{}, writes: map[string]int{}}
-		if err := f(tx); err != nil {
-			return Written{}, err
-		}
-		written, err := tx.commit(ctx, o.Snapshot)
-		var changed *rpcerr.ConditionFailedError
-		// After an AmbiguousError, an earlier attempt of the commit may still take effect.
-		if !errors.As(err, &changed) || isAmbiguous(err) {
+		written, conflict, err := c.attemptTxn(ctx, o, locks, f)
+		if !conflict {
 			return written, err
 		}
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
@@ -88,6 +90,24 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 		}
 		pause = min(2*pause, txnPauseMax)
 	}
+}
+
+// attemptTxn runs f once and commits. conflict is true if the attempt has no effect because others have changed keys.
+func (c *Client) attemptTxn(
+	ctx context.Context, o TxnOptions, l *locks, f func(tx *Tx) error,
+) (w Written, conflict bool, err error) {
+	defer l.release(ctx)
+	if err := l.take(ctx); err != nil {
+		return Written{}, false, err
+	}
+	tx := &Tx{c: c, read: map[string]uint64{}, writes: map[string]int{}}
+	if err := f(tx); err != nil {
+		return Written{}, false, err
+	}
+	w, err = tx.commit(ctx, o.Snapshot)
+	_, conflict = errors.AsType[*rpcerr.ConditionFailedError](err)
+	// After an AmbiguousError, an earlier attempt of the commit may still take effect.
+	return w, conflict && !isAmbiguous(err), err
 }
 
 // commit returns at once if there is nothing to write: all reads show the same moment.

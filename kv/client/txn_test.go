@@ -1,12 +1,14 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -200,5 +202,32 @@ func TestTxnIsNotRepeatedWhileItsOutcomeIsUnknown(t *testing.T) {
 	var unknown *rpcerr.AmbiguousError
 	if !errors.As(err, &unknown) || runs != 1 {
 		t.Errorf("%d runs, %v", runs, err)
+	}
+}
+
+// Transactions that lock their keys run once each, in whichever order they name the keys, and also after a failure.
+func TestTxnsWithLocksRunOnce(t *testing.T) {
+	cl, ctx := open(t, clienttest.Start(t, 1), client.Options{}), t.Context()
+	putEach(t, cl, "a")
+	var all sync.WaitGroup
+	var runs atomic.Int32
+	for n := range 20 {
+		all.Go(func() {
+			o := client.TxnOptions{Lock: [][]byte{{"ab"[n%2]}, {"ba"[n%2]}}}
+			want := map[bool]error{true: errors.New("not today")}[n%5 == 0]
+			_, err := cl.TxnWith(ctx, o, func(tx *client.Tx) error {
+				runs.Add(1)
+				item, err := tx.Get(ctx, []byte("a"))
+				tx.Put(item.Key, append(item.Value, 'x'))
+				return cmp.Or(err, want)
+			})
+			if !errors.Is(err, want) {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+	if item, err := cl.Get(ctx, []byte("a")); err != nil || len(item.Value) != 16 || runs.Load() != 20 {
+		t.Errorf("%d increments in %d runs, %v", len(item.Value), runs.Load(), err)
 	}
 }

@@ -2,6 +2,7 @@ package clienttest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"strconv"
 
@@ -167,4 +168,19 @@ func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.Appen
 		st.records, st.byID[rec.ClientId] = append(st.records, stored), stored
 	}
 	return &vipkvpb.AppendResponse{FirstSeq: first, LastSeq: uint64(len(st.records)), Epoch: st.epoch, Version: version}
+}
+
+// Lock answers without a wait, and its locks last until they are released.
+func (n *kvServer) Lock(ctx context.Context, r *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
+	res, key, owner := &vipkvpb.LockResponse{}, string(r.Key), string(r.Owner.GetId())
+	return res, n.data(ctx, func(_ *store, t *tenant) error {
+		switch {
+		case cmp.Or(t.owners[key], owner) != owner:
+		case r.Release:
+			delete(t.owners, key)
+		default:
+			t.owners[key], res.Held = owner, true
+		}
+		return nil
+	})
 }

@@ -33,6 +33,7 @@ type tenant struct {
 	keys        map[string]*vipkvpb.Item
 	deleted     map[string]uint64 // version of each key's last deletion
 	locks       []*vipkvpb.Lock   // see ShowLocks
+	owners      map[string]string // of the advisory locks, by key
 	streams     map[string]*stream
 	requests    map[requestKey]request
 }
@@ -63,7 +64,7 @@ type request struct {
 }
 
 func newStore(root *x509.Certificate) store {
-	return store{tenants: make(map[string]*tenant), root: root}
+	return store{tenants: make(map[string]*tenant), root: root, version: 1} // 0 is no timestamp
 }
 
 // nowMs returns the cluster's time.
@@ -83,6 +84,7 @@ func (s *store) createTenant(name string) (*tenant, string, error) {
 		pb:       &vipkvpb.Tenant{Id: uint32(len(s.tenants) + 1), Name: name, Phase: vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE},
 		keys:     make(map[string]*vipkvpb.Item),
 		streams:  make(map[string]*stream),
+		owners:   make(map[string]string),
 		deleted:  make(map[string]uint64),
 		requests: make(map[requestKey]request),
 	}
