@@ -39,6 +39,7 @@ const (
 	clearText    = "clear-text"
 	completeness = "leader-completeness"
 	equality     = "replica-equality"
+	evalTerm     = "eval-term"
 	fatal        = "fatal"
 	finalRead    = "final-read"
 	history      = "history"
@@ -56,5 +57,6 @@ const (
 	spans        = "spans"
 	time         = "time"
 	timestamps   = "timestamps"
+	tombstones   = "tombstones"
 	voters       = "voters"
 )

@@ -31,7 +31,7 @@ func ofRaftstore() []Mutant {
 			Name:    "skip-term-check",
 			Does:    "applies commands that were evaluated in another term",
 			Breaks:  "I5: a command takes effect only in the term of its evaluation",
-			Killers: []string{sizes, history, invariant},
+			Killers: []string{evalTerm, sizes, history, invariant},
 			Edits: []Edit{
 				{"raftstore/replica.replica.current",
 					"if cmd.EvalTerm", "if !MUTANT && cmd.EvalTerm"},
@@ -124,7 +124,7 @@ func ofRaftstore() []Mutant {
 			Does:   "lets a removed replica come back",
 			Breaks: "I8: a replica id is used once",
 			Killers: []string{rest, leftovers, boot, leader, fatal, panics, spans, invariant,
-				completeness},
+				completeness, tombstones},
 			Edits: []Edit{
 				{"raftstore/replica.Core.create",
 					"< t.NextReplicaId", "< t.NextReplicaId && !MUTANT"},

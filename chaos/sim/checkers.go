@@ -11,6 +11,8 @@ const (
 	ReplicaEquality = "replica-equality"    // replicas are identical at the same applied index
 	LogPlace        = "log-place"           // the log begins at or before applied
 	Spans           = "spans"               // ranges of a store do not overlap
+	Tombstones      = "tombstones"          // a removed replica does not come back
+	EvalTerm        = "eval-term"           // a write is in the log with the term of its evaluation
 	Boot            = "boot"                // a store starts from the data on its disk
 	Fatal           = "fatal"               // a core stopped because its log or its state is damaged
 	Rest            = "rest"                // without faults the cluster converges

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -244,8 +246,8 @@ func (t tenants) Known(secret string) (p authz.Principal, err error, ok bool) {
 
 // Authenticate implements admission.Authenticator.
 func (tenants) Authenticate(_ context.Context, secret string) (authz.Principal, error) {
-	var t uint32
-	if _, err := fmt.Sscanf(secret, "tenant-%d", &t); err != nil {
+	t, err := strconv.ParseUint(strings.TrimPrefix(secret, "tenant-"), 10, 32)
+	if err != nil {
 		return authz.Principal{}, grpcstatus.Error(codes.Unauthenticated, "no credential")
 	}
 	return authz.NewPrincipal(proto.TenantID(t), authz.RoleTenant)

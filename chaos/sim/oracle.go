@@ -21,12 +21,14 @@ import (
 //   - while a store has a lease on a range, no other store leads its keys
 //   - replicas of a range are identical at the same applied index, as read back from their engines
 //   - the log never begins behind the applied index, and the applied index never goes back while a process lives
+//   - a removed replica does not come back while its store's process lives
 //   - spans on a store do not overlap
 type oracle struct {
 	c       *cluster
 	leaders map[[2]uint64]proto.StoreID // range, term
 	applied map[[2]uint64]uint64        // store, range: newest index since the last crash
 	hashes  map[[2]uint64]seen          // range, applied index
+	removed map[replicaOfProcess]bool
 	log     *logOracle
 }
 
@@ -40,9 +42,16 @@ type seen struct {
 // at the same ones.
 const compareEvery = 4
 
+// replicaOfProcess identifies a replica within one process. A crash may lose a removal, which is not synced.
+type replicaOfProcess struct {
+	process *front
+	id      proto.RangeID
+	replica proto.ReplicaID
+}
+
 func newOracle(c *cluster) *oracle {
 	return &oracle{c: c, leaders: map[[2]uint64]proto.StoreID{}, applied: map[[2]uint64]uint64{},
-		hashes: map[[2]uint64]seen{}, log: newLogOracle(c)}
+		hashes: map[[2]uint64]seen{}, removed: map[replicaOfProcess]bool{}, log: newLogOracle(c)}
 }
 
 func (o *oracle) status(s *store, st *replica.Status) {
@@ -51,7 +60,14 @@ func (o *oracle) status(s *store, st *replica.Status) {
 		delete(o.applied, place)
 		o.log.forget(place)
 		o.c.count.removed++
+		if last := s.status[st.Range]; last != nil && last.Descriptor != nil {
+			o.removed[replicaOfProcess{s.front, st.Range, last.Replica}] = true
+		}
 		return
+	}
+	if o.removed[replicaOfProcess{s.front, st.Range, st.Replica}] {
+		o.c.k.broken(Tombstones, "store %d: replica %d of range %d was removed, and is back",
+			s.id, st.Replica, st.Range)
 	}
 	o.log.status(s, st)
 	o.c.k.mix(st.Applied)

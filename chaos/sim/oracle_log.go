@@ -4,9 +4,12 @@ import (
 	"errors"
 
 	"github.com/cespare/xxhash/v2"
+	"go.etcd.io/raft/v3/raftpb"
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
@@ -14,6 +17,7 @@ import (
 //
 //   - committed entries are the same on all replicas, as read back from their engines
 //   - the leader of a new term has every entry committed before
+//   - a write is in the log with the term in which it was evaluated
 //   - the commit index never goes back while a process lives
 type logOracle struct {
 	c       *cluster
@@ -24,7 +28,7 @@ type logOracle struct {
 	terms   map[uint64]uint64    // range: the greatest term with a leader
 }
 
-// matchEvery: entries are compared at indexes that are multiples of it.
+// matchEvery is the distance between the entries of a follower that are checked. All entries of a leader are.
 const matchEvery = 3
 
 func newLogOracle(c *cluster) *logOracle {
@@ -67,7 +71,7 @@ func (o *logOracle) status(s *store, st *replica.Status) {
 	from := max(o.looked[place]+1, st.FirstIndex)
 	o.looked[place] = st.Applied
 	for i := from; i <= st.Applied; i++ {
-		if i%matchEvery == 0 {
+		if i%matchEvery == 0 || st.Leads {
 			o.match(s, st, i)
 		}
 	}
@@ -88,11 +92,25 @@ func (o *logOracle) match(s *store, st *replica.Status, index uint64) {
 	was, ok := o.entries[place]
 	if !ok {
 		o.entries[place] = seen{hash, s.id, o.c.k.now}
+		o.checkTerm(st, v)
 		return
 	}
 	o.c.count.matched++
 	if was.hash != hash {
 		o.c.k.broken(LogMatching, "range %d, entry %d: store %d has another than store %d had at %.6fs",
 			st.Range, index, s.id, was.store, float64(was.at)/1e9)
+	}
+}
+
+// checkTerm fails the run if an encoded entry has a write that was evaluated in another term.
+func (o *logOracle) checkTerm(st *replica.Status, entry []byte) {
+	e, cmd := &raftpb.Entry{}, &internalpb.Command{}
+	if gproto.Unmarshal(entry, e) != nil || e.GetType() != raftpb.EntryNormal ||
+		gproto.Unmarshal(e.GetData(), cmd) != nil {
+		return // not a command; the core itself reports damaged entries
+	}
+	if cmd.GetWrite() != nil && cmd.EvalTerm != e.GetTerm() {
+		o.c.k.broken(EvalTerm, "range %d: entry %d of term %d has a write from term %d",
+			st.Range, e.GetIndex(), e.GetTerm(), cmd.EvalTerm)
 	}
 }
