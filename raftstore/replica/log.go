@@ -34,6 +34,10 @@ type raftLog struct {
 	truncated *internalpb.TruncatedState
 	// last and lastTerm describe the newest entry, or truncated if the log is empty. append and reset change them.
 	last, lastTerm uint64
+	// known and knownTerm describe the entry that Term has last read from the engine; both are 0 if there is none. Raft
+	// asks for the same term at each heartbeat of a follower that hangs, and an entry may have megabytes. append clears
+	// them when it replaces that entry.
+	known, knownTerm uint64
 	// bytes estimates the size of the entries. It counts those that this process has appended, so it is too small after a
 	// restart.
 	bytes uint64
@@ -96,12 +100,15 @@ func (l *raftLog) Term(i uint64) (uint64, error) {
 		return l.lastTerm, nil
 	case i >= l.cacheFirst():
 		return l.cache[i-l.cacheFirst()].GetTerm(), nil
+	case i == l.known, i > l.known && l.knownTerm == l.lastTerm: // terms never decrease in a log
+		return l.knownTerm, nil
 	}
 	e, err := l.load(i)
 	if err != nil {
 		l.fail(err)
 	}
-	return e.GetTerm(), nil
+	l.known, l.knownTerm = i, e.GetTerm()
+	return l.knownTerm, nil
 }
 
 func (l *raftLog) load(i uint64) (*raftpb.Entry, error) {
@@ -214,6 +221,9 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 	}
 	if last < l.last {
 		b.DeleteRange(keys.LogEntry(l.id, last+1), keys.LogEntry(l.id, l.last+1))
+	}
+	if first <= l.known {
+		l.known, l.knownTerm = 0, 0
 	}
 	l.cache = append(l.cache, entries...)
 	l.shared.bytes += entriesBytes(entries)
