@@ -248,6 +248,22 @@ func TestCommittedIntentCarriesAhead(t *testing.T) {
 	}
 }
 
+// The mark of an aborted transaction hid that a request id of the key was issued ahead of its version. After the next
+// transaction, a retry of that request was carried out again.
+func TestRetryIsRecognisedAfterAnAbortedTransaction(t *testing.T) {
+	c := newCluster()
+	r := put("a", "old")
+	r.RequestId = requestID(1, c.now.Physical()+900)
+	first := mustPut(t, c, r)
+	c.transaction(t).abort("a")
+	x := c.transaction(t)
+	x.commit(x.lock("a", "new"), "a")
+	if again, err := c.put(r); err != nil || !again.Duplicate || again.Version != uint64(first) {
+		t.Fatalf("%v, %v", again, err)
+	}
+	c.mustRead(t, map[string]string{"a": "new"})
+}
+
 // A commit was refused for a large span although nothing had changed there. A commit with 1000 such spans kept a
 // processor busy for many seconds.
 func TestLargeUnchangedSpans(t *testing.T) {
