@@ -27,7 +27,8 @@ type RequestId struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A UUID of version 7 (RFC 9562), as 16 bytes in network order. Make one id for each write, with any library, and
 	// send it with every attempt. The id contains the time at which it was issued. If that is more than 10 minutes ago,
-	// or more than a second in the future, the cluster refuses the write (RequestOutsideWindow).
+	// or more than a second in the future, the cluster refuses the write (RequestOutsideWindow). It may also do so
+	// if the key has got 10,000 versions, or 16 MiB of them, since that time.
 	Id            []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
