@@ -24,7 +24,7 @@ const (
 	clientPort, peerPort, httpPort = 1, 2, 3
 
 	dataDir     = "/data"
-	startWithin = 10 * time.Minute // of virtual time
+	startWithin = 10 * time.Minute // limit for a node's start and other waits, in virtual time
 )
 
 // Options of a Cluster.
@@ -58,15 +58,15 @@ type Cluster struct {
 	// identities numbers the identity directories, so that each gets a new name.
 	identities int
 	members    []*member
-	ghosts     []*life // nodes that lost power; Close waits for them
-	open       []*client.Client
-	admin      *client.Client
+	ghosts     []*life          // nodes that lost power; Close waits for them
+	open       []*client.Client // every client that Open has returned, for Close
+	admin      *client.Client   // nil until Admin is first called
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
 type member struct {
-	addr  string
-	host  *Host // nil after a loss of power
+	addr  string // IP address of the node's host
+	host  *Host  // nil after a loss of power
 	dirs  Dirs
 	alive *life        // nil while the node does not run
 	ahead atomic.Int64 // how many milliseconds the node's wall clock is fast; negative: slow

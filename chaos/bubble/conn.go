@@ -12,12 +12,12 @@ import (
 // conn is one end of a connection. Network.mu guards all its fields.
 type conn struct {
 	host          *Host
-	peer          *conn
+	peer          *conn // the other end
 	in, out       *pipe
 	local, remote *net.TCPAddr
 
 	err           error     // why this end no longer works; nil: it works
-	unacked       time.Time // since when sent data waits for an acknowledgement; zero: none does
+	unacked       time.Time // when the oldest unacknowledged data was sent; zero: there is none
 	readDeadline  deadline
 	writeDeadline deadline
 }
@@ -27,7 +27,7 @@ type pipe struct {
 	cond  *sync.Cond
 	parts []part
 	size  int       // bytes in parts, at most window
-	last  time.Time // arrival of the newest part
+	last  time.Time // arrival time of the newest part
 	fin   bool      // the writer has closed; no part follows
 }
 
@@ -54,7 +54,7 @@ func (p *pipe) addLocked(s part) {
 // wakeAtLocked wakes the goroutines that wait on the pipe, at the given time.
 func (p *pipe) wakeAtLocked(at time.Time) {
 	if d := time.Until(at); d > 0 {
-		time.AfterFunc(d, p.cond.Broadcast) // ends by itself
+		time.AfterFunc(d, p.cond.Broadcast) // fires once, so it need not be stopped
 		return
 	}
 	p.cond.Broadcast()
@@ -181,7 +181,7 @@ func (c *conn) unacknowledgedLocked() {
 	}
 	now := time.Now()
 	c.unacked = now
-	time.AfterFunc(userTimeout, func() { // ends by itself
+	time.AfterFunc(userTimeout, func() { // fires once, so it need not be stopped
 		c.host.net.mu.Lock()
 		defer c.host.net.mu.Unlock()
 		if c.unacked.Equal(now) {
@@ -198,7 +198,7 @@ func (c *conn) refusedLocked() {
 	if at.Before(c.in.last) {
 		at = c.in.last
 	}
-	time.AfterFunc(time.Until(at), func() { // ends by itself
+	time.AfterFunc(time.Until(at), func() { // fires once, so it need not be stopped
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if c.err == nil {
@@ -207,7 +207,7 @@ func (c *conn) refusedLocked() {
 	})
 }
 
-// breakLocked ends this end with err, without notifying the other end.
+// breakLocked makes all further reads and writes of c fail with err, without notifying the other end.
 func (c *conn) breakLocked(err error) {
 	if c.err == nil {
 		c.err = err

@@ -37,7 +37,7 @@ func (c *Cluster) EmptyDirs() Dirs {
 	return d
 }
 
-// newIdentity returns a path that has not been used yet.
+// newIdentity returns an unused path for an identity directory.
 func (c *Cluster) newIdentity() identity.Dir {
 	c.identities++
 	return identity.Dir(filepath.Join(c.opts.Dir, fmt.Sprintf("identity%d", c.identities)))
@@ -97,7 +97,7 @@ func (c *Cluster) Stored(n int, tenant proto.TenantID) (count int, err error) {
 	return count, it.Close()
 }
 
-// Replace gives a node that is not running other directories, and returns the old ones.
+// Replace replaces the directories of node n by d, and returns the old ones. The node must not be running.
 func (c *Cluster) Replace(n int, d Dirs) (old Dirs) {
 	m := c.members[n-1]
 	if m.alive != nil {
@@ -130,7 +130,7 @@ func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, er
 		return nil, err
 	}
 	defer raw.Close()
-	// The caller judges the certificate.
+	// The handshake does not verify the certificate, because the caller inspects it.
 	conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("handshake with node %d: %w", n, err)

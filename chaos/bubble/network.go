@@ -38,7 +38,7 @@ type Network struct {
 	rng   *rand.Rand
 	hosts map[string]*Host    // running hosts, by address without port
 	links map[[2]string]*link // by the addresses of sender and receiver
-	conns map[*conn]struct{}  // ends that still work
+	conns map[*conn]struct{}  // connection ends that are neither closed nor broken
 	next  int                 // last port that was assigned
 }
 
@@ -144,7 +144,8 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 	n.linkLocked(from, to).delay = d
 }
 
-// retransmitLocked resumes connections with a working path, and resets those without another end.
+// retransmitLocked acts as a TCP retransmission on every connection whose hosts reach each other. The connection
+// resumes, or is reset if it has unacknowledged data and its other end is closed or broken.
 func (n *Network) retransmitLocked() {
 	for c := range n.conns {
 		if n.pathLocked(c.host.addr, c.peer.host.addr) {
@@ -203,7 +204,8 @@ func splitAddr(addr string) (host string, port int, err error) {
 	return host, port, err
 }
 
-// Dial implements node.Network. Without a path it retries until ctx ends. If no listener has the port, it is refused.
+// Dial implements node.Network. While the two hosts cannot reach each other, it retries until ctx ends. The connection
+// is refused if the port has no listener or the listener's backlog is full.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	name, port, err := splitAddr(addr)
 	if err != nil {
@@ -254,7 +256,7 @@ type listener struct {
 	host   *Host
 	addr   *net.TCPAddr
 	cond   *sync.Cond
-	queue  []*conn
+	queue  []*conn // connections that wait for Accept
 	closed bool
 }
 
@@ -297,7 +299,7 @@ func (l *listener) closeLocked() {
 
 func (l *listener) Addr() net.Addr { return l.addr }
 
-// errTimedOut returns the error of a connection without an acknowledgement in time.
+// errTimedOut returns the error of a connection whose data was not acknowledged within userTimeout.
 func errTimedOut() error { return os.NewSyscallError("read", syscall.ETIMEDOUT) }
 
 // pause waits for d. It returns early with an error if ctx ends.
