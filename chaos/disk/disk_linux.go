@@ -16,17 +16,16 @@ const (
 	shutdownNoFlush = 2          // EXT4_GOING_FLAGS_NOLOGFLUSH
 	// The kernel writes the journal every ten minutes instead of every five seconds, so in practice only on a sync.
 	mountOptions = "commit=600"
-	keptName     = "vkchaos-synced"   // synced file, which must survive a power loss
-	lostName     = "vkchaos-unsynced" // unsynced file, which must not survive
-	fillerName   = "vkchaos-filler"
-	loopTries    = 20
+	lostName     = "vkchaos-unsynced" // unsynced file, which must not survive a power loss
+	fillerName   = "vkchaos-filler"   // file with which Fill takes up the free space
+	loopTries    = 20                 // attempts to get a free loop device
 )
 
 // Disk is an ext4 file system on a loop device of its own.
 type Disk struct {
-	image *os.File // the file is removed after the loop device is attached
-	loop  *os.File
-	mount string
+	image *os.File  // the file is removed after the loop device is attached
+	loop  *os.File  // the loop device
+	mount string    // directory at which the file system is mounted
 	watch *exec.Cmd // the watchdog process; nil unless the disk is frozen
 	ttl   *os.File  // the watchdog's input; closing it thaws the disk
 	down  bool      // true between PowerOff and PowerOn
@@ -118,8 +117,8 @@ func (d *Disk) unmount() error {
 // Detach unmounts the disk, which leaves an empty directory on another file system. No process may use the disk.
 func (d *Disk) Detach() error { return d.unmount() }
 
-// Attach mounts the disk after Detach, and removes files that were written to the directory meanwhile. No process may
-// use it.
+// Attach removes the files that were written to the directory since Detach, and mounts the disk again. No process may
+// be using the directory.
 func (d *Disk) Attach() error {
 	if d.mounted() {
 		return fmt.Errorf("attach %s: it is mounted", d.mount)

@@ -34,7 +34,7 @@ func (d *Disk) PowerOff() error {
 // PowerOn mounts the disk again and returns the evidence of the power loss. No process may use the disk.
 func (d *Disk) PowerOn() (evidence string, err error) {
 	if !d.down {
-		return "", errors.New("power on: it was not off")
+		return "", errors.New("power on: the disk was not powered off")
 	}
 	if err := d.unmount(); err != nil {
 		return "", err
@@ -45,9 +45,9 @@ func (d *Disk) PowerOn() (evidence string, err error) {
 	_, err = os.Stat(filepath.Join(d.mount, lostName))
 	switch {
 	case err == nil:
-		return "", errors.New("power loss: a file that was not synced is there: nothing was lost")
+		return "", errors.New("power loss: an unsynced file has survived, so nothing was lost")
 	case !errors.Is(err, fs.ErrNotExist):
 		return "", err
 	}
-	return "a file written right before, not synced, was gone after the mount", nil
+	return "an unsynced file written just before the power loss was gone afterwards", nil
 }

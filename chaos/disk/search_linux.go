@@ -45,7 +45,7 @@ func (d *Disk) Search(pattern []byte) (found int, err error) {
 	return found, nil
 }
 
-// searchPart counts the patterns that begin in one part of the image without holes.
+// searchPart counts the occurrences of pattern in the bytes [from, to) of the image, which contain no hole.
 func (d *Disk) searchPart(pattern []byte, from, to int64) (found int, err error) {
 	buf := make([]byte, searchChunk+len(pattern)-1)
 	for at := from; at < to; at += searchChunk {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Fill fills the disk.
+// Fill allocates all free space of the disk to one file, until Empty removes that file.
 func (d *Disk) Fill() error {
 	free, err := d.Free()
 	if err != nil {

@@ -18,8 +18,8 @@ const (
 	thawIoctl   = 0xc0045878 // FITHAW
 )
 
-// watchdog thaws a file system after a limit in seconds, or earlier when the other end of its input is closed, at the
-// latest by the end of this program.
+// watchdog is a shell script that thaws the file system mounted at $1 after $2 seconds, or as soon as its standard
+// input is closed. The kernel closes that input when this program ends.
 const watchdog = `timeout "$2" cat >/dev/null; exec fsfreeze -u "$1"`
 
 // Freeze blocks all writers until Thaw, or for at most limit.
