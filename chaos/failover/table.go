@@ -11,15 +11,15 @@ import (
 
 // Trial is the measurement of one fault. Times are in milliseconds.
 type Trial struct {
-	Target   string `json:"target"`
-	Evidence string `json:"evidence"`
-	Gap      int64  `json:"gap_ms"`
+	Target   string `json:"target"`   // the nodes that the fault hit
+	Evidence string `json:"evidence"` // observation that proves the fault's effect
+	Gap      int64  `json:"gap_ms"`   // longest wait for an acknowledgement during the fault
 	// Open is true if the gap had not ended when the fault was ended, so that Gap is only a lower limit.
 	Open   bool  `json:"open,omitempty"`
 	Quiet  int64 `json:"quiet_ms"` // gap in the seconds before the fault
 	After  int64 `json:"after_ms"` // gap after the end of the fault
-	Acked  int   `json:"acked"`
-	Failed int   `json:"failed"` // writes that the client gave up
+	Acked  int   `json:"acked"`    // acknowledged writes
+	Failed int   `json:"failed"`   // writes that the client gave up
 	// Errors counts the failed writes by error text.
 	Errors map[string]int `json:"errors,omitempty"`
 }
@@ -36,8 +36,8 @@ type Table struct {
 	When   string `json:"when"`
 	Host   string `json:"host"`
 	Build  string `json:"build"`
-	Ranges int    `json:"ranges"`
-	Hold   int64  `json:"hold_ms"`
+	Ranges int    `json:"ranges"`  // number of ranges under load
+	Hold   int64  `json:"hold_ms"` // maximum duration of a fault
 	Rows   []Row  `json:"rows"`
 }
 

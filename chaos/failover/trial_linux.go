@@ -18,17 +18,18 @@ import (
 const (
 	tenant      = "failover"
 	ranges      = 6
-	warm        = 2 * time.Second // load before the fault
-	holdAtLeast = 6 * time.Second // because a second gap may follow the first
-	// Writes go on steadily if for steadyFor no key was silent for longer than steadyGap.
+	warm        = 2 * time.Second // duration of the load before the fault
+	holdAtLeast = 6 * time.Second // minimum duration of a fault; a second gap may follow the first
+	// Writes count as steady when, during the last steadyFor, no key waited longer than steadyGap for an
+	// acknowledgement.
 	steadyFor, steadyGap = 3 * time.Second, 500 * time.Millisecond
-	rest                 = 4 * time.Second // load after the fault
+	rest                 = 4 * time.Second // duration of the load after the fault
 	pollEvery            = 100 * time.Millisecond
 )
 
 // Mode is one kind of failure.
 type Mode struct {
-	Name, Text string
+	Name, Text string // short name, and description for the table
 	// Lasts is a fixed duration of the fault. Such a mode gets only one trial. 0: the fault lasts until writes go on.
 	Lasts time.Duration
 	fault string // name in package machine
@@ -41,10 +42,10 @@ type aim int
 
 const (
 	atLeader       aim = iota
-	atOracle           // it may also lead ranges under load
+	atOracle           // the oracle, which may also lead ranges under load
 	leaderToOther      // the leader and any other node
 	otherToLeader      // any other node and the leader
-	leaderToOracle     // the oracle does not count as leader here
+	leaderToOracle     // the leader, chosen among the other nodes, and the oracle
 )
 
 // Modes returns all modes.
@@ -84,8 +85,8 @@ type Bench struct {
 	Hold time.Duration
 
 	client *client.Client
-	keys   [][]byte
-	starts [][]byte // of the ranges that begin with keys
+	keys   [][]byte // the keys that are written to, one per range
+	starts [][]byte // start keys of those ranges, with the tenant's prefix
 	rand   *rand.Rand
 }
 
@@ -165,7 +166,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 		return t, err
 	}
 	if !done.Bit {
-		return t, fmt.Errorf("%s did not bite: %s", m.Name, done.Evidence)
+		return t, fmt.Errorf("%s had no visible effect: %s", m.Name, done.Evidence)
 	}
 	time.Sleep(rest)
 	stop := probe.Now()
@@ -193,7 +194,7 @@ func (b *Bench) hold(probe *proc.Probe, lasts time.Duration) {
 		return
 	}
 	began := time.Now()
-	silent := began // when a key was last silent
+	silent := began // when a key last had waited longer than steadyGap for an acknowledgement
 	for time.Since(began) < b.Hold {
 		time.Sleep(pollEvery)
 		if probe.Silence() > steadyGap {
