@@ -19,7 +19,7 @@ const (
 	prefix = "vkchaos-"
 	// unlimited is the kernel's value for no limit, for processor time and memory.
 	unlimited = "-1"
-	period    = 100_000 // of processor time, in microseconds
+	period    = 100_000 // interval to which a CPU quota applies, in microseconds
 )
 
 // controllers returns the controllers that a Group needs.
@@ -81,7 +81,8 @@ func (g *Group) Enter() error {
 	return nil
 }
 
-// Close removes the groups. Their processes must have ended. It retries, because the kernel may notice that late.
+// Close removes the groups, whose processes must have ended. It retries, because the kernel may still count a process
+// as a member shortly after its end.
 func (g *Group) Close() error {
 	var errs []error
 	for _, dir := range g.dirs {
@@ -90,7 +91,7 @@ func (g *Group) Close() error {
 	return errors.Join(errs...)
 }
 
-const removeTries = 50 // every 20 ms
+const removeTries = 50 // attempts to remove a group, 20 ms apart
 
 func removeGroup(dir string) (err error) {
 	for range removeTries {

@@ -17,7 +17,7 @@ func (g *Group) LimitCPU(share float64) error {
 	return g.write("cpu", "cpu.cfs_quota_us", quota)
 }
 
-// Throttled returns how often the group used up its processor time and had to wait, in periods of 0.1 s.
+// Throttled returns the number of 0.1 s periods in which the group used up its processor time and had to wait.
 func (g *Group) Throttled() (uint64, error) { return g.field("cpu", "cpu.stat", "nr_throttled") }
 
 // LimitMemory limits the group's memory, including page cache. 0 lifts the limit. The kernel first reclaims memory,
@@ -49,7 +49,7 @@ func (g *Group) Memory() (used, refused uint64, err error) {
 // Anonymous returns the group's memory without page cache, in bytes.
 func (g *Group) Anonymous() (uint64, error) { return g.field("memory", "memory.stat", "rss") }
 
-// SlowWrites limits the writes a second to a device (major:minor). 0 lifts the limit.
+// SlowWrites limits the group to perSecond write operations per second on a device (major:minor). 0 lifts the limit.
 func (g *Group) SlowWrites(device string, perSecond int) error {
 	limit := fmt.Sprintf("%s %d", device, perSecond)
 	return g.write("blkio", "blkio.throttle.write_iops_device", limit)
