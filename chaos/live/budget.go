@@ -13,10 +13,11 @@ import (
 	"github.com/vipkv/vipkv/chaos/report"
 )
 
-// budget is one assertion. Its limit is in nanoseconds, in percent, or a count, depending on the name.
+// budget is one parsed entry of Plan.Budgets. Its limit is in nanoseconds, in percent, or a count, depending on the
+// name.
 type budget struct {
 	name  string
-	text  string
+	text  string // the limit as written in the plan
 	limit float64
 }
 
@@ -59,12 +60,13 @@ func percent(s string) (float64, error) {
 	number, ok := strings.CutSuffix(strings.TrimSpace(s), "%")
 	f, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if !ok || err != nil || f < 0 || f > 100 {
-		return 0, fmt.Errorf("%q is no percentage: 1%% is one", s)
+		return 0, fmt.Errorf("%q is not a percentage from 0%% to 100%%", s)
 	}
 	return f, nil
 }
 
-// stopShare returns the share of failed probes, from 0 to 1, that ends the run. 0 means that none does.
+// stopShare returns the fraction of failed probe writes, from 0 to 1, at which the run ends early. It returns 0 if the
+// plan has no such condition.
 func (p *Plan) stopShare() (float64, error) {
 	if p.StopIf.Errors == "" {
 		return 0, nil
@@ -83,11 +85,11 @@ func (p *Plan) stopShare() (float64, error) {
 type measured struct {
 	probes   []history.Op
 	faults   []history.Fault
-	recovery time.Duration
-	acked    int // acknowledged operations of the workloads
+	recovery time.Duration // longest time from an undo until the cluster was healthy
+	acked    int           // acknowledged operations of the workloads
 }
 
-// judge checks each budget. One without any measurement counts as broken.
+// judge checks each budget. A budget for which nothing was measured counts as broken.
 func (m *measured) judge(all []budget) (out []report.Budget) {
 	for _, b := range all {
 		r := report.Budget{Name: b.name, Limit: b.text}
@@ -139,11 +141,11 @@ func (m *measured) failed() float64 {
 const aftermath = 5 * time.Second
 
 // longest returns the longest time between two acknowledged writes of one key. It counts only gaps that overlap a fault
-// selected by of, or its aftermath; nil selects the entire run.
-func (m *measured) longest(of func(history.Fault) bool) time.Duration {
+// for which match returns true, or that fault's aftermath. If match is nil, it counts all gaps.
+func (m *measured) longest(match func(history.Fault) bool) time.Duration {
 	for _, gap := range check.Measure(m.probes, check.ByKey) { // the longest first
-		if of == nil || slices.ContainsFunc(m.faults, func(f history.Fault) bool {
-			return of(f) && gap.Within(f.Start, f.End+int64(aftermath)) > 0
+		if match == nil || slices.ContainsFunc(m.faults, func(f history.Fault) bool {
+			return match(f) && gap.Within(f.Start, f.End+int64(aftermath)) > 0
 		}) {
 			return gap.Length()
 		}

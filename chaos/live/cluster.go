@@ -21,7 +21,7 @@ type Cluster struct {
 // Node is one node of the cluster, as drivers and templates see it.
 type Node struct {
 	ID            uint64
-	Store         uint64
+	Store         uint64 // id of the node's store
 	Host          string // host part of ClientAddress
 	ClientAddress string
 	PeerAddress   string
@@ -30,7 +30,7 @@ type Node struct {
 	// Vars are the plan's variables for this node, for use in templates.
 	Vars map[string]string
 
-	live bool
+	live bool // true if the cluster reports the node as live
 }
 
 func (n Node) String() string { return fmt.Sprintf("node %d", n.ID) }
@@ -48,7 +48,7 @@ type admin interface {
 // view is the state of the cluster at one moment, as the cluster reports it. It may be as old as the nodes' last
 // heartbeats.
 type view struct {
-	cluster   string // id
+	cluster   string // the cluster's id
 	version   string
 	nodes     []Node
 	ranges    []*vipkvpb.RangeInfo // in key order
@@ -56,6 +56,7 @@ type view struct {
 	status    *vipkvpb.StatusResponse
 }
 
+// look reads the cluster's status and all its ranges. vars holds the plan's template variables, by node id.
 func look(ctx context.Context, a admin, vars map[uint64]map[string]string) (*view, error) {
 	s, err := a.Status(ctx)
 	if err != nil {

@@ -6,7 +6,8 @@ import (
 	"sync"
 )
 
-// connections makes the connections of the run's clients, so that it can close them.
+// connections dials for the run's clients and remembers their connections, so that the fault "disconnect" can close
+// them.
 type connections struct {
 	mu   sync.Mutex
 	open []net.Conn

@@ -1,6 +1,6 @@
-// Package live runs chaos against an existing cluster. It knows only addresses and a credential, and reaches the
-// nodes through drivers. Workloads, histories and checkers are those of the other ways of running, faults those of
-// package nemesis.
+// Package live runs chaos against an existing cluster. It knows only addresses and a credential, and reaches the nodes
+// through drivers. It uses the same workloads, histories and checkers as the other test harnesses. Package nemesis
+// defines the faults.
 //
 //	report, err := live.Run(ctx, live.Cluster{Endpoints: e, AdminCredential: key}, live.Plan{Suite: "smoke",
 //		Driver: live.DriverPlan{Processes: &live.ProcessesPlan{}}}, live.Options{Journal: "journal", Understood: true})

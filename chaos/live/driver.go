@@ -20,8 +20,8 @@ type Driver interface {
 type Aim struct {
 	Fault string
 	Node  Node
-	Peers []Node // all other nodes
-	Hold  time.Duration
+	Peers []Node        // all other nodes
+	Hold  time.Duration // how long the fault lasts
 
 	view *view      // the cluster at this moment
 	rand *rand.Rand // for this injection only
@@ -29,12 +29,12 @@ type Aim struct {
 
 // Injection is a fault that is ready to be injected.
 type Injection struct {
-	Text   string // the command or action, for people
-	Target string // the target, if it is not the node of the Aim
-	Undo   Undo
-	Inject func(ctx context.Context) error
-	// Bit reports whether the fault has its effect, and the evidence. Nil: the harness checks whether the node still
-	// answers.
+	Text   string                          // the command or action, for people
+	Target string                          // the target, if it is not the node of the Aim
+	Undo   Undo                            // ends the fault
+	Inject func(ctx context.Context) error // starts the fault
+	// Bit reports whether the fault "bit", that is, had a visible effect, and describes the evidence. If Bit is nil,
+	// the fault counts as effective when the node no longer answers.
 	Bit func(ctx context.Context) (bool, string)
 }
 

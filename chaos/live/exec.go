@@ -17,12 +17,12 @@ import (
 type Template struct {
 	Do    string `yaml:"do"`    // injects the fault
 	Undo  string `yaml:"undo"`  // ends the fault; must be harmless if there is none
-	Check string `yaml:"check"` // exits with 0 while the fault lasts; empty: the harness checks itself
+	Check string `yaml:"check"` // exits with 0 while the fault lasts; empty: see Injection.Bit
 }
 
 // Exec injects faults by commands that the user writes, for everything that the harness has no driver for.
 type Exec struct {
-	Faults map[string]Template
+	Faults map[string]Template // by the name of the fault
 	// Over is a command that runs each fault command elsewhere, as a list of words, each a template. Empty: commands run
 	// here by sh. ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them by sh on the node's host.
 	Over []string

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	guardLook  = 500 * time.Millisecond
-	guardGrace = 15 * time.Second // after a fault should have ended, before the guard undoes it
+	guardLook  = 500 * time.Millisecond // interval at which the guard reads the journal
+	guardGrace = 15 * time.Second       // how long a fault may be overdue before the guard undoes it
 )
 
 // Heal undoes all faults that are open in a journal, the newest first, and records each as closed. If an undo fails,

@@ -16,8 +16,8 @@ import (
 // injected is a fault on one node or range, from its injection to its undo.
 type injected struct {
 	Injection
-	id  int // number in the journal
-	bit bool
+	id  int    // number in the journal
+	bit bool   // true if the fault had a visible effect
 	why string // evidence for bit
 }
 
@@ -113,6 +113,7 @@ func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 	}
 }
 
+// tryReserve chooses the nodes for a fault and marks them as busy, or returns the reason why it cannot do so now.
 func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 	if s.target.Kind == nemesis.Range || s.target.Kind == nemesis.Harness {
 		return nil, ""
@@ -137,8 +138,9 @@ func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 	return nodes, ""
 }
 
-// release frees nodes for other faults once the cluster is healthy again, or after a long wait: the next fault checks
-// the health itself. When the run ends, release returns at once.
+// release makes nodes available for other faults. If their fault took them out of service, it first waits until the
+// cluster is healthy again, awaitWithin has passed, or ctx ends. Giving up is safe, because reserve checks the quorums
+// before each fault.
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	if len(nodes) == 0 {
 		return
@@ -153,14 +155,14 @@ func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.recovery = max(r.mu.recovery, took)
-	r.mu.waiting = r.mu.waiting || !recovered // if the cluster is unhealthy, the next fault is refused
+	r.mu.waiting = r.mu.waiting || !recovered // run.recovery then completes the measurement
 	for _, n := range nodes {
 		delete(r.mu.busy, n.ID)
 	}
 }
 
-// recovery waits until the cluster is healthy, at least for settleTime. It returns how long the cluster still reported
-// a problem.
+// recovery waits until the cluster is healthy, for at least settleTime and at most awaitWithin. took is the time until
+// the last report of a problem. ok is false if the wait timed out or ctx ended.
 func recovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
 	for begin := time.Now(); time.Since(begin) < awaitWithin; {
 		if healthProblem(ctx, a) != "" {
@@ -199,7 +201,8 @@ func (r *run) begin(ctx context.Context, s *planned, a Aim) (*injected, error) {
 	return i, nil
 }
 
-// silent checks that node n does not answer although others do. With all, there are no others to compare with.
+// silent returns the default for Injection.Bit: a check that node n does not answer although other nodes do. If all is
+// set, the fault hits every node, so the other nodes need not answer.
 func (r *run) silent(n Node, all bool) func(context.Context) (bool, string) {
 	return func(ctx context.Context) (bool, string) {
 		if r.c.answers(ctx, n) {
@@ -249,7 +252,7 @@ func (r *run) end(ctx context.Context, s *planned, i *injected) {
 			return
 		}
 		errs = append(errs, err)
-		_ = pause(ctx, time.Second) // ctx has no end
+		_ = pause(ctx, time.Second) // cannot fail, because ctx cannot be cancelled
 	}
 	r.say("%s on %s is NOT undone: %v", s.fault.Name, i.Target, errors.Join(errs...))
 	r.mu.Lock()

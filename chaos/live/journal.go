@@ -16,7 +16,7 @@ import (
 var ErrUnhealed = errors.New("an earlier run left faults behind")
 
 // ErrInUse refuses a journal that another process is using.
-var ErrInUse = errors.New("a run with this journal goes on")
+var ErrInUse = errors.New("another run is using this journal")
 
 // Open is one fault that a journal lists as not undone.
 type Open struct {
@@ -32,7 +32,7 @@ type line struct {
 	At     time.Time `json:"at"`
 	Open   *Open     `json:"open,omitempty"`
 	Closed int       `json:"closed,omitempty"` // id of an earlier Open
-	How    string    `json:"how,omitempty"`
+	How    string    `json:"how,omitempty"`    // with Closed: why the fault was undone
 }
 
 // Journal is the record on disk of the faults that must be undone. A fault is in it, synced, before it is injected
@@ -41,7 +41,7 @@ type Journal struct {
 	f *os.File // exclusively locked until Close
 
 	mu   sync.Mutex
-	next int
+	next int // id for the next fault
 }
 
 // OpenJournal locks and empties a journal for a new run. It fails with ErrUnhealed if the journal has open faults,

@@ -22,9 +22,9 @@ import (
 type own struct {
 	admin  admin
 	tenant proto.TenantID
-	prefix string // of the run's keys
-	stores []*client.Client
-	conns  connections // of stores
+	prefix string           // common prefix of the run's keys
+	stores []*client.Client // the run's clients; the first belongs to tenant
+	conns  connections      // the connections of those clients
 	// sample returns a random key at which a split breaks no workload. Nil until the load has started.
 	sample func(*rand.Rand) string
 }
@@ -55,6 +55,7 @@ func (d *own) Prepare(_ context.Context, a Aim) (Injection, error) {
 	return Injection{}, fmt.Errorf("the api driver does not know %s", a.Fault)
 }
 
+// nothing returns an undo that does nothing. text explains why no action is needed.
 func nothing(text string) Undo { return Undo{Text: text} }
 
 // transfer moves a range's leadership to another voter. With times above one it goes back and forth.
@@ -145,7 +146,7 @@ func (d *own) disconnect() Injection {
 
 const (
 	hotClients = 4
-	hotEnough  = 20 // operations that prove the effect
+	hotEnough  = 20 // minimum number of operations for the fault to count as effective
 )
 
 // hotKey starts clients that read and write one key without a pause while the fault lasts.

@@ -23,8 +23,8 @@ type Plan struct {
 	WarmUp   time.Duration `yaml:"warm-up"`
 	// Workloads are names from package workload.
 	Workloads []string `yaml:"workloads"`
-	// Rate is the number of workload operations a second, all clients together, in an open loop. The probes add 20
-	// writes a second for each of Ranges.
+	// Rate is the number of workload operations per second of all clients together, in an open loop. In addition,
+	// probes measure availability by writing to each of the run's ranges 20 times per second.
 	Rate float64 `yaml:"rate"`
 	// Ranges is how many ranges the run's keys are split into before it begins. Default 4; -1: no split.
 	Ranges int `yaml:"ranges"`
@@ -75,7 +75,7 @@ type SSHPlan struct {
 	Faults  map[string]Template `yaml:"faults"`
 }
 
-// FaultPlan is a script, or a swarm drawn from the seed, or both.
+// FaultPlan lists faults at fixed times (Script), describes random faults (Swarm), or both.
 type FaultPlan struct {
 	Swarm  *Swarm `yaml:"swarm"`
 	Script []Step `yaml:"script"`
@@ -85,22 +85,22 @@ type FaultPlan struct {
 type Swarm struct {
 	Every   time.Duration `yaml:"every"` // mean time from the end of one fault to the next
 	Hold    time.Duration `yaml:"hold"`  // mean duration of a fault
-	Allow   []string      `yaml:"allow"` // empty: all that the drivers support and that lose no data
+	Allow   []string      `yaml:"allow"` // fault names; empty: all supported ones that lose no data
 	Targets []string      `yaml:"targets"`
 }
 
 // Step is one fault of a script.
 type Step struct {
-	At     time.Duration `yaml:"at"` // after the warm-up
+	At     time.Duration `yaml:"at"` // start time, counted from the end of the warm-up
 	Fault  string        `yaml:"fault"`
 	Target string        `yaml:"target"`
 	Hold   time.Duration `yaml:"hold"`
 }
 
-// StopIf ends a run when at least Errors of the probes' writes were not acknowledged during the last For.
+// StopIf is the condition that ends a run early: too many of the probes' recent writes were not acknowledged.
 type StopIf struct {
-	Errors string        `yaml:"errors"` // a percentage; empty: never
-	For    time.Duration `yaml:"for"`
+	Errors string        `yaml:"errors"` // percentage of writes that ends the run; empty: never
+	For    time.Duration `yaml:"for"`    // length of the sliding window; default 30 s
 }
 
 // Suites lists the suites.
@@ -110,13 +110,13 @@ const (
 	holdMax     = 10 * time.Minute // longest duration of a fault
 	durationMax = 7 * 24 * time.Hour
 	probeRate   = 20 // writes a second for each range
-	probesMax   = 64
+	probesMax   = 64 // maximum of Plan.Ranges
 )
 
 // suite fills in the defaults of the plan's suite.
 func (p *Plan) suite() error {
 	swarm := Swarm{Every: 12 * time.Second, Hold: 4 * time.Second}
-	duration := time.Duration(0) // of a swarm; the length of a script comes from its steps
+	duration := time.Duration(0) // default for a swarm; a script's duration comes from its steps
 	switch p.Suite {
 	case "", "smoke":
 		p.Suite = "smoke"
@@ -272,7 +272,7 @@ func aimed(f nemesis.Fault, target string) error {
 		return err
 	}
 	if !slices.Contains(f.Targets, t.Kind) {
-		return fmt.Errorf("fault %s is not aimed at %q", f.Name, target)
+		return fmt.Errorf("fault %s does not support the target %q", f.Name, target)
 	}
 	return nil
 }

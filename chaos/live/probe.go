@@ -77,7 +77,7 @@ func checkProbes(ops []history.Op) check.Verdict {
 	return v
 }
 
-// acks records when the probes' writes were acknowledged. since discards old entries.
+// acks records when the probes' writes were acknowledged. Its method since discards old entries.
 type acks struct {
 	mu sync.Mutex
 	at []time.Time

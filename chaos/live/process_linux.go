@@ -19,7 +19,7 @@ import (
 // ProcessID identifies a process uniquely: if the kernel reuses the PID, Start differs.
 type ProcessID struct {
 	PID   int    `json:"pid"`
-	Start uint64 `json:"start"` // clock ticks after boot
+	Start uint64 `json:"start"` // start time, in clock ticks after boot
 }
 
 // errGone reports that a process has ended.
@@ -105,7 +105,7 @@ func localIP(host string) (netip.Addr, error) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return ip, fmt.Errorf("%s is no IP address: the processes driver acts on this host only", host)
+		return ip, fmt.Errorf("%s is not an IP address: the processes driver acts only locally", host)
 	}
 	if ip.IsLoopback() {
 		return ip, nil

@@ -17,7 +17,8 @@ func (v *view) losesQuorum(away map[uint64]bool) string {
 	return ""
 }
 
-// loses checks one range. In a joint configuration the old and the new voters each need a majority.
+// loses returns why range r would have no quorum without the nodes in away, or "". In a joint configuration the old and
+// the new voters each need a majority.
 func (v *view) loses(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
 	if r.LeaderStore == 0 {
 		return "its leader is unknown"
@@ -46,8 +47,8 @@ func (v *view) loses(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
 	return ""
 }
 
-// spare returns how many nodes, whichever they are, may be away at once without a range losing its quorum, judged by
-// the range with the fewest voters. It returns at least 1.
+// spare returns how many arbitrary nodes may be down at once without any range losing its quorum. The range with the
+// fewest voters decides. The result is at least 1, even if that range tolerates no failure.
 func (v *view) spare() int {
 	fewest := 0
 	for _, r := range v.ranges {

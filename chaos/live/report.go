@@ -81,7 +81,7 @@ func (r *run) gapFacts(m *measured) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(count)) {
 		gap := m.longest(func(f history.Fault) bool { return f.Name == name })
-		r.fact("gap: "+name, fmt.Sprintf("%v without an acknowledged write at most, of %d",
+		r.fact("gap: "+name, fmt.Sprintf("at most %v without an acknowledged write; injections: %d",
 			gap.Round(time.Millisecond), count[name]))
 	}
 }
@@ -104,12 +104,12 @@ func doubts(faults []history.Fault, planned, ok int) (out []string) {
 		out = append(out, fmt.Sprintf("only %d operations succeeded", ok))
 	}
 	if planned > 0 && len(faults) == 0 {
-		out = append(out, "no fault came")
+		out = append(out, "no fault was injected")
 	}
 	for _, f := range faults {
 		if !f.Bit {
 			out = append(out,
-				fmt.Sprintf("%s on %s had no effect that was seen: %s", f.Name, f.Target, f.Evidence))
+				fmt.Sprintf("%s on %s had no visible effect: %s", f.Name, f.Target, f.Evidence))
 		}
 	}
 	return out

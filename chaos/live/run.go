@@ -39,12 +39,13 @@ func (e *PlanError) Unwrap() error { return e.Err }
 type Options struct {
 	// Journal is the path of the file that records the pending undos. Required, except for a dry run.
 	Journal string
-	// Understood confirms that the user knows the effects of the plan. Without it, Run accepts only plans with faults
-	// that any client may cause.
+	// Understood confirms that the user knows the effects of the plan. Without it, Run accepts only faults that an
+	// ordinary client could cause, such as a disconnect.
 	Understood bool
 	// DryRun prints the actions of the run to Progress without carrying them out.
 	DryRun bool
-	// Guard is the command of a process that calls Guard with the journal and its standard input. Empty: no guard.
+	// Guard is the command line of the guard, a process that undoes the faults if the run dies or hangs. That process
+	// must call the function Guard with the journal's path and its own standard input. Empty: no guard.
 	Guard []string
 	// Drivers take precedence over those of the plan.
 	Drivers []Driver
@@ -52,17 +53,18 @@ type Options struct {
 	Progress io.Writer
 }
 
+// Timeouts and polling intervals.
 const (
-	callWithin   = 10 * time.Second // one admin call, with its retries
-	patience     = 10 * time.Second // until a cluster that is unhealthy at the start is refused
-	startWithin  = 30 * time.Second // to create the tenant, split its keys and start the load
-	healWithin   = 2 * time.Minute  // for the cluster to become healthy after the last fault
-	finalWithin  = time.Minute
-	lookEvery    = 500 * time.Millisecond
-	safeWithin   = 20 * time.Second // wait for a moment at which a fault loses no quorum
-	settleTime   = 3 * time.Second  // after an undo, until the cluster's health report is up to date
-	biteWithin   = 3 * time.Second
-	stopInterval = time.Second
+	callWithin   = 10 * time.Second       // one admin call, with its retries
+	patience     = 10 * time.Second       // for the cluster to become healthy before the run
+	startWithin  = 30 * time.Second       // to create the tenant, split its keys and start the load
+	healWithin   = 2 * time.Minute        // for the cluster to become healthy after the last fault
+	finalWithin  = time.Minute            // for the final reads
+	lookEvery    = 500 * time.Millisecond // between two reads of the cluster's state
+	safeWithin   = 20 * time.Second       // wait for a moment at which a fault loses no quorum
+	settleTime   = 3 * time.Second        // for the cluster's status to reflect an undo
+	biteWithin   = 3 * time.Second        // for a fault to show its effect
+	stopInterval = time.Second            // between two checks of Plan.StopIf
 )
 
 // run is the state of one run. Its methods run on one goroutine, except inject and release, which run on one for each
@@ -71,21 +73,21 @@ type run struct {
 	c       Cluster
 	p       Plan
 	o       Options
-	id      string
+	id      string // unique name of the run, used in tenant names and keys
 	admin   admin
 	own     *own
 	drivers []Driver
-	steps   []planned
+	steps   []planned // the schedule, in order of time
 	budgets []budget
 	journal *Journal
 	report  *report.Run
 
 	tenant proto.TenantID
-	prefix string
-	work   *load.Load
-	probes *load.Load
-	shift  int64 // workloads' clock minus probes' clock
-	acks   acks  // of the probes
+	prefix string     // common prefix of the run's keys
+	work   *load.Load // the workloads, whose history is checked
+	probes *load.Load // the writes that measure availability
+	shift  int64      // workloads' clock minus probes' clock
+	acks   acks       // times at which the probes' writes were acknowledged
 
 	releases sync.WaitGroup // goroutines that wait until the nodes of a past fault are healthy
 
@@ -99,12 +101,13 @@ type run struct {
 		mended  time.Time       // when the last fault was undone
 
 		recovery time.Duration // longest time from an undo until the cluster was healthy
-		waiting  bool          // after some undo the cluster has not become healthy yet
+		waiting  bool          // true if release ever gave up waiting for a healthy cluster
 	}
 }
 
-// Run carries out a plan against a cluster. It undoes all faults before it returns, and reports those that it could
-// not undo. The error says why there is no verdict; broken promises of the cluster are in the report.
+// Run carries out a plan against a cluster. It undoes all faults before it returns, and reports those that it could not
+// undo. An error means that the run itself failed; violations of the cluster's guarantees are in the report. A dry run
+// returns no report.
 func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error) {
 	if o.Progress == nil {
 		o.Progress = io.Discard
@@ -114,7 +117,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 		return nil, &PlanError{err}
 	}
 	if p.Seed == 0 {
-		// 53 bits, so that the seed survives programs that store numbers as floats
+		// The seed has at most 52 bits, so that programs that store numbers as floats do not round it.
 		p.Seed = rand.Uint64()>>12 | 1
 	}
 	r := &run{c: c, p: p, o: o, own: &own{}}
@@ -143,7 +146,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 	if !o.Understood && r.breaks() {
 		return nil, ErrNotUnderstood
 	}
-	if v.unhealthy() != "" { // an election, perhaps
+	if v.unhealthy() != "" { // the problem may be brief, such as an election
 		if err := waitHealthy(ctx, r.admin, patience); err != nil {
 			return nil, &UnhealthyError{err}
 		}
@@ -151,7 +154,8 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 	return r.guarded(ctx, v)
 }
 
-// all adds the addresses that the cluster reports, so that clients survive the loss of the given ones.
+// all returns the given addresses and the client addresses of all nodes, so that clients survive the loss of the given
+// ones.
 func all(given []string, nodes []Node) []string {
 	out := slices.Clone(given)
 	for _, n := range nodes {
@@ -162,7 +166,7 @@ func all(given []string, nodes []Node) []string {
 	return out
 }
 
-// breaks reports whether the plan does more than any client may do.
+// breaks reports whether the plan has a fault that an ordinary client could not cause.
 func (r *run) breaks() bool {
 	more := func(s planned) bool { return s.fault.Needs != nemesis.Client }
 	return slices.ContainsFunc(r.steps, more)
@@ -254,7 +258,7 @@ func (r *run) refuseLocked(v *view, s *planned, nodes []Node) string {
 	return ""
 }
 
-// guarded carries out the run between opening and closing the journal and the guard.
+// guarded opens the journal and starts the guard, carries out the run, and then releases both.
 func (r *run) guarded(ctx context.Context, v *view) (rep *report.Run, err error) {
 	if r.o.Journal == "" {
 		return nil, &PlanError{errors.New("a run needs a journal")}
@@ -300,7 +304,7 @@ func (r *run) carryOut(ctx context.Context) (*report.Run, error) {
 	watching.Wait()
 	r.releases.Wait()
 
-	// The steps from here on also run after an interruption: it only shortens a run.
+	// The remaining steps run even if ctx was cancelled: an interruption only ends the fault phase early.
 	ctx = context.WithoutCancel(ctx)
 	err := waitHealthy(ctx, r.admin, healWithin)
 	recovery := r.recovery()

@@ -14,8 +14,8 @@ type planned struct {
 	Step
 	fault  nemesis.Fault
 	target nemesis.Target
-	by     Driver
-	seed   uint64
+	by     Driver // the driver that injects the fault
+	seed   uint64 // seed of this fault's random choices, such as its nodes
 }
 
 func (s *planned) String() string {
@@ -25,9 +25,9 @@ func (s *planned) String() string {
 }
 
 const (
-	failoverTrials = 3
-	stepEvery      = 20 * time.Second // for the suites failover and all
-	stepHold       = 8 * time.Second
+	failoverTrials = 3                // injections of each fault in the suite "failover"
+	stepEvery      = 20 * time.Second // time between faults in the suites "failover" and "all"
+	stepHold       = 8 * time.Second  // default duration of a fault in a script
 )
 
 // schedule lists all faults of a run by time. The result depends only on the plan, its seed and the drivers.
@@ -87,8 +87,8 @@ func driverFor(fault string, drivers []Driver) Driver {
 	return drivers[i]
 }
 
-// suiteScript returns the script of a suite: failover injects each fault several times at the leader, all injects
-// each fault at several targets. It leaves out faults that no driver supports or that lose data.
+// suiteScript returns the script of a suite. The suite "failover" injects each fault several times at the leader; the
+// suite "all" injects each fault at several targets. Faults that no driver supports or that lose data are left out.
 func (p *Plan) suiteScript(drivers []Driver) (steps []Step) {
 	at := time.Duration(0)
 	add := func(f nemesis.Fault, target string) {

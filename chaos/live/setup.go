@@ -31,7 +31,7 @@ func (r *run) ownTenant(ctx context.Context) (credential string, err error) {
 	}
 	r.tenant = proto.TenantID(t.Id)
 	r.fact("tenant", name)
-	r.say("works in the tenant %s, made for this run; it stays when the run is over", name)
+	r.say("created the tenant %s for this run; it is not deleted afterwards", name)
 	return credential, nil
 }
 
@@ -98,7 +98,7 @@ func (r *run) moreTenants(ctx context.Context, all []workload.Workload) (
 			if stores[name], err = r.open(ctx, credential); err != nil {
 				return nil, err
 			}
-			r.say("and in the tenant %s, made for the workload %s", full, w.Name())
+			r.say("created the tenant %s for the workload %s", full, w.Name())
 		}
 	}
 	return stores, nil

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	commandWithin = 30 * time.Second // one command of a driver
-	awaitWithin   = 60 * time.Second // for a started node to accept connections
+	commandWithin = 30 * time.Second // timeout of one command of a driver
+	awaitWithin   = 60 * time.Second // for a node to accept connections, or the cluster to recover
 	outputMax     = 400              // bytes of a command's output in an error
 )
 
@@ -29,7 +29,7 @@ type Undo struct {
 	Run []string `json:"run,omitempty"`
 	// Unless is an address. If a process listens there already, Run is skipped.
 	Unless string `json:"unless,omitempty"`
-	// Detach leaves the process of Run running, because it is a node.
+	// Detach starts Run in the background and does not wait for it. It is set for commands that start a node.
 	Detach bool `json:"detach,omitempty"`
 	// Await is an address. The undo waits until a process listens there.
 	Await string `json:"await,omitempty"`
