@@ -55,20 +55,21 @@ func (c *Cluster) searchAll(secret []byte) error {
 			return err
 		}
 		if found > 0 {
-			errs = append(errs, fmt.Errorf("the secret lies %d times on the disk of node %d", found, n))
+			errs = append(errs, fmt.Errorf("the secret occurs %d times on the disk of node %d", found, n))
 		}
 		text, err := os.ReadFile(c.Log(n))
 		if err != nil {
 			return err
 		}
 		if found := strings.Count(string(text), string(secret)); found > 0 {
-			errs = append(errs, fmt.Errorf("the secret is %d times in the log of node %d", found, n))
+			errs = append(errs, fmt.Errorf("the secret occurs %d times in the log of node %d", found, n))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// Seen counts the packets that contained the watched text: those between nodes, and those from or to clients.
+// Seen counts the packets that contained the pattern given to Net.Watch: those between nodes, and those from or to
+// clients.
 func (c *Cluster) Seen() (nodes, clients uint64) {
 	nodes = c.Net.Total(func(from, to netns.Host) bool {
 		return from != netns.Clients && to != netns.Clients

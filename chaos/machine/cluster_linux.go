@@ -46,7 +46,7 @@ type Cluster struct {
 	Net *netns.Network
 
 	opts  Options
-	boxes map[int]*box
+	boxes map[int]*box // by node number
 	gone  map[int]bool // nodes that are lost for good
 }
 

@@ -25,7 +25,8 @@ func dirFaults() []Fault {
 	}
 }
 
-// unmount starts a node on an empty directory with --init, the option that created the cluster long ago.
+// unmount restarts a node with --init while its disk is not mounted, so that it finds an empty directory. This happens
+// to an operator who has left --init in the command line since the cluster was created.
 func unmount(_ context.Context, h *hurt) error {
 	n, d := h.node(), h.box().disk
 	if err := h.c.Kill(n); err != nil {
@@ -51,12 +52,13 @@ func unmount(_ context.Context, h *hurt) error {
 			return strings.Contains(said, "has made a cluster before"), "it waited for its disk", err
 		}
 		return id.Member.Cluster != own.Member.Cluster,
-			fmt.Sprintf("at its address it was %v for a while", id.Member), nil
+			fmt.Sprintf("without its disk, the node ran as %v", id.Member), nil
 	}, func() error { return errors.Join(h.c.Kill(n), d.Attach()) })
 	return nil
 }
 
-// twin starts the copy only when the node serves, because the second one to start must be refused.
+// twin runs a second process on a copy of a node's directories. It starts the copy only after the original serves,
+// because the cluster refuses whichever process starts second.
 func twin(ctx context.Context, h *hurt) error {
 	n := h.node()
 	if err := h.c.Kill(n); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // Fault is one way to break machines.
 type Fault struct {
-	Name string // one of package nemesis
+	Name string // name of the fault in package nemesis
 	Text string // description in one sentence
 	// Minority is true if each range keeps a majority of its replicas, so that writes must go on.
 	Minority bool
@@ -30,7 +30,7 @@ type Fault struct {
 // hurt is the state of one injection, which the fault's function fills in.
 type hurt struct {
 	c     *Cluster
-	nodes []int
+	nodes []int // the nodes that the fault hits
 	r     *rand.Rand
 	// mend ends the fault. It also reports whether the fault had its effect, and the evidence.
 	mend func(ctx context.Context) (bit bool, evidence string, err error)
@@ -57,7 +57,7 @@ func (h *hurt) box() *box { return h.c.boxes[h.node()] }
 type Injection struct {
 	fault Fault
 	hurt  *hurt
-	done  history.Fault
+	done  history.Fault // the record that Mend completes and returns
 }
 
 // Aim chooses the nodes that a fault is to hit.

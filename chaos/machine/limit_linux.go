@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	starvedShare   = 0.05    // of one processor
-	memorySlack    = 2 << 20 // above the memory in use
+	starvedShare   = 0.05    // fraction of one processor that the fault "cpu" leaves a node
+	memorySlack    = 2 << 20 // bytes by which the memory limit first exceeds the memory in use
 	memorySlackMax = 64 << 20
 )
 
@@ -36,7 +36,7 @@ func starve(_ context.Context, h *hurt) error {
 	}
 	h.mendAfter(func() (bool, string, error) {
 		after, err := g.Throttled()
-		return after > before, fmt.Sprintf("it had to wait for its share %d times", after-before), err
+		return after > before, fmt.Sprintf("the node's CPU was throttled %d times", after-before), err
 	}, func() error { return g.LimitCPU(0) })
 	return nil
 }
@@ -53,7 +53,7 @@ func squeeze(_ context.Context, h *hurt) error {
 	}
 	h.mendAfter(func() (bool, string, error) {
 		_, after, err := g.Memory()
-		evidence := fmt.Sprintf("it ran against its limit of %d MiB %d times", limit>>20, after-before)
+		evidence := fmt.Sprintf("the node hit its limit of %d MiB %d times", limit>>20, after-before)
 		if !p.Running() {
 			evidence += ", and was killed for it"
 		}
@@ -62,8 +62,9 @@ func squeeze(_ context.Context, h *hurt) error {
 	return nil
 }
 
-// limitMemory sets a limit a little above the memory in use, and returns it. The kernel refuses a limit that the group
-// has reached already: its figure for the memory in use is old, and the node goes on meanwhile.
+// limitMemory sets a limit a little above the memory in use, and returns the limit. The node keeps allocating, so it
+// may exceed the limit before that is set. The kernel then refuses the limit, and limitMemory retries with twice the
+// slack.
 func limitMemory(g *limits.Group) (limit uint64, err error) {
 	for slack := uint64(memorySlack); slack <= memorySlackMax; slack *= 2 {
 		used, err := g.Anonymous()

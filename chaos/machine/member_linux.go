@@ -39,7 +39,7 @@ func wipe(ctx context.Context, h *hurt) error {
 	h.mend = func(ctx context.Context) (bool, string, error) {
 		err := h.c.WaitReplaced(ctx, lost, replaceWithin)
 		took := time.Since(began).Round(time.Second)
-		return err == nil, fmt.Sprintf("no range counts on node %d, whose disk is empty, %v after node "+
+		return err == nil, fmt.Sprintf("no replica is on node %d, whose disk is empty, %v after node "+
 			"%d joined", lost, took, fresh), err
 	}
 	return nil

@@ -18,7 +18,7 @@ const (
 	badDuplicate = 0.05
 	badDelay     = 20 * time.Millisecond
 	badJitter    = 30 * time.Millisecond
-	swizzleWays  = 8           // most links to cut
+	swizzleWays  = 8           // maximum number of links that swizzle cuts
 	swizzleStep  = time.Second // between two cuts or two repairs
 )
 
@@ -42,8 +42,8 @@ func netFaults() []Fault {
 // way is one direction of a link.
 type way struct{ from, to netns.Host }
 
-// cut cuts these directions until mend. The evidence is dropped packets: in every direction if each is set, else in
-// at least one.
+// cut cuts the given directions until h.mend is called. The fault counts as effective if packets were dropped in at
+// least one direction or, if the parameter each is true, in all of them.
 func (h *hurt) cut(ways []way, each bool) {
 	network := h.c.Net
 	before := make([]uint64, len(ways))
@@ -60,7 +60,7 @@ func (h *hurt) cut(ways []way, each bool) {
 			}
 		}
 		bit := dropped > 0 && (silent == 0 || !each)
-		return bit, fmt.Sprintf("%d packets dropped on %d of %d ways", dropped, len(ways)-silent,
+		return bit, fmt.Sprintf("%d packets dropped on %d of %d links", dropped, len(ways)-silent,
 			len(ways)), nil
 	}, func() error {
 		for _, w := range ways {
@@ -98,7 +98,8 @@ func cutReceive(_ context.Context, h *hurt) error {
 	return nil
 }
 
-// cutClient also tries to connect once, because clients may have switched to other nodes and send nothing here.
+// cutClient cuts the links between a node and the clients. It then tries to connect once, so that packets are dropped
+// even if the clients have switched to other nodes.
 func cutClient(_ context.Context, h *hurt) error {
 	me := netns.Host(h.node())
 	h.cut([]way{{me, netns.Clients}, {netns.Clients, me}}, false)
@@ -109,7 +110,7 @@ func cutClient(_ context.Context, h *hurt) error {
 	return nil
 }
 
-// knock is the timeout of that attempt.
+// knock is the timeout of cutClient's attempt to connect.
 const knock = 300 * time.Millisecond
 
 // swizzle cuts links one by one in the background. mend restores them one by one, so it takes some time.

@@ -20,8 +20,8 @@ func pairFaults() []Fault {
 	}
 }
 
-// leaderAndOracle returns two nodes: the one that leads the most ranges, apart from the leader of the system range,
-// and the leader of the system range.
+// leaderAndOracle returns two nodes. The second is the oracle: the leader of the system range, which hands out
+// timestamps. The first is the node that leads the most ranges among the others.
 func leaderAndOracle(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	ranges, err := c.LedRanges(ctx)
 	if err != nil {

@@ -141,7 +141,7 @@ func restartEach(ctx context.Context, h *hurt) error {
 	return nil
 }
 
-// reportsWithin is how old the cluster's reports on itself may be.
+// reportsWithin is the maximum age of the information in the cluster's status.
 const reportsWithin = 2 * time.Second
 
 // threadStates returns one letter for the state of each thread of a process: R running, S sleeping, D waiting for a

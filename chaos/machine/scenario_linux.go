@@ -15,9 +15,9 @@ import (
 	"github.com/vipkv/vipkv/chaos/workload/load"
 )
 
-// The operations that a scenario needs to count.
+// The minimum numbers of operations for a scenario to pass.
 const (
-	okAtLeast    = 200 // operations in all
+	okAtLeast    = 200 // successful operations in the whole scenario
 	ackedAtLeast = 10  // acknowledged writes while a minority of the nodes was hit
 )
 
@@ -25,7 +25,8 @@ const (
 	finalWithin = 5 * time.Minute
 	// Limit for ending a fault, including its waits. It holds even if the run is cancelled.
 	mendWithin = 10 * time.Minute
-	// goOnWithin is how much longer a fault or the load lasts on a slow machine, until enough has happened.
+	// goOnWithin is the longest extension of a fault or of the load. A slow machine may need that time to show the
+	// fault's effect, or to reach the minimum numbers of operations.
 	goOnWithin = time.Minute
 )
 
@@ -41,7 +42,8 @@ type Scenario struct {
 	Pace time.Duration
 	// Name is the prefix of the scenario's tenants and keys. Required.
 	Name string
-	// Canary is the tenant name in the canary of the values (see check.CanaryValue). Required.
+	// Canary is the tenant name that is embedded in written values, so that leaks can be found (see check.CanaryValue).
+	// Required.
 	Canary string
 }
 
@@ -127,7 +129,7 @@ func (c *Cluster) hurt(ctx context.Context, s Scenario, work *load.Load, r *repo
 	f.Start, f.End = start, work.Now()
 	r.Faults = []history.Fault{f}
 	if s.Fault.Minority && during.Acked < ackedAtLeast {
-		r.Problems = append(r.Problems, fmt.Sprintf("a majority was well, but there were %v", during))
+		r.Problems = append(r.Problems, fmt.Sprintf("too few writes despite a majority: %v", during))
 	}
 	mended := time.Now()
 	time.Sleep(reportsWithin)

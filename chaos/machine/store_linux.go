@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	stallMax       = 2 * time.Minute // a frozen disk thaws by itself after this time
-	slowWrites     = 5               // a second
-	slowAtLeast    = 100 * time.Millisecond
-	exitDiskFull   = 10 // the product's exit code
-	fullWithin     = time.Minute
+	stallMax       = 2 * time.Minute        // a frozen disk thaws by itself after this time
+	slowWrites     = 5                      // writes per second of a slow disk
+	slowAtLeast    = 100 * time.Millisecond // write latency that proves a disk slow
+	exitDiskFull   = 10                     // exit code of vipkv when its disk is full
+	fullWithin     = time.Minute            // how long to wait for that exit
 	fillWriters    = 4
 	fillBytes      = 512 << 10 // size of a value
 	fillTenant     = "filler"
 	saysFull       = "the disk is nearly full" // in the log of a node that takes no new data
-	latencyName    = "vkchaos-latency"
+	latencyName    = "vkchaos-latency"         // file that the method latency writes
 	latencySamples = 3
 )
 
@@ -164,11 +164,12 @@ func full(ctx context.Context, h *hurt) error {
 		writers.Wait()
 		said := fmt.Sprintf("%d values of %d bytes written, %d refused",
 			written.Load(), fillBytes, refused.Load())
-		// If it runs on, it has given its ranges away or refused data, and so kept the rest of the space free.
+		// A node that still runs has given its ranges away or refused new data. Its log must show that it noticed the
+		// full disk.
 		if err != nil {
 			log, err := os.ReadFile(h.c.Log(h.node()))
 			noticed := err == nil && strings.Contains(string(log[before.Size():]), saysFull)
-			return noticed, fmt.Sprintf("it runs on, noticed its full disk: %v, %s", noticed, said),
+			return noticed, fmt.Sprintf("the node still runs; noticed the full disk: %v, %s", noticed, said),
 				d.Empty()
 		}
 		return code == exitDiskFull, fmt.Sprintf("it ended with code %d, %s", code, said), d.Empty()
