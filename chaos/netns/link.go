@@ -21,7 +21,7 @@ type Link struct {
 // Counters holds the counts of one direction between two hosts.
 type Counters struct {
 	Passed     uint64 // forwarded, at once or delayed; each copy counts
-	Bytes      uint64 // in forwarded packets
+	Bytes      uint64 // total size of the forwarded packets
 	Cut        uint64 // dropped because the link was cut
 	Lost       uint64 // dropped by Loss
 	Duplicated uint64

@@ -52,7 +52,7 @@ func (ns *namespace) do(f func() error) error {
 
 // Tun devices.
 const (
-	// large, so that fewer packets pass through the router, which is slower than a kernel
+	// mtu is large, so that fewer packets pass through the router, which is slower than a kernel.
 	mtu         = 9000
 	queueLength = 5000 // packets that can wait for the router
 	device      = "vkchaos0"

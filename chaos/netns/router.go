@@ -23,13 +23,13 @@ type router struct {
 	mu struct { // never held across I/O
 		sync.Mutex
 		rand     *rand.Rand
-		ports    map[Host]io.Writer
+		ports    map[Host]io.Writer // the device that delivers packets to each host
 		links    map[pair]Link
 		counters map[pair]*Counters
-		watch    []byte
+		watch    []byte // the pattern of Network.Watch
 		delayed  queue
-		waiting  int // bytes in delayed
-		seq      uint64
+		waiting  int    // total size of the delayed packets, in bytes
+		seq      uint64 // sequence number of the last delayed packet
 	}
 }
 
@@ -153,7 +153,7 @@ func (r *router) sendDue(now time.Time) time.Duration {
 			return wait
 		}
 		if to != nil {
-			_, _ = to.Write(d.packet) // as in route
+			_, _ = to.Write(d.packet) // a failed write loses the packet, as in route
 		}
 	}
 }
