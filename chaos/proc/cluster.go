@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// for a node to join or a cluster to become healthy, on a busy machine
+	// startWithin is the timeout for a node to join, or for a cluster to become healthy.
 	startWithin = 5 * time.Minute // a very slow machine needs minutes
 	stopWithin  = 2 * time.Minute // for a graceful shutdown
 	callWithin  = 2 * time.Minute // for a call of Admin or Tenant, with its retries
@@ -30,7 +30,7 @@ const (
 	// Ports are below the range that the kernel uses for outgoing connections, so that the port of a stopped node stays
 	// free.
 	portsFrom, portsTo = 12000, 30000
-	portDraws          = 1000
+	portDraws          = 1000 // random ports that FreeAddresses tries before it gives up
 )
 
 // Options of a Cluster.
@@ -51,7 +51,8 @@ type Options struct {
 	Site func(node int) (Site, error)
 }
 
-// Site is the place of a node that does not use loopback and the cluster's directory.
+// Site says where a node runs if it has a network and a disk of its own, instead of loopback and the cluster's
+// directory.
 type Site struct {
 	IP   string // address to listen on
 	Data string // data directory
@@ -72,8 +73,8 @@ type Cluster struct {
 	opts   Options
 	nodes  []*node
 	admin  *client.Client
-	known  int                       // how many nodes admin knows
-	old    []*client.Client          // all clients, for Close
+	known  int                       // number of nodes when admin was opened
+	opened []*client.Client          // all clients that Admin and Tenant opened, for Close
 	tenant map[string]*client.Client // by name
 }
 
@@ -109,7 +110,7 @@ func (c *Cluster) Close() error {
 			errs = append(errs, n.process.Kill())
 		}
 	}
-	for _, cl := range c.old {
+	for _, cl := range c.opened {
 		errs = append(errs, cl.Close())
 	}
 	return errors.Join(errs...)
@@ -317,7 +318,8 @@ func (c *Cluster) Open(ctx context.Context, credential string) (*client.Client, 
 	})
 }
 
-// openPatient is Open for callers that must not fail because the machine is slow.
+// openPatient is like Open, but the client has the long timeout callWithin, so that its calls do not fail on a slow
+// machine.
 func (c *Cluster) openPatient(ctx context.Context, credential string) (*client.Client, error) {
 	return client.Open(ctx, client.Options{
 		Endpoints: c.Endpoints(), Credential: credential, Timeout: callWithin,
@@ -402,13 +404,13 @@ func (c *Cluster) Resume(n int) error {
 // WipeData removes the data and the identity of a node that is not running, so that it can join as a new node.
 func (c *Cluster) WipeData(n int) error {
 	if c.Running(n) {
-		return fmt.Errorf("node %d runs: its data is not removed", n)
+		return fmt.Errorf("cannot remove the data of node %d while it is running", n)
 	}
 	return errors.Join(os.RemoveAll(c.DataDir(n)), os.RemoveAll(string(c.Identity(n))))
 }
 
-// Build builds the program under test at path: the release without fault points, or a variant with other arguments for
-// go build.
+// Build builds vipkv and writes the binary to path. args are further arguments for go build. Without them, the result
+// is the release build, which has no fault points.
 func Build(path string, args ...string) error {
 	args = append(append([]string{"build", "-o", path}, args...), "github.com/vipkv/vipkv/cmd/vipkv")
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {

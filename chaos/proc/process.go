@@ -18,7 +18,7 @@ const killWithin = time.Minute
 type Process struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended; code is set before
-	code int
+	code int           // exit code; -1 if a signal ended the process
 }
 
 // Start describes a process to start.
@@ -27,7 +27,7 @@ type Start struct {
 	Args   []string
 	Env    []string // added to this program's environment
 	Log    string   // file for the output, which is appended; its directory must exist
-	// Enter, when set, is called in the thread that starts the process. The thread is one of sandbox.InThread.
+	// Enter, when set, is called inside sandbox.InThread, on the thread that then starts the process.
 	Enter func() error
 }
 
@@ -52,7 +52,7 @@ func (s Start) Process() (*Process, error) {
 		return err
 	}
 	// The kernel kills the child when the thread that started it ends, so this thread waits for the child.
-	go func() { _ = sandbox.InThread(run) }() // the error is in started
+	go func() { _ = sandbox.InThread(run) }() // run sends its error to the channel started
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Binary, err)
 	}
@@ -96,7 +96,7 @@ func (p *Process) Wait(limit time.Duration) (code int, err error) {
 	case <-p.done:
 		return p.code, nil
 	case <-t.C:
-		return 0, fmt.Errorf("process %d runs on after %v", p.PID(), limit)
+		return 0, fmt.Errorf("process %d is still running after %v", p.PID(), limit)
 	}
 }
 

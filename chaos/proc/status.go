@@ -59,7 +59,7 @@ func (c *Cluster) Admin(ctx context.Context) (*client.Admin, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.old = append(c.old, fresh) // the one before it may still be in use
+		c.opened = append(c.opened, fresh) // Close closes it; the previous client may still be in use
 		c.admin, c.known = fresh, len(c.nodes)
 	}
 	return c.admin.Admin(), nil
@@ -113,8 +113,8 @@ func (c *Cluster) wait(ctx context.Context, what string, missing func(*Status) s
 	})
 }
 
-// WaitFor polls missing until it returns "", for at most limit. missing describes the state that is not reached yet. If
-// it returns an error, WaitFor returns that error at once.
+// WaitFor polls the function missing until that returns "", for at most limit. Any other string says why the wait is
+// not over. If missing returns an error, WaitFor fails at once. what names the awaited event in errors.
 func WaitFor(ctx context.Context, limit time.Duration, what string, missing func() (string, error)) error {
 	until := time.Now().Add(limit)
 	for {
@@ -184,8 +184,8 @@ func (c *Cluster) LedRanges(ctx context.Context) (ranges []*vipkvpb.RangeInfo, e
 	return ranges, err
 }
 
-// MostLeaders returns the node that leads the most ranges, not counting except. It returns the lowest one in a tie, and
-// 0 if there is none.
+// MostLeaders returns the node that leads the most ranges, ignoring the node with the number except. In a tie it
+// returns the lowest number. It returns 0 if no such node leads a range.
 func MostLeaders(ranges []*vipkvpb.RangeInfo, except int) (best int) {
 	leads := Leaders(ranges)
 	delete(leads, except)
@@ -218,7 +218,7 @@ func (c *Cluster) Tenant(ctx context.Context, name string) (*client.Client, erro
 	if err != nil {
 		return nil, err
 	}
-	c.tenant[name], c.old = cl, append(c.old, cl)
+	c.tenant[name], c.opened = cl, append(c.opened, cl)
 	return cl, nil
 }
 
@@ -243,7 +243,7 @@ func (c *Cluster) WaitCaughtUp(ctx context.Context) error {
 	return c.WaitCaughtUpWhile(ctx, func() error { return nil })
 }
 
-// WaitCaughtUpWhile is WaitCaughtUp, and ends early with the error of ok.
+// WaitCaughtUpWhile is like WaitCaughtUp, but calls ok before each poll, and fails at once if ok returns an error.
 func (c *Cluster) WaitCaughtUpWhile(ctx context.Context, ok func() error) error {
 	if err := pause(ctx, reportsWithin); err != nil {
 		return err
@@ -266,8 +266,8 @@ func (c *Cluster) WaitCaughtUpWhile(ctx context.Context, ok func() error) error 
 	})
 }
 
-// behind returns a description of a replica that has not reached the range's goal, or "". The first call for a range
-// sets the goal.
+// behind describes a replica of r that is not live or has not reached the log index goal[r.Id], or returns "". The
+// first call for a range sets that goal to the highest match index of its replicas.
 func behind(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
 	if _, seen := goal[r.Id]; !seen {
 		for _, p := range r.Replicas {
@@ -294,7 +294,7 @@ func (c *Cluster) WaitReplaced(ctx context.Context, lost int, limit time.Duratio
 			voters := 0
 			for _, p := range r.Replicas {
 				if p.StoreId == uint64(lost) {
-					return fmt.Sprintf("range %d still counts on the lost store: %s", r.Id, r.Note), nil
+					return fmt.Sprintf("range %d still has a replica on the lost store: %s", r.Id, r.Note), nil
 				}
 				if p.Role == vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER && p.Live {
 					voters++

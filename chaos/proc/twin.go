@@ -22,13 +22,13 @@ const waitsWithin = 5 * time.Second
 type Twin struct {
 	*Process
 	HTTP string // address for metrics and health
-	data string
+	data string // the copy of the data directory
 }
 
 // CopyNode copies the directories of a node that is not running, for NewTwin.
 func (c *Cluster) CopyNode(n int) error {
 	if c.Running(n) {
-		return fmt.Errorf("node %d runs: its directories are not copied", n)
+		return fmt.Errorf("cannot copy the directories of node %d while it is running", n)
 	}
 	for from, to := range map[string]string{
 		c.DataDir(n):          c.twinData(n),
@@ -68,7 +68,8 @@ func (t *Twin) Close() error {
 	return errors.Join(t.Kill(), os.RemoveAll(t.data), os.RemoveAll(string(identity.Beside(t.data))))
 }
 
-// Waits returns the node's reason for not serving, or "" if it serves. addr is its HTTP address, which t reaches.
+// Waits returns the node's reason for not serving, or "" if it serves. It requests /readyz from the node's HTTP address
+// addr, using the transport t.
 func Waits(ctx context.Context, t http.RoundTripper, addr string) (reason string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, waitsWithin)
 	defer cancel()
