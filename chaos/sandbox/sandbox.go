@@ -6,10 +6,11 @@ import (
 )
 
 const (
-	// insideEnv is "yes" in the sandbox. Outside it holds the reason why there is none.
+	// insideEnv names an environment variable. Its value is "yes" in the sandbox, and otherwise the reason why there is
+	// no sandbox.
 	insideEnv = "VKCHAOS_SANDBOX"
 	inside    = "yes"
-	// requireEnv is set where no test may be skipped.
+	// requireEnv names the environment variable that forbids skipping tests; see Required.
 	requireEnv = "CHAOS_REQUIRE"
 )
 
