@@ -71,13 +71,13 @@ func resident(pid int) (float64, error) {
 	return 0, fmt.Errorf("process %d has no VmRSS", pid)
 }
 
-// metrics returns the metrics without labels.
+// metrics fetches a node's metrics and returns those that have no labels, by name.
 func metrics(ctx context.Context, address string) (map[string]float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
 	if err != nil {
 		return nil, err
 	}
-	req.Close = true // do not keep a connection of the process open
+	req.Close = true // an idle connection would count among the node's files and goroutines
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("metrics: %w", err)

@@ -25,7 +25,7 @@ func (s *Series) Span() time.Duration {
 // for large buffers of limited size that fill slowly, such as memtables.
 type Bound struct {
 	Name     string
-	Of       func(Sample) float64
+	Of       func(Sample) float64 // selects the measurement from a sample
 	Relative float64
 	Slack    float64
 }
@@ -42,12 +42,12 @@ func Bounds() []Bound {
 	}
 }
 
-// pointsMax limits the work for a trend. With more samples, neighbours are combined.
+// pointsMax is the largest number of points whose pairs Growth compares. With more samples, neighbours are combined.
 const pointsMax = 400
 
-// Growth returns how much a measurement grew after the first third of the samples, and its median. The growth is the
-// median slope between all pairs of samples (Theil-Sen estimator), so a single burst or garbage collection does not
-// change it.
+// Growth returns how much a measurement grew after the first third of the samples, and its median in that time. The
+// growth is that time span multiplied by the median slope between all pairs of samples (Theil-Sen estimator), so a
+// single burst or garbage collection does not change it.
 func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
 	warm := s.Samples[len(s.Samples)/3:]
 	if len(warm) < 2 {
@@ -82,6 +82,7 @@ func points(samples []Sample, of func(Sample) float64) (at, values []float64) {
 	return at, values
 }
 
+// middle returns the median of v, which must not be empty.
 func middle(v []float64) float64 {
 	v = slices.Sorted(slices.Values(v))
 	return v[len(v)/2]
