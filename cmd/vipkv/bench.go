@@ -20,8 +20,8 @@ type benchOptions struct {
 	valueSize int
 	keys      int
 	streams   int
-	rate      float64 // operations that begin in a second; 0: a closed loop
-	failedMax float64 // percent
+	rate      float64 // operations started per second; 0: a closed loop
+	failedMax float64 // percentage of the operations that may fail
 }
 
 func (o *benchOptions) validate() error {

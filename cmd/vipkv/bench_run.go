@@ -18,8 +18,8 @@ import (
 
 const (
 	benchHopeless = 100 // a caller stops after so many errors without a success
-	benchLoaders  = 32
-	benchLoadSize = 200 // keys a Commit
+	benchLoaders  = 32  // concurrent commits of benchLoad
+	benchLoadSize = 200 // maximum number of keys in one of those commits
 )
 
 // benchOp is the operation that a measurement repeats.
@@ -28,12 +28,12 @@ type benchOp func(ctx context.Context, c *benchCaller) error
 // benchCaller holds the state and results of one caller. Only the caller's goroutine uses it.
 type benchCaller struct {
 	rand    *rand.Rand
-	noise   []byte
+	noise   []byte                  // random bytes from which values are copied
 	latency *hdrhistogram.Histogram // microseconds
-	begun   int64                   // with the warm-up, as in refused and errors
+	begun   int64                   // operations started; all three counts include the warm-up
 	refused int64                   // throttled, or the stream's tail was full
 	errors  int64                   // all other errors
-	first   error
+	first   error                   // the first error or refusal
 }
 
 func newBenchCaller() *benchCaller {

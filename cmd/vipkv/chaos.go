@@ -63,7 +63,8 @@ func newChaosGuard(a *app) *cobra.Command {
 	return c
 }
 
-// lateFile creates its file at the first write. The guard logs there, because its standard error ends with the run.
+// lateFile creates its file at the first write. The guard logs to such a file, because its standard error is a pipe to
+// the run's process, which may have died.
 type lateFile struct {
 	path string
 	f    *os.File

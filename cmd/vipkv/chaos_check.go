@@ -66,7 +66,7 @@ func (k *chaosCheck) run(file string) error {
 	switch o.Level {
 	case cycle.StrictSerializable, cycle.Serializable, cycle.SnapshotIsolation:
 	default:
-		return usagef("it is strict-serializable, serializable or snapshot-isolation",
+		return usagef("use strict-serializable, serializable or snapshot-isolation",
 			"unknown --level %q", k.level)
 	}
 	if k.limit <= 0 {

@@ -8,8 +8,8 @@ const examplePlan = `# A plan of vipkv chaos run. Only the driver is required.
 # soak (an hour), all (all workloads, each fault at each of its targets).
 suite: smoke
 
-# How nodes are reached. A fault is injected by the first driver that can; those that need no host
-# (transfer-leader, ping-pong, split, disconnect, hot-key) always can. vipkv chaos faults lists all.
+# How nodes are reached. A fault is injected by the first driver that supports it. Some faults
+# need no driver: transfer-leader, ping-pong, split, disconnect, hot-key. See vipkv chaos faults.
 driver:
   # Signals to processes of nodes on this host, found by the addresses that the cluster names: kill,
   # restart, pause.
@@ -19,7 +19,7 @@ driver:
   #   start: {default: "systemctl start vipkv@{{.ID}}"}
 
   # Your own commands, by the shell on this host; undo must be harmless when there is nothing to
-  # undo. Where this machine may be cut off from the nodes, let do end the fault by itself, too:
+  # undo. Where this machine may be cut off from the nodes, "do" should also end the fault:
   # (sleep {{.Seconds}}; ...) &
   # exec:
   #   faults:
@@ -69,7 +69,7 @@ faults:
 # Limits that the run must keep, besides the promises that no write is lost and no read is stale.
 budgets:
   gap.max: 10s            # longest time without an acknowledged write, on the worst range
-  # gap.kill.max: 3s      # the same, while or soon after a kill
+  # gap.kill.max: 3s      # the same, during or soon after a kill
   errors.max: 5%          # of the probes' writes
   recovery.max: 60s       # from an undo until the cluster says that it is healthy
 

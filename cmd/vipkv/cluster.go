@@ -87,7 +87,8 @@ func (p *nodePlace) find() (nodeConfig, identity.Dir, error) {
 		"no node is selected")
 }
 
-// order writes an order to the identity directory of a node, and waits until the node has executed it.
+// order leaves an instruction to create or join a cluster in the identity directory of a node, and waits until the node
+// has carried it out.
 func (a *app) order(
 	ctx context.Context, home identity.Dir, o identity.Order, wait time.Duration,
 ) error {

@@ -31,13 +31,13 @@ func newClusterRestore(a *app) *cobra.Command {
 		Short: "Create a cluster from copies of data directories", Long: clusterRestoreHelp, Args: argsBetween(1, -1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if keyfile == "" {
-				return usagef("the copies can be read with the old cluster's keyfile", "--keyfile is missing")
+				return usagef("give the keyfile of the old cluster", "--keyfile is missing")
 			}
 			var copies []node.Copy
 			for _, arg := range args {
 				i := strings.LastIndex(arg, "=")
 				if i < 1 {
-					return usagef("DIR=HOST:PORT", "%q does not say where the node will be", arg)
+					return usagef("DIR=HOST:PORT", "%q needs both a directory and an address", arg)
 				}
 				if _, _, err := net.SplitHostPort(arg[i+1:]); err != nil {
 					return usagef("DIR=HOST:PORT", "%q is not an address", arg[i+1:])

@@ -22,8 +22,9 @@ the disk. The command needs a credential of the tenant.`
 const debugLocksHelp = `Shows the keys and streams that transactions over several ranges have
 locked. A lock normally lasts for milliseconds. If it is still there after UNTIL, the node that
 committed the transaction has failed. Then the next read or write of the key or stream finishes
-or aborts the transaction, as its PRIMARY says. The command needs a credential of the tenant.
-It does not show the step lock of vipkv txn, which holds up no read or write.`
+or aborts the transaction. PRIMARY is the key or stream that records whether the transaction has
+committed. The command needs a credential of the tenant.
+It does not show locks taken by the step "lock" of vipkv txn, which block no read or write.`
 
 func newDebug(a *app) *cobra.Command {
 	return newGroup("debug", "Show versions of keys and locks of transactions",
@@ -148,7 +149,7 @@ func lockableKind(l *vipkvpb.Lockable) string {
 
 func lockableText(l *vipkvpb.Lockable) string { return lockableKind(l) + " " + quote(l.GetName()) }
 
-// instant formats a time in milliseconds since 1970; 0 is none.
+// instant formats a time given in milliseconds since 1970. It returns "-" for 0.
 func instant(ms int64) string {
 	if ms == 0 {
 		return "-"

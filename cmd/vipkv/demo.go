@@ -41,16 +41,16 @@ type demo struct {
 	a    *app
 	dir  demoDir
 	plan demoPlan
-	// plaintext is the result of resolvePlaintext.
+	// plaintext is true if the nodes serve clients without TLS.
 	plaintext bool
-	restart   time.Duration // 0: never
-	set       []string
-	exe       string
+	restart   time.Duration // delay before a node that has ended is restarted; 0: no restart
+	set       []string      // the values of --set, passed on to every node
+	exe       string        // path of this program
 
 	mu struct {
 		sync.Mutex
 		pids  []int // by node; 0: not running
-		ready bool
+		ready bool  // true once announce has printed the cluster's addresses
 	}
 }
 
@@ -143,7 +143,7 @@ func (d *demo) run(ctx context.Context) error {
 	g.Go(func() error {
 		err := d.bringUp(groupCtx, start)
 		if err == nil || ctx.Err() != nil {
-			<-groupCtx.Done() // wait: the return of this function must not end the group
+			<-groupCtx.Done() // keep the demo running, even if all nodes have ended
 			return nil
 		}
 		return err
@@ -284,7 +284,7 @@ func notLive(s *vipkvpb.StatusResponse, nodes int) string {
 	return ""
 }
 
-// tick shows why the cluster is not ready, and waits for demoPoll. After the time until, it returns an error.
+// tick shows why the cluster is not ready, and sleeps for demoPoll. It returns an error if the deadline has passed.
 func (d *demo) tick(ctx context.Context, until time.Time, missing string) error {
 	if time.Now().After(until) {
 		return failf(exitUnavailable, "see the nodes' logs, such as "+d.dir.log(1), "the cluster is not ready after %v: %s",

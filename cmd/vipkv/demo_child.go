@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	demoStopWithin   = 15 * time.Second // then SIGKILL
+	demoStopWithin   = 15 * time.Second // time from SIGTERM to SIGKILL
 	demoRestartAfter = 2 * time.Second
 )
 
@@ -21,7 +21,7 @@ type demoEvent struct {
 	Event string `json:"event"` // started, restarted, exited
 	Node  int    `json:"node"`
 	PID   int    `json:"pid"`
-	Code  int    `json:"code,omitempty"` // of exited; -1: by a signal
+	Code  int    `json:"code,omitempty"` // exit code, for "exited"; -1: ended by a signal
 }
 
 // demoChild runs the process of one node and restarts it.
@@ -30,7 +30,7 @@ type demoChild struct {
 	exe     string
 	args    []string
 	log     string
-	restart time.Duration // pause before it is started again; 0: it is not
+	restart time.Duration // delay before a restart; 0: no restart
 	report  func(demoEvent)
 }
 
@@ -73,7 +73,7 @@ func (c *demoChild) once(ctx context.Context, event string) (code int, err error
 	cmd := exec.CommandContext(ctx, c.exe, c.args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = childAttributes()
-	cmd.Env = append([]string{demoMemory}, os.Environ()...) // the last one wins
+	cmd.Env = append([]string{demoMemory}, os.Environ()...) // the user's GOMEMLIMIT, if set, wins
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = demoStopWithin
 	if err := cmd.Start(); err != nil {

@@ -16,7 +16,7 @@ type demoReady struct {
 	Tenant          string   `json:"tenant"`
 	Credential      string   `json:"credential"`
 	AdminCredential string   `json:"admin_credential"`
-	CA              string   `json:"ca,omitempty"` // file; none with --plaintext
+	CA              string   `json:"ca,omitempty"` // certificate's path; empty with --plaintext
 	PIDs            []int    `json:"pids"`
 	Data            []string `json:"data"`
 }
@@ -82,7 +82,7 @@ func (d *demo) event(e demoEvent) {
 		if e.Event == "exited" && d.restart > 0 {
 			return // "restarted" follows
 		}
-		// If the reader of the output is gone, the cluster goes on.
+		// Ignore the error: the cluster keeps running even if standard output is closed.
 		_ = d.a.printJSON(e)
 		return
 	}

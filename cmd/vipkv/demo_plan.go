@@ -95,7 +95,7 @@ func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
 	return args
 }
 
-// invite lets a node join the nodes before it, unless it already belongs to the cluster.
+// invite prepares node guest to join the cluster through the nodes with lower numbers, unless it is a member already.
 func (p demoPlan) invite(dir demoDir, guest int) error {
 	if guest == 1 {
 		return nil

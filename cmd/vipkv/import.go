@@ -84,7 +84,7 @@ func newImport(a *app) *cobra.Command {
 // importFailed adds the number of appended messages to an error. Its exit code and hint stay.
 func importFailed(s importSummary, err error) error {
 	code, hint := explain(err)
-	if hint == "" && code != exitUsage { // a repetition does not repair a malformed file
+	if hint == "" && code != exitUsage { // running the import again would not fix a usage error
 		hint = "run the import again: it continues where it stopped"
 	}
 	if errors.Is(err, context.Canceled) {

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-const importLineMax = 2 << 20 // bytes of a line
+const importLineMax = 2 << 20 // maximum length of a line, in bytes
 
 // importMessage is one line of the file.
 type importMessage struct {

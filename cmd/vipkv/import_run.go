@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	importMemory = 64 << 20 // bytes of messages between the reader and the cluster
+	importMemory = 64 << 20 // maximum bytes of messages that are read but not yet appended
 	importQueue  = 256      // messages per worker; the reader waits when the queue is full
 )
 
@@ -22,13 +22,13 @@ const (
 type importer struct {
 	cl       *client.Client // with the admin credential
 	keys     *credentials
-	batch    int
-	parallel int
+	batch    int // maximum number of records in one Append
+	parallel int // number of workers
 
-	memory *semaphore.Weighted
-	done   atomic.Uint64 // messages appended or found, for the progress bar
+	memory *semaphore.Weighted // enforces importMemory
+	done   atomic.Uint64       // messages appended or found, for the progress bar
 
-	tenants map[string]*client.Client // only the reader uses it
+	tenants map[string]*client.Client // by name; used only by the goroutine that reads the file
 }
 
 // importJob is a message for a worker, with the client of its tenant.
@@ -119,7 +119,7 @@ type importWorker struct {
 	im      *importer
 	jobs    chan importJob
 	streams map[string]*importStream
-	held    int64                  // bytes of importer.memory
+	held    int64                  // bytes of importer.memory that the next flush releases
 	open    map[*importStream]bool // streams with pending messages
 }
 

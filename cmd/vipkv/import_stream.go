@@ -13,29 +13,30 @@ import (
 // The bounds of one Append.
 const (
 	importBatchBytes = 256 << 10
-	resyncsMax       = 5 // for one batch
+	resyncsMax       = 5 // attempts to append one batch after conflicts or unknown outcomes
 )
 
-// importStream imports one conversation. Position p of the file is record p of the stream. Records that the stream
-// has already are compared with the file at both ends and not appended again. The rest is appended on condition that
-// the stream has not changed. Only one worker uses an importStream.
+// importStream imports one conversation. Message number p of the conversation (its position) becomes record p of the
+// stream. Records that the stream has already are not appended again; the first and the last of them are compared with
+// the file by client id. The other messages are appended on condition that the stream has not changed. Only one worker
+// uses an importStream.
 type importStream struct {
 	tenant string
 	name   string
 	cl     *client.Client
 	batch  int // records per Append
 
-	opened    bool
+	opened    bool              // true once the stream's head has been read
 	position  uint64            // messages of the file seen so far
 	last      uint64            // number of the stream's last known record
 	clientIDs map[uint64]string // client ids of some records in the stream, by position
-	lastID    string            // client id at position
+	lastID    string            // client id of the last message seen in the file
 
 	pending      []importMessage // messages from position last+1 on
 	pendingBytes int
 
-	appended   uint64
-	duplicates uint64
+	appended   uint64 // messages that this import has appended
+	duplicates uint64 // messages that the stream already had
 }
 
 // add processes the next message of the file. It appends the pending messages when a batch is full.
@@ -125,7 +126,8 @@ func (s *importStream) flush(ctx context.Context) error {
 		"line %d: conversation %q of tenant %q: the outcome stayed unknown", s.pending[0].line, s.name, s.tenant)
 }
 
-// sync reads the stream's last number, and the client ids at both ends of its new part.
+// sync updates s.last from the stream's head. It also reads the client ids of the first record after the old s.last,
+// and of the stream's last record.
 func (s *importStream) sync(ctx context.Context) error {
 	h, err := s.cl.Head(ctx, s.name)
 	if err != nil {
@@ -172,8 +174,8 @@ func (s *importStream) check(position uint64, clientID string) error {
 	return nil
 }
 
-// dropExisting compares the pending messages that the stream has now with its records, and removes them. ours is true
-// if this import may have appended them.
+// dropExisting removes the pending messages that sync has found in the stream, after comparing the known client ids.
+// from is the value of s.last before that sync. ours is true if this import may have appended the messages.
 func (s *importStream) dropExisting(from uint64, ours bool) error {
 	for i, m := range s.pending {
 		if p := from + uint64(i) + 1; p <= s.last {
@@ -188,8 +190,8 @@ func (s *importStream) dropExisting(from uint64, ours bool) error {
 	return nil
 }
 
-// removePending removes the pending messages up to number to, and counts them as appended if ours, and else as
-// duplicates.
+// removePending advances s.last to the given record number and removes the pending messages up to there. It counts them
+// as appended if ours is true, and as duplicates otherwise.
 func (s *importStream) removePending(to uint64, ours bool) {
 	n := min(to-s.last, uint64(len(s.pending)))
 	if ours {

@@ -21,7 +21,8 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 			}
 			by, err := strconv.ParseInt(args[1], 10, 64)
 			if err != nil {
-				return usagef("it has at most 19 digits", "%q is not a whole number", args[1])
+				return usagef("NUMBER must fit in a signed 64-bit integer",
+					"%q is not a whole number", args[1])
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-const commitFileMax = 16 << 20 // bytes: base64 of 4 MiB, and names
+const commitFileMax = 16 << 20 // bytes; enough for 4 MiB of data in base64, plus the JSON syntax
 
 const commitHelp = `Changes keys and appends to streams atomically, if all conditions hold. FILE
 (or - for standard input) has a JSON document such as:
@@ -26,8 +26,9 @@ const commitHelp = `Changes keys and appends to streams atomically, if all condi
    "appends":    [{"stream": "s", "records": [{"body": "hello", "client_id": "m1"}]}]}
 
 A condition requires that the key has this version; version 0 means that the key does not exist.
-A mutation with "ttl_ms" expires after that time. One with "add": N or "set_max": N in the place
-of a value changes a whole number. An append may have "expect_last_seq".
+A mutation with "ttl_ms" expires after that time. Instead of "value", a mutation may have
+"add": N, which adds N to a whole number, or "set_max": N, which raises it to at least N. An
+append with "expect_last_seq" requires that the stream's last record has this number.
 To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
 "body_encoding" with the value "base64". Unknown fields are errors.`
 
@@ -124,7 +125,7 @@ func parseCommit(b []byte) (client.Transaction, error) {
 		}
 		if n := cmp.Or(x.Add, x.SetMax); n != nil {
 			if x.Value != nil || x.Delete || x.TTLMillis != 0 || x.Add != nil && x.SetMax != nil {
-				return t, fmt.Errorf(`mutation %d: "add" or "set_max" goes only with a key`, i)
+				return t, fmt.Errorf(`mutation %d: "add" or "set_max" allows no other field than the key`, i)
 			}
 			t.Numbers = append(t.Numbers, client.NumberChange{Key: key, N: *n, SetMax: x.Add == nil})
 			continue
@@ -152,7 +153,7 @@ func parseCommit(b []byte) (client.Transaction, error) {
 		t.Appends = append(t.Appends, add)
 	}
 	if len(t.Conditions)+len(file.Mutations)+len(t.Appends) == 0 {
-		return t, fmt.Errorf("no conditions and no mutations")
+		return t, fmt.Errorf("no conditions, mutations or appends")
 	}
 	return t, nil
 }
@@ -175,7 +176,7 @@ func (a *app) printCommit(w client.Written, appends []client.Append) error {
 	return errors.Join(a.printWritten(w), a.printAppended(w, appends))
 }
 
-// printAppended prints the numbers that the records of a transaction have got.
+// printAppended prints the sequence numbers assigned to the records that a transaction appended.
 func (a *app) printAppended(w client.Written, appends []client.Append) (err error) {
 	for i := 0; i < len(w.Appended) && err == nil; i++ {
 		err = a.printf("stream %s: %s\n", quote([]byte(appends[i].Stream)), appendedText(w.Appended[i]))

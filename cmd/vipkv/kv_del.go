@@ -34,8 +34,9 @@ func newDel(a *app, enc *codec) *cobra.Command {
 }
 
 const delRangeHelp = `Deletes all keys with a prefix, or from --start to before --end. Keys that are
-written meanwhile stay. The keys go in steps, so after an error some may have been deleted: run
-the command again. To delete all or none, use the step delete-prefix of vipkv txn.`
+written while the command runs are kept. The command deletes in batches, so after an error only
+some keys may be deleted: run it again. To delete atomically, use the step delete-prefix of
+vipkv txn.`
 
 func newDelRange(a *app, enc *codec) *cobra.Command {
 	var prefix, start, end string
@@ -43,7 +44,8 @@ func newDelRange(a *app, enc *codec) *cobra.Command {
 	c := &cobra.Command{
 		Use: "del-range", Short: "Delete a span of keys", Long: delRangeHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			// An empty variable in a script must not widen the span.
+			// Require both bounds, or --all, so that an unset variable in a shell script cannot delete more keys than
+			// intended.
 			if all == (prefix+start+end != "") || (start == "") != (end == "") {
 				return usagef("", "give --prefix, or both --start and --end, or --all")
 			}
@@ -59,7 +61,7 @@ func newDelRange(a *app, enc *codec) *cobra.Command {
 			d, err := cl.DeleteRange(c.Context(), span.Start, span.End, client.DeleteRangeOptions{})
 			if err != nil && !bytes.Equal(d.Next, span.Start) {
 				return failf(exitAmbiguous, "run the command again to delete the rest",
-					"the keys before %s are deleted, then: %w", quote(d.Next), err)
+					"the keys before %s are deleted, but deleting the rest failed: %w", quote(d.Next), err)
 			}
 			if err != nil {
 				return err

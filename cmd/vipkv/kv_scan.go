@@ -41,7 +41,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 					break
 				}
 				rows = append(rows, []string{quote(item.Key), strconv.FormatUint(item.Version, 10), quote(item.Value)})
-				if len(rows) > 1000 { // bounds the memory: one table for a thousand rows
+				if len(rows) > 1000 { // print 1000 rows at a time, to bound memory
 					if err := a.table(rows); err != nil {
 						return err
 					}
@@ -63,7 +63,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 
 func scanBounds(o *client.ScanOptions, enc *codec, prefix, start, end string) error {
 	if prefix != "" && (start != "" || end != "") {
-		return usagef("", "--prefix does not go with --start and --end")
+		return usagef("", "--prefix cannot be combined with --start or --end")
 	}
 	if o.Limit < 0 {
 		return usagef("0 means all", "--limit is negative")

@@ -23,8 +23,8 @@ func (a *app) printJSON(v any) error {
 // object is a JSON object under construction.
 type object map[string]any
 
-// bytes adds binary data as the field name: as text if it is valid UTF-8, and else as base64, with the field
-// name_encoding.
+// bytes stores b in the field with the given name. Valid UTF-8 is stored as text. Other data is stored in base64, and a
+// second field, name+"_encoding", is set to "base64".
 func (o object) bytes(name string, b []byte) object {
 	if utf8.Valid(b) {
 		o[name] = string(b)
@@ -100,7 +100,7 @@ func (a *app) printf(format string, args ...any) error {
 	return err
 }
 
-// size shows a number of bytes.
+// size formats a number of bytes with a binary unit, such as "1.5 MiB".
 func size(n uint64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d B", n)
@@ -127,7 +127,8 @@ func (c codec) decode(what, arg string) ([]byte, error) {
 	return b, nil
 }
 
-// value is decode, except that "-" reads at most limit bytes from standard input.
+// value is like decode, but for the argument "-" it returns standard input, undecoded. Input longer than limit is an
+// error.
 func (c codec) value(a *app, arg string, limit int64) ([]byte, error) {
 	if arg != "-" {
 		return c.decode("value", arg)

@@ -98,7 +98,7 @@ func bound(key []byte, open string, names map[proto.TenantID]string) string {
 	if len(key) == 0 {
 		return "(" + open + ")"
 	}
-	border := len(key) == len(keys.TenantPrefix(0)) // between two tenants
+	border := len(key) == len(keys.TenantPrefix(0)) // a bare tenant prefix: the start of a tenant
 	if border {
 		key = append(bytes.Clone(key), byte(keys.SpacePlain))
 	}
@@ -127,8 +127,8 @@ func leaderName(store uint64) string {
 	return fmt.Sprintf("s%d", store)
 }
 
-// replicaList lists the stores of the replicas: one that is not a voter in brackets, a dead one with an exclamation
-// mark.
+// replicaList lists the stores of the replicas. Non-voters are in parentheses, and replicas that are not live are
+// followed by an exclamation mark.
 func replicaList(replicas []*vipkvpb.ReplicaInfo) string {
 	sorted := slices.SortedFunc(slices.Values(replicas), func(a, b *vipkvpb.ReplicaInfo) int {
 		return int(a.StoreId) - int(b.StoreId)

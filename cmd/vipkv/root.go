@@ -51,6 +51,7 @@ func run(ctx context.Context, a *app, args []string) int {
 	return report(a.err, err, json)
 }
 
+// optionsEnd returns the index of the argument "--", which ends the flags, or len(args) if there is none.
 func optionsEnd(args []string) int {
 	if i := slices.Index(args, "--"); i >= 0 {
 		return i
@@ -163,7 +164,7 @@ func (a *app) resolvePlaintext() (bool, error) {
 	}
 	on, err := strconv.ParseBool(value)
 	if err != nil {
-		return false, usagef("true or false", "VIPKV_PLAINTEXT: have %q", value)
+		return false, usagef("true or false", "VIPKV_PLAINTEXT: invalid value %q", value)
 	}
 	return on, nil
 }

@@ -30,7 +30,8 @@ type nodeConfig struct {
 	AdvertisePeer string `yaml:"advertise-peer"`
 	AdvertiseHTTP string `yaml:"advertise-http"`
 
-	// How a node that belongs to no cluster gets one. If neither Init nor Join is set, it waits for an order.
+	// The next fields say how a new node becomes part of a cluster. If neither Init nor Join is set, the node waits for
+	// vipkv cluster init or vipkv node join.
 	Init      bool     `yaml:"-"`          // make a cluster; only a flag, because it is for one start
 	Join      []string `yaml:"join"`       // join a cluster: peer addresses of some of its nodes
 	JoinToken string   `yaml:"join-token"` // with join; @FILE reads a file
@@ -57,7 +58,7 @@ Without these flags, the node waits until you run vipkv cluster init or vipkv no
 machine. --init has no effect on a node that has already belonged to a cluster, not even if its
 data disk is not mounted.
 
-All flags can also be given in a YAML file (--config), with the flags' names as keys. There,
+All flags but --init can also be given in a YAML file (--config), with their names as keys. There,
 --join is a list, and --locality and --set are maps. A flag on the command line overrides the
 file. An unknown key is an error.
 

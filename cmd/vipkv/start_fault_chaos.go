@@ -32,7 +32,7 @@ import (
 //	                   name=POINT                                      the point (package fault/point); required
 //	                   hit=N                                           at its N-th hit; default 1
 //	                   arm=FILE
-//	VIPKV_FAULT_CLOCK  the wall clock has the error that this file contains, such as "-20m" or "26280h"; without
+//	VIPKV_FAULT_CLOCK  the wall clock is off by the duration in this file, such as "-20m" or "26280h"; without
 //	                   the file it is right. Replace the file atomically: it is read each time.
 //	VIPKV_MUTANT       the name of a seeded bug to activate (package chaos/mutants)
 func injectFaults(cfg *node.Config) error {
@@ -57,8 +57,8 @@ func injectFaults(cfg *node.Config) error {
 	return nil
 }
 
-// wrongClock returns a clock with an error that is read from the file at each call. If the content is invalid, an
-// error is logged and the clock returns 0, which means that the time is not known.
+// wrongClock returns a clock that is off by the duration in file, which it reads at each call. If the content is
+// invalid, the clock logs an error and returns 0, which means that the time is not known.
 func wrongClock(file string, log *slog.Logger) func() int64 {
 	return func() int64 {
 		text, err := os.ReadFile(file)
@@ -70,7 +70,7 @@ func wrongClock(file string, log *slog.Logger) func() int64 {
 			ahead, err = time.ParseDuration(strings.TrimSpace(string(text)))
 		}
 		if err != nil {
-			log.Error("VIPKV_FAULT_CLOCK names no good file", "error", err)
+			log.Error("cannot read a duration from the file in VIPKV_FAULT_CLOCK", "error", err)
 			return 0
 		}
 		return time.Now().Add(ahead).UnixMilli()

@@ -13,10 +13,10 @@ import (
 
 // runNode runs a node until ctx ends, and then returns nil, or until the node fails.
 func runNode(ctx context.Context, c nodeConfig) error {
-	// A panic then ends the process by SIGABRT, not with the exit code of a usage error, and systemd starts the
-	// node again.
+	// Make a panic end the process by SIGABRT, so that systemd restarts the node. Go's default, exit code 2, would look
+	// like a usage error.
 	debug.SetTraceback("crash")
-	unix.Umask(0o077) // keys and the names of streams lie on the disk in clear
+	unix.Umask(0o077) // tenants' key names and stream names are stored unencrypted
 	token, err := secretArgument(c.JoinToken)
 	if err != nil {
 		return err

@@ -26,7 +26,8 @@ func newAppend(a *app) *cobra.Command {
 				bodies = []string{"-"}
 			}
 			if len(clientIDs) > 0 && len(clientIDs) != len(bodies) {
-				return usagef("give it once a record", "%d --client-id for %d records", len(clientIDs), len(bodies))
+				return usagef("give --client-id once for each record",
+					"%d --client-id for %d records", len(clientIDs), len(bodies))
 			}
 			records := make([]client.Record, len(bodies))
 			for i, b := range bodies {

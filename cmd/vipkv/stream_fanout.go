@@ -8,9 +8,9 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-const fanOutHelp = `Appends one record to each of up to 10,000 streams. BODY - is read from standard
-input. Each append succeeds or fails by itself, and the output has the outcome of each. The exit
-code is 0 only if all have succeeded.
+const fanOutHelp = `Appends one record to each of up to 10,000 streams. If BODY is "-", it is
+read from standard input. Each append succeeds or fails independently, and the output has the
+outcome of each. The exit code is 0 only if all have succeeded.
 
 With --client-id, the command can be repeated within 10 minutes: streams that have the record do
 not get it again.
@@ -48,7 +48,8 @@ func newFanOut(a *app) *cobra.Command {
 	return c
 }
 
-// fanOutBytesMax is the limit of a request. The command checks it, so that it does not encode gigabytes in vain.
+// fanOutBytesMax is the maximum size of a request. The command checks it first, so that it does not encode gigabytes
+// that the cluster would refuse.
 const fanOutBytesMax = 4 << 20
 
 func (a *app) printOutcomes(names []string, outcomes []client.AppendOutcome) error {

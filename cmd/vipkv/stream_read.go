@@ -16,7 +16,7 @@ func newRead(a *app) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			f := c.Flags()
 			if f.Changed("last") && (f.Changed("after") || f.Changed("before") || f.Changed("reverse")) {
-				return usagef("", "--last does not go with --after, --before and --reverse")
+				return usagef("", "--last cannot be combined with --after, --before or --reverse")
 			}
 			if last < 0 || limit < 0 || (f.Changed("last") && last == 0) {
 				return usagef("", "--last and --limit must be positive")

@@ -10,8 +10,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// newCredentials makes the group of commands about credentials: those of a tenant, which its first argument names, or
-// the administrators'.
+// newCredentials makes the group of commands that manage credentials. If admin is true, they manage admin credentials;
+// otherwise they manage those of the tenant named by their first argument.
 func newCredentials(a *app, admin bool) *cobra.Command {
 	c := credentialCommands{app: a, admin: admin, name: "NAME "}
 	short := "Create, list and revoke a tenant's credentials"
@@ -23,8 +23,8 @@ func newCredentials(a *app, admin bool) *cobra.Command {
 
 type credentialCommands struct {
 	*app
-	admin bool
-	name  string // of the argument that names the tenant, as usage shows it
+	admin bool   // true: admin credentials; false: those of a tenant
+	name  string // placeholder for the tenant in usage lines; empty for admin credentials
 }
 
 // args requires the tenant's name, unless the commands are for administrators, and n more arguments.

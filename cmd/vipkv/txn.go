@@ -14,10 +14,10 @@ import (
 )
 
 const txnHelp = `Runs the steps as one transaction: all of its writes take effect, or none.
-If another client changes what the steps have read, they run again. Each argument is a step;
-- reads the steps from standard input, one a line.
+If another client changes data that the steps have read, the steps run again. Each argument is
+a step. With the single argument "-", the steps are read from standard input, one per line.
 
-  get KEY              print the value of a key; if it does not exist, nothing is written
+  get KEY              print the value of a key; if it does not exist, the transaction fails
   scan PREFIX          print all keys that begin with PREFIX
   put KEY VALUE        the value is the rest of the line
   add KEY NUMBER       add to a value that is a whole number; a missing key counts as 0
@@ -46,10 +46,10 @@ type txnStep struct {
 	verb  string
 	key   []byte
 	value string
-	by    int64 // of an add
+	by    int64 // the number to add, for the verb "add"
 }
 
-// errAborted ends a transaction with the step abort.
+// errAborted is returned by the step "abort", so that the transaction does not commit.
 var errAborted = errors.New("aborted")
 
 func newTxn(a *app) *cobra.Command {
@@ -134,7 +134,7 @@ func parseStep(line string) (s txnStep, err error) {
 	switch s.verb {
 	case "abort":
 		if hasKey {
-			err = errors.New("abort stands alone")
+			err = errors.New("abort takes no arguments")
 		}
 	case "get", "delete", "delete-prefix", "scan", "lock":
 		if !hasKey || hasValue {
@@ -156,7 +156,7 @@ func parseStep(line string) (s txnStep, err error) {
 	return s, err
 }
 
-// runSteps returns what the steps have read.
+// runSteps runs the steps in tx, and returns the items that the steps "get" and "scan" have read.
 func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []client.Item, err error) {
 	for _, s := range steps {
 		switch s.verb {
