@@ -38,6 +38,7 @@ func Calls(t *Tree) []Offence {
 	return out
 }
 
+// selectors reports the uses of bannedCalls in a file.
 func selectors(t *Tree, s *source) []Offence {
 	var out []Offence
 	names := importNames(s.file)
@@ -90,7 +91,7 @@ func panics(t *Tree, s *source, f *ast.FuncDecl) []Offence {
 			return true
 		}
 		if id, ok := call.Fun.(*ast.Ident); ok && id.Name == "panic" && !asserts(call) {
-			what := "panic: a bug is asserted by invariant.Broken, all else is an error"
+			what := "panic: use invariant.Broken for a bug, and return an error for anything else"
 			out = append(out, Offence{t.at(s, call.Pos()), what})
 		}
 		return true
@@ -201,6 +202,8 @@ func Tests(t *Tree) []Offence {
 	return out
 }
 
+// testCall returns what is wrong with a call in a test, or "". names is the result of importNames, and discards that of
+// rapidFunctions.
 func testCall(s *source, names map[string]string, discards []ast.Node, call *ast.CallExpr) string {
 	sel, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
@@ -226,7 +229,8 @@ func testCall(s *source, names map[string]string, discards []ast.Node, call *ast
 	return ""
 }
 
-// rapidFunctions returns the functions with a *rapid.T parameter. There, Skip only discards one draw.
+// rapidFunctions returns the functions with a *rapid.T parameter. There, Skip discards only one generated input, not
+// the test.
 func rapidFunctions(f *ast.File) []ast.Node {
 	var out []ast.Node
 	ast.Inspect(f, func(n ast.Node) bool {

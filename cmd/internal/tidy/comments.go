@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// PackageComments checks that each package has a comment that go doc shows, and that the packages in documented have a
-// doc.go that answers all questions.
+// PackageComments checks that each package has a comment that go doc shows. The packages that documented() lists also
+// need a doc.go that answers each of questions().
 func PackageComments(t *Tree) []Offence {
 	var out []Offence
 	for _, folder := range t.folders() {

@@ -1,6 +1,6 @@
 // Package tidy contains the rules for this repository as tables, and the test that applies them. The rules cover
-// imports between packages, PURE packages, the sizes of files, functions and lines, banned calls and their
-// replacements, package comments, and forbidden text.
+// imports between packages, PURE packages (those without I/O, clocks or goroutines), the sizes of files, functions and
+// lines, banned calls and their replacements, package comments, and forbidden text.
 //
 // It does not check style: gofmt, vet and staticcheck do. It only parses the sources and builds nothing.
 //

@@ -21,7 +21,7 @@ const (
 func Documents(t *Tree) []Offence {
 	out := append(links(t), adrNumbers(t)...)
 	if n := bytes.Count(t.texts["docs/architecture.md"], []byte("\n")); n >= architectureLines {
-		what := fmt.Sprintf("%d lines; it stays below %d", n, architectureLines)
+		what := fmt.Sprintf("%d lines; it must stay below %d", n, architectureLines)
 		out = append(out, Offence{"docs/architecture.md", what})
 	}
 	for _, mod := range append(direct(t.texts["go.mod"]), tools(t.texts["tools/go.mod"])...) {
@@ -55,7 +55,7 @@ func adrNumbers(t *Tree) []Offence {
 	return out
 }
 
-// links reports relative links in Markdown files without a target.
+// links reports the relative links in Markdown files whose target does not exist.
 func links(t *Tree) []Offence {
 	var out []Offence
 	link := regexp.MustCompile(`\]\(([^)#:]+)\)`)

@@ -96,7 +96,7 @@ func noGoroutines(t *Tree, s *source) []Offence {
 	return out
 }
 
-// SameCores checks that the product and the simulator both include the state machines in cores.
+// SameCores checks that the product and the simulator both import, directly or not, every package that cores() lists.
 func SameCores(t *Tree) []Offence {
 	imports := map[string][]string{}
 	tests := map[string][]string{}

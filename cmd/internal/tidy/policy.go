@@ -4,7 +4,8 @@ import "regexp"
 
 const module = "github.com/vipkv/vipkv"
 
-// floor is a top folder with its height. A package may import packages in its own top folder and on lower floors.
+// floor is a top-level folder and its layer in the architecture (height). A package may import packages in its own
+// top-level folder and in those of a lower height.
 type floor struct {
 	path   string
 	height int
@@ -98,8 +99,8 @@ const (
 	functionLines = 70
 	lineColumns   = 100 // of code; comment lines may have up to lineHard
 	lineHard      = 120
-	interfaceMax  = 7
-	exportedMax   = 60
+	interfaceMax  = 7  // methods of an interface
+	exportedMax   = 60 // exported top-level names of a package
 	parameterMax  = 5
 )
 
@@ -110,10 +111,10 @@ func tableFiles() []string {
 
 // banned is a call, or a whole package, that code outside tests must not use.
 type banned struct {
-	pkg     string // import path
-	name    string // regular expression for the function's name
-	except  []string
-	instead string
+	pkg     string   // import path
+	name    string   // regular expression for the function's name
+	except  []string // folders and files that may use it anyway
+	instead string   // the replacement, for the message
 }
 
 func bannedCalls() []banned {
@@ -132,7 +133,7 @@ func bannedCalls() []banned {
 // assertions matches the functions that may panic. A panic reports a bug, never an ordinary error.
 func assertions() *regexp.Regexp { return regexp.MustCompile(`^(invariant|must|Must)`) }
 
-// panicFolders may panic anywhere, because they contain the test harness.
+// panicFolders lists the folders whose code may panic anywhere, because they contain the test harness.
 func panicFolders() []string { return []string{"chaos"} }
 
 // panicsAllowed lists the other functions that may panic, with the reason.

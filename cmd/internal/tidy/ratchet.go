@@ -9,7 +9,8 @@ import (
 
 const ratchetHeader = "# Sizes over their limit: kind, place, number. A number may only shrink.\n"
 
-// ParseRatchet parses the table of known sizes.
+// ParseRatchet parses ratchet.tsv, the table of sizes that may exceed their limit but must not grow. The keys of the
+// result are kind and place, separated by a tab.
 func ParseRatchet(text string) (map[string]int, error) {
 	rows := map[string]int{}
 	for i, line := range strings.Split(text, "\n") {

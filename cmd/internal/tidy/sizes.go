@@ -12,11 +12,11 @@ import (
 
 // Size is a size that exceeds its limit.
 type Size struct {
-	Kind  string // file, function, lines, interface, exported, parameters
+	Kind  string // file, function, lines, columns, interface, exported or parameters
 	Where string // a name that stays valid when lines move: file, file:function or folder
 	Now   int    // the measured size
 	Limit int
-	Hard  int // 0: none
+	Hard  int // limit that not even a row in ratchet.tsv lifts; 0: none
 }
 
 func (s Size) key() string { return s.Kind + "\t" + s.Where }

@@ -68,7 +68,7 @@ func Load(root string) (*Tree, error) {
 			}
 			return nil
 		}
-		if !d.Type().IsRegular() || rel == ".git" { // in a linked work tree it is a file
+		if !d.Type().IsRegular() || rel == ".git" { // in a linked work tree, .git is a file
 			return nil
 		}
 		text, err := os.ReadFile(name)
