@@ -1,9 +1,10 @@
-// Package encryption seals values into envelopes and manages the keys: root key, KEK, DEK and subkey. Each tenant has a
-// key domain of its own.
+// Package encryption seals values into envelopes and manages the keys: a root key wraps key-encryption keys (KEK), a
+// KEK wraps data encryption keys (DEK), and subkeys derived from a DEK encrypt the values. To seal is to encrypt and
+// authenticate; to open is the reverse. Each tenant has its own set of keys, called its domain.
 //
-// Package txn/mvcc seals every value here before it is proposed, and there is no way to store a value without that.
-// Keys, stream names, timestamps and sizes are not encrypted. The replay of a complete older record (same key, expiry
-// and start timestamp) and the rollback of a whole store are not detected.
+// Package txn/mvcc seals every value here before it is proposed, and there is no way to store a value unsealed. Keys,
+// stream names, timestamps and sizes are not encrypted. The replay of a complete older record (same key, expiry and
+// start timestamp) and the rollback of a whole store are not detected.
 //
 // The life of one value. (1) Keyring.Domain returns the tenant's Domain: from its cache, or by loading the tenant's
 // wrapped keys and calling Unlock, which asks the KeyService to unwrap the KEK and opens the DEKs with it. (2) On the

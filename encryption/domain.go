@@ -22,9 +22,10 @@ const subkeyInfo = "vipkv/envelope/v1"
 
 // DEK is an unwrapped data encryption key.
 type DEK struct {
-	ID     uint32 // not 0
-	Key    []byte // KeyLength bytes
-	Active bool   // may seal; of several active keys the last one does
+	ID  uint32 // not 0
+	Key []byte // KeyLength bytes
+	// Active is true if the key may seal new values. If NewDomain gets several active keys, it uses the last one.
+	Active bool
 }
 
 // Options of a Domain. The zero value is valid. Domains of one process should share a Codec.
@@ -88,7 +89,8 @@ type Domain struct {
 	}
 }
 
-// secrets is separate from Domain, so that a cleanup can clear it after the Domain was collected.
+// secrets holds the DEKs by id. It is separate from Domain, so that a cleanup can clear it after the Domain was
+// collected.
 type secrets struct{ keys map[uint32]*[KeyLength]byte }
 
 func (s *secrets) wipe() {
@@ -161,7 +163,7 @@ func (d *Domain) ID() uint64 { return d.id }
 // ActiveDEK returns the id of the data key that seals.
 func (d *Domain) ActiveDEK() uint32 { return d.active.Load() }
 
-// activate makes another of the domain's data keys seal.
+// activate selects the data key that seals new values from now on.
 func (d *Domain) activate(dek uint32) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -269,8 +271,8 @@ func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
 	return &subkey{id: id, aead: aead}, nil
 }
 
-// keepLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small: scanning
-// it costs little compared with the derivation before.
+// keepLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small: scanning it
+// costs little compared with deriving a subkey.
 func (d *Domain) keepLocked(k *subkey) {
 	for len(d.mu.open) >= d.opts.OpenSubkeys {
 		var oldest *subkey

@@ -20,7 +20,7 @@ const (
 	tagLength    = 16
 )
 
-// Overhead is how many bytes an envelope is longer than the (compressed) value in it.
+// Overhead is the number of bytes that an envelope adds to the (compressed) value in it.
 const Overhead = headerLength + nonceLength + tagLength
 
 const aadLabel = "VIPKVENC1"

@@ -25,8 +25,8 @@ var (
 	ErrBadBlob = errors.New("the wrapped key does not open")
 )
 
-// IntegrityError means that an envelope was changed, or was made for another place. It matches ErrIntegrity and
-// *rpcerr.IntegrityError. It is never retried or hidden, except when UnknownDEK is true.
+// IntegrityError means that an envelope was changed, or was sealed for another domain or with another Meta. It matches
+// ErrIntegrity and *rpcerr.IntegrityError. It is never retried or hidden, except when UnknownDEK is true.
 type IntegrityError struct {
 	Domain uint64
 	DEK    uint32 // the id in the header; 0 without a valid header

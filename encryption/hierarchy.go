@@ -71,20 +71,20 @@ func Rewrap(
 		}
 		kek, err := unwrapKEK(ctx, ks, tk.DomainId, w)
 		if err != nil {
-			return nil, fmt.Errorf("wrap the keys of domain %016x anew: %w", tk.DomainId, err)
+			return nil, fmt.Errorf("rewrap the keys of domain %016x: %w", tk.DomainId, err)
 		}
 		blob, version, err := ks.Wrap(ctx, root, kek, kekContext(tk.DomainId, w.Id))
 		clear(kek)
 		if err != nil {
-			return nil, fmt.Errorf("wrap the keys of domain %016x anew: %w", tk.DomainId, err)
+			return nil, fmt.Errorf("rewrap the keys of domain %016x: %w", tk.DomainId, err)
 		}
 		out.Keks[i].RootVersion, out.Keks[i].Wrapped = version, blob
 	}
 	return out, nil
 }
 
-// RotateDEK returns a copy of tk with a new DEK, which is the active one. The older DEKs only open from then on.
-// Store the copy before using it: other nodes learn of the new DEK when they load the keys again.
+// RotateDEK returns a copy of tk with a new DEK, which is the active one. From then on, the older DEKs are used only to
+// open existing values. Store the copy before using it: other nodes learn of the new DEK when they load the keys again.
 func RotateDEK(
 	ctx context.Context, ks KeyService, tk *internalpb.TenantKeys, now time.Time,
 ) (*internalpb.TenantKeys, error) {
@@ -264,7 +264,8 @@ func SystemDomain(k *Keyfile, o Options) (*Domain, error) {
 	return d, nil
 }
 
-// UseRootKey makes the system's domain seal with the DEK of the root key id from now on. The other DEKs only open.
+// UseRootKey makes the system's domain seal with the DEK of the root key id from now on. The other DEKs are used only
+// to open existing values.
 func UseRootKey(system *Domain, id string) error {
 	number, err := keyNumber(id)
 	if err != nil {

@@ -45,7 +45,8 @@ type keyfileJSON struct {
 	Version int              `json:"version"`
 	Keys    []keyfileKeyJSON `json:"keys"`
 	Active  string           `json:"active"`
-	// Pepper is set when the root key from which it was derived is removed.
+	// Pepper is the result of Keyfile.Pepper. RemoveRootKey stores it here, because the root key from which it was
+	// derived may be the one that is removed.
 	Pepper []byte `json:"pepper,omitempty"`
 }
 
@@ -97,7 +98,7 @@ func encodeKeyfile(file keyfileJSON) ([]byte, error) {
 }
 
 // AddRootKey adds a new root key to a keyfile and keeps the old ones. The cluster can make it the active one when all
-// nodes have it. It must run as the owner of the file.
+// nodes have it. The process must run as the owner of the file.
 func AddRootKey(path string) (RootKey, error) {
 	k, err := editKeyfile(path, func(file *keyfileJSON, k *Keyfile) error {
 		last := uint32(0)

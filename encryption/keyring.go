@@ -18,7 +18,8 @@ import (
 
 const (
 	// While old keys may still be used, the pause after a failed load is this many times Retry.
-	graceFactor    = 10
+	graceFactor = 10
+	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
 )
 
@@ -27,7 +28,7 @@ type KeyringConfig struct {
 	// Load reads a tenant's wrapped keys. Callers get a *rpcerr.TenantStateError as it is; every other error means that
 	// the keys are unreachable for now. Required.
 	Load func(ctx context.Context, tenant proto.TenantID) (*internalpb.TenantKeys, error)
-	// Service unwraps them. Required.
+	// Service unwraps the keys that Load returns. Required.
 	Service KeyService
 	// System is the domain of tenant 0. Required.
 	System *Domain
@@ -81,9 +82,10 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 
 // Keyring caches the Domains of tenants. Safe for concurrent use.
 type Keyring struct {
-	cfg     KeyringConfig
-	flight  singleflight.Group
-	refresh chan proto.TenantID // when full, the tenant's next call tries again
+	cfg    KeyringConfig
+	flight singleflight.Group
+	// refresh queues tenants for a background load by Run. If the queue is full, the tenant's next call tries again.
+	refresh chan proto.TenantID
 
 	mu struct { // never held across Load or the key service (I6)
 		sync.Mutex
@@ -184,8 +186,8 @@ func (k *Keyring) Close() {
 	}
 }
 
-// cached returns the result from the entry. wait means that the keys must be loaded; d is then the domain to use if
-// that fails, or nil.
+// cached returns the tenant's cached domain, or the error of its last load. wait means that the keys must be loaded; d
+// is then the domain to use if that fails, or nil.
 func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, wait bool) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()

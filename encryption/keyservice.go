@@ -19,9 +19,9 @@ const (
 	KeyMissing           // the service does not have it
 )
 
-// KeyService wraps KEKs with root keys that never leave it. Every error matches ErrUnreachable, ErrDenied or
-// ErrBadBlob, or is the context's. A wrapped key is bound to its encryption context ec: Unwrap needs the same one.
-// ref names a root key of the service; empty means the default.
+// KeyService wraps KEKs with root keys that never leave the service. Every error matches ErrUnreachable, ErrDenied or
+// ErrBadBlob, or is the context's. A wrapped key is bound to its encryption context ec: Unwrap needs the same one. ref
+// names a root key of the service; empty means the default.
 type KeyService interface {
 	// Name returns the value for WrappedKek.service, such as "keyfile".
 	Name() string

@@ -37,7 +37,7 @@ func ReadPrivate(path string) (content []byte, err error) {
 		return nil, errors.New("it is not a regular file")
 	}
 	if perm := st.Mode & 0o777; perm&0o077 != 0 {
-		return nil, fmt.Errorf("other users than its owner have access (mode %04o); run: chmod 600 %s",
+		return nil, fmt.Errorf("users other than its owner have access (mode %04o); run: chmod 600 %s",
 			perm, path)
 	}
 	if uid := os.Geteuid(); int(st.Uid) != uid && st.Uid != 0 {
