@@ -46,7 +46,8 @@ type Member struct {
 	Cluster [16]byte
 	Node    proto.NodeID
 	Store   proto.StoreID
-	// Issue counts the node's member certificates. A later certificate makes the earlier ones invalid.
+	// Issue is the sequence number of the node's member certificate, from 1. A certificate with a higher number makes
+	// the earlier ones invalid.
 	Issue uint64
 }
 
@@ -150,9 +151,9 @@ func (a *Authority) SignMember(publicKey []byte, m Member) (der []byte, err erro
 	return a.sign(t, publicKey)
 }
 
-// SignServer signs a certificate for a node's client port, for host names and IP addresses. now is the cluster's
-// time. It sets only the certificate's end. A start at now would lock out clients with correct clocks while the
-// cluster's time is ahead.
+// SignServer signs a certificate for a node's client port, for host names and IP addresses. now is the cluster's time.
+// It determines only the expiry. A certificate that is valid only from now would lock out clients with correct clocks
+// while the cluster's time is ahead.
 func (a *Authority) SignServer(
 	publicKey []byte, names []string, now time.Time,
 ) (der []byte, err error) {
@@ -240,7 +241,7 @@ func ParseKey(der []byte) (*ecdsa.PrivateKey, error) {
 	}
 	k, ok := key.(*ecdsa.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("a key of type %T", key)
+		return nil, fmt.Errorf("the key has type %T, want ECDSA", key)
 	}
 	return k, nil
 }
