@@ -1,6 +1,8 @@
 // Package identity stores a node's identity on its machine, outside of the data directory: the private key and the
 // member certificate by which other nodes recognise it, the generation of its data directory, and an operator's order
-// for it. A copy of the data directory contains none of this, so a node started on a copy reaches no other node.
+// for it. The generation is a counter that a running node raises in both directories, so that an old copy of the data
+// is recognised. An order tells the node to make or join a cluster. A copy of the data directory contains none of this,
+// so a node started on a copy reaches no other node.
 //
 // Files of the directory, all readable only by the owner:
 //
@@ -120,7 +122,7 @@ func (d Dir) Confirm() error {
 // AdminCredential returns the file to which a node writes the admin credential after `vipkv cluster init`.
 func (d Dir) AdminCredential() string { return d.file("admin.credential") }
 
-// Generation returns the number that was last written, or 0.
+// Generation returns the generation that SetGeneration last wrote, or 0.
 func (d Dir) Generation() (uint64, error) {
 	b, err := encryption.ReadPrivate(d.file(generationFile))
 	if errors.Is(err, os.ErrNotExist) {
@@ -136,7 +138,8 @@ func (d Dir) Generation() (uint64, error) {
 	return n, nil
 }
 
-// SetGeneration writes the number. The data directory must already have it durably (I3).
+// SetGeneration records the generation of the data directory. The caller must first write the same number durably to
+// the data directory (I3).
 func (d Dir) SetGeneration(n uint64) error {
 	return d.write(generationFile, strconv.AppendUint(nil, n, 10))
 }
