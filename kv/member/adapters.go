@@ -31,8 +31,8 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation,
 	return at, nil
 }
 
-// timestamps implements txn.Oracle. The batcher lets requests share round trips, so a node whose own oracle serves does
-// not need it.
+// timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which
+// combines requests into shared calls to the node whose oracle serves.
 type timestamps struct {
 	own     tso.Fetch
 	batcher *tso.Batcher
@@ -55,13 +55,13 @@ type systemRange struct {
 	term     uint64 // the only term in which the methods succeed; 0: any
 }
 
-// in returns the access to the system range in this term alone.
+// in returns a copy of s whose methods succeed only while this node leads the system range in the given term.
 func (s systemRange) in(term uint64) systemRange {
 	s.term = term
 	return s
 }
 
-// execute carries out a request. A write takes place at a given timestamp, unless that is 0.
+// execute carries out a request. If at is not 0, a write uses it as its timestamp instead of asking the oracle.
 func (s systemRange) execute(
 	ctx context.Context, request gproto.Message, at proto.Timestamp,
 ) (*mvcc.Response, error) {

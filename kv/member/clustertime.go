@@ -13,6 +13,7 @@ import (
 // clusterTime estimates the cluster's time: the time in the timestamp oracle's last answer plus the time since then
 // by a monotonic clock.
 type clusterTime struct {
+	// wallMs reads the wall clock and evenMs a monotonic clock, both in milliseconds.
 	wallMs, evenMs func() int64
 
 	mu struct {
@@ -22,8 +23,9 @@ type clusterTime struct {
 	}
 }
 
-// heard stores the time in an answer. A provisional time does not replace a certain one: it comes from a new oracle,
-// which will get the certain time from this node's next heartbeat.
+// heard records the cluster's time from a heartbeat response. A time is provisional while it may still jump, and
+// certain afterwards (see tso.Oracle.Time). A provisional time does not replace a certain one: it comes from a new
+// oracle, which will get the certain time from this node's next heartbeat.
 func (t *clusterTime) heard(resp *internalpb.HeartbeatResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

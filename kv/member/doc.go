@@ -15,9 +15,9 @@
 //     placementServer of the node that leads the system range.
 //  4. The executor evaluates the command and proposes the result through replication, its view of the raftstore.
 //
-// Beside that, each member sends heartbeats and carries out the steps in the answers (reporter), pings the others
-// (links), and removes garbage (collector). The one that leads the system range runs the timestamp oracle and the
-// placement driver (placementServer).
+// In addition, each member sends heartbeats and carries out the scheduling steps in the answers (reporter), pings the
+// others (links), and removes garbage (collector). The member that leads the system range runs the timestamp oracle and
+// the placement driver (placementServer).
 //
 // Invariants:
 //

@@ -15,7 +15,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// stepsMax bounds the scheduling steps that a node carries out at a time. The driver sends the others again.
+// stepsMax bounds the scheduling steps that a node carries out at a time. The driver resends steps that were dropped
+// because of this limit.
 const stepsMax = 16
 
 // reporter sends heartbeats to the placement driver and carries out the scheduling steps in the answers.
@@ -47,7 +48,7 @@ type reporter struct {
 	running map[proto.RangeID]bool
 	heard   bool                      // the driver has answered at least one heartbeat
 	last    int64                     // time of the driver's last answer, if heard
-	failure error                     // of the newest heartbeat; nil: it succeeded
+	failure error                     // the error of the newest heartbeat, or nil
 	health  *internalpb.ClusterHealth // from the driver's last answer
 }
 
@@ -163,9 +164,9 @@ const slowDiskFor = 30 * time.Second
 
 // slowDisk remembers when the disk was last slower than those of a quorum.
 type slowDisk struct {
-	count uint64
-	at    int64 // ms
-	is    bool
+	count uint64 // the store's total of slow ticks at the last call of lately
+	at    int64  // when count last changed, in milliseconds of the monotonic clock
+	is    bool   // the result of the last call of lately
 }
 
 // lately takes the number of slow ticks so far, and reports whether the last one was less than slowDiskFor ago.
@@ -208,9 +209,9 @@ func (r *reporter) beginLocked(id proto.RangeID, f func()) {
 // allRanges is the key in running of a step that concerns all ranges of this store.
 const allRanges proto.RangeID = 0
 
-// leaveDisk transfers the leadership of all ranges in the background, because the disk is slow. A range without overdue
-// entries would stay until its next writes are overdue too, or until the driver moves it. The system range is often
-// among them, and all writes need its timestamps.
+// leaveDisk transfers the leadership of all ranges in the background, because the disk is slow. Without this, the store
+// would keep leading an idle range until the disk delays a write of that range too, or until the driver moves the
+// leader. The system range is often idle, and all writes need its timestamps.
 func (r *reporter) leaveDisk(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -45,9 +45,10 @@ type links struct {
 type link struct {
 	Place
 	state linkState
-	// reaches has the ids of the nodes that the other node reaches, by its last answer; ascending.
+	// reaches has the ids of the nodes that the other node can reach according to its last ping response, in ascending
+	// order.
 	reaches []uint64
-	// unreached is true after two pings in a row without an answer, until the next answer. The log has reported it.
+	// unreached is true after two pings in a row without an answer, until the next answer. Each change is logged.
 	unreached bool
 }
 

@@ -46,17 +46,17 @@ type Config struct {
 	Jitter func(d time.Duration) time.Duration
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
-	// SealerFor is as in txn.Config.
+	// SealerFor returns the sealer that encrypts and decrypts a tenant's values.
 	SealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
-	// Oracle and Placement configure the timestamp oracle and the placement driver. Assemble sets their fields with
-	// functions and ids.
+	// Oracle and Placement configure the timestamp oracle and the placement driver. Assemble fills in their callbacks
+	// and ids.
 	Oracle    tso.Config
 	Placement placement.Config
-	// History is as in txn.Config. 0: the default there.
+	// History is how long past versions stay readable. 0 selects the default of txn.Config.
 	History time.Duration
-	// EvaluationsMax is as in txn.Config. 0: the default there.
+	// EvaluationsMax bounds the concurrent evaluations of one tenant; see txn.Config. 0 selects the default there.
 	EvaluationsMax int
-	// NewestBytes is as in txn.Config. 0: the default there.
+	// NewestBytes bounds the cache of the newest versions of keys. 0 selects the default of txn.Config.
 	NewestBytes int64
 	// HeartbeatInterval is the time between two heartbeats. A replica without a leader for OrphanTicks asks the
 	// placement driver whether it was removed.
@@ -67,9 +67,9 @@ type Config struct {
 	// timestamps that writes need. get reads a plain key of the system tenant, or returns nil if the key does not
 	// exist.
 	Elected func(ctx context.Context, get func(context.Context, string) ([]byte, error)) error
-	// SignServer signs the certificate that another node shows to its clients, valid from now on. It reads the
-	// certificate authority by get, which is as for Elected. In a simulation SignServer is nil, since no node asks for
-	// a certificate.
+	// SignServer signs the certificate that another node shows to its clients. The certificate's lifetime counts from
+	// now. SignServer reads the certificate authority with get, which works as described for Elected. In a simulation
+	// SignServer is nil, since no node asks for a certificate.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
 	// Fetch, if set, wraps the calls to the timestamp oracle.
@@ -104,9 +104,9 @@ type StoreInfo struct {
 	engine.Identity
 	// Boot is the number of the store's starts.
 	Boot uint64
-	// Issue is the issue number of the node's certificate.
+	// Issue is the sequence number of the node's member certificate (see authority.Member).
 	Issue uint64
-	// Process returns the running process. Nil: the process counts no generations.
+	// Process describes the running process. If it is nil, heartbeats carry neither a boot id nor a generation.
 	Process func() peering.Process
 }
 
@@ -120,7 +120,8 @@ func (s StoreInfo) report() *internalpb.StoreInfo {
 	return r
 }
 
-// Open returns a member that is not assembled: it can join a cluster and allocate range ids.
+// Open returns a member without a store. Until Assemble is called, it can only call the placement driver, for example
+// to join a cluster and allocate range ids.
 func Open(cfg Config) (*Member, error) {
 	p, err := OpenPeers(cfg.Engine)
 	if err != nil {
@@ -164,7 +165,8 @@ func (m *Member) ServerCertificate(
 	return resp.GetChain(), err
 }
 
-// Assemble creates the parts on top of a store. It starts nothing.
+// Assemble creates the executor, router, transaction coordinator, oracle, placement driver and background workers for a
+// store. It starts nothing.
 func (m *Member) Assemble(
 	calls *raftstore.Calls, store StoreInfo, self *internalpb.NodeInfo,
 ) (err error) {

@@ -26,9 +26,10 @@ type Peers struct {
 
 	saving sync.Mutex // serialises writes of the book; taken before mu
 
-	mu     sync.Mutex
-	book   *internalpb.AddressBook
-	nodes  map[uint64]*internalpb.NodeInfo
+	mu    sync.Mutex
+	book  *internalpb.AddressBook
+	nodes map[uint64]*internalpb.NodeInfo
+	// stores maps each store id to the id of its node.
 	stores map[proto.StoreID]uint64
 	states map[uint64]*internalpb.MemberState // by node id
 }
@@ -136,7 +137,7 @@ func WriteBook(e engine.Engine, book *internalpb.AddressBook) error {
 	var b storage.Batch
 	b.Set(peersKey(), v)
 	if err := e.Commit(&b, false); err != nil {
-		return fmt.Errorf("keep the address book: %w", err)
+		return fmt.Errorf("save the address book: %w", err)
 	}
 	return nil
 }
@@ -165,7 +166,8 @@ func (p *Peers) Learn(id proto.NodeID, n *internalpb.NodeInfo) error {
 	return p.save()
 }
 
-// newestLocked merges the driver's member states with the known ones. Numbers never decrease, and a removal stays.
+// newestLocked merges the driver's member states with the known ones. A member's certificate number and generation
+// never decrease, and a removed member stays removed.
 func (p *Peers) newestLocked(members []*internalpb.MemberState) (out []*internalpb.MemberState) {
 	for _, m := range members {
 		known := p.states[m.NodeId]
@@ -214,7 +216,7 @@ func (p *Peers) Others(self proto.NodeID) (out []Place) {
 	return out
 }
 
-// addresses returns the peer addresses of all known nodes, by node id.
+// addresses returns the peer addresses of all known nodes, sorted by node id.
 func (p *Peers) addresses() (out []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -231,7 +233,7 @@ func (p *Peers) addresses() (out []string) {
 	return out
 }
 
-// known returns the nodes of the address book, by node id.
+// known returns the nodes of the address book, sorted by node id.
 func (p *Peers) known() []*internalpb.NodeInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()

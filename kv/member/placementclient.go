@@ -29,7 +29,7 @@ type placementClient struct {
 	seeds []string         // from --join
 	wait  wait.Scheduler
 
-	tries wait.Attempts[string] // to other nodes, by their addresses
+	tries wait.Attempts[string] // calls in flight to other nodes, by peer address
 	last  atomic.Value          // string: peer address of the node that answered last; empty: unknown
 }
 
@@ -60,7 +60,8 @@ func (c *placementClient) call(
 			}
 			last = err
 			if rpcerr.RetryOf(err) == rpcerr.Later {
-				starting = addr // another node could only name this one, or be lost
+				// Stop here: any other node would redirect to addr, or might not answer at all.
+				starting = addr
 				break
 			}
 		}
@@ -92,7 +93,8 @@ func (c *placementClient) try(ctx context.Context, addr string,
 	err = rpcerr.Decode(err)
 	var nl *rpcerr.NotLeaderError
 	if errors.As(err, &nl) && nl.LeaderStore != 0 {
-		hint = nl.LeaderEndpoint // a peer address too, for while the address book is empty
+		// LeaderEndpoint is a peer address here. It is used if the address book does not have the leader.
+		hint = nl.LeaderEndpoint
 		if n := c.peers.nodeOf(proto.StoreID(nl.LeaderStore)); n != nil {
 			hint = n.PeerAddress
 		}
@@ -103,8 +105,8 @@ func (c *placementClient) try(ctx context.Context, addr string,
 	return hint, err
 }
 
-// heard records that the placement driver runs on another node now. It ends the calls to other nodes, which may be
-// stopped or cut off.
+// heard records that the placement driver now runs at the peer address addr. It cancels the calls in flight to all
+// other nodes, which may be stopped or cut off.
 func (c *placementClient) heard(addr string) {
 	if addr == "" {
 		return
@@ -115,7 +117,7 @@ func (c *placementClient) heard(addr string) {
 
 // candidates yields the addresses to try: the node that answered last, this node, all known nodes, the seeds.
 func (c *placementClient) candidates(yield func(addr string) bool) {
-	seen := map[string]bool{"": true, c.addr: c.self == nil} // no driver here: not this node
+	seen := map[string]bool{"": true, c.addr: c.self == nil} // skip self if it has no driver
 	each := func(addrs ...string) bool {
 		for _, a := range addrs {
 			if !seen[a] && !yield(a) {

@@ -22,8 +22,9 @@ import (
 	"github.com/vipkv/vipkv/raftstore"
 )
 
-// activationRetry is the pause after a failed activation, activationTimeout bounds one activation, and
-// leadershipEvery is the time between two checks of leadership while it changes, and settledEvery otherwise.
+// activationRetry is the pause after a failed activation, activationTimeout bounds one activation. leadershipEvery is
+// the time between two checks of leadership while a task has yet to start or stop; settledEvery is the time between
+// checks otherwise.
 const (
 	activationRetry   = 500 * time.Millisecond
 	activationTimeout = 10 * time.Second
@@ -201,7 +202,7 @@ func (s *placementServer) certify(
 	return certificate, signer.Certificate(), err
 }
 
-// attest refuses a heartbeat in another node's name. In a relayed heartbeat, it removes the node's certificate issue,
+// attest refuses a heartbeat in another node's name. In a relayed heartbeat, it removes the node's certificate number,
 // process and addresses: other nodes refuse a node whose certificate or process is not the newest reported one, so only
 // the node itself may report them, on a direct connection.
 func attest(ctx context.Context, req *internalpb.HeartbeatRequest) error {

@@ -41,8 +41,8 @@ func encodeCommand(cmd *mvcc.Command) (*internalpb.ExecuteRequest, error) {
 	}, nil
 }
 
-// decodeCommand checks a message from another node. A node with a newer version may send a command that this one does
-// not know.
+// decodeCommand decodes and validates a command from another node. A node with a newer version may send a command that
+// this one does not know.
 func decodeCommand(req *internalpb.ExecuteRequest) (*mvcc.Command, error) {
 	message, err := decodeMessage(req.Type, req.Message)
 	if err != nil {
