@@ -39,7 +39,9 @@ type clientAuthority struct {
 // signing is the authority that currently signs the nodes' certificates for clients.
 type signing struct {
 	*authority.Authority
-	before  [][]byte // see ClientAuthorityRecord
+	// before holds two certificates after a replacement: the previous authority's endorsement of this one, and the
+	// previous authority's own. End clears it.
+	before  [][]byte
 	created time.Time
 	version uint64 // of its record; 0: no record exists, and the cluster's own authority signs
 }
@@ -47,8 +49,8 @@ type signing struct {
 // chain returns the certificates that a node sends after its own.
 func (s signing) chain() [][]byte { return append([][]byte{s.Certificate()}, s.before...) }
 
-// fingerprints returns the fingerprints of the authority and of the previous one. old is "" if the previous one has
-// ended.
+// fingerprints returns the fingerprints of the authority and of the previous one. old is "" if there is no previous
+// authority, or End has retired it.
 func (s signing) fingerprints() (fingerprint, old string, err error) {
 	now, err := x509.ParseCertificate(s.Certificate())
 	if err != nil || len(s.before) == 0 {

@@ -93,7 +93,7 @@ func (c *connections) close() {
 	clear(c.open)
 }
 
-// ask connects for a single question, and closes the connection.
+// ask connects to a node, performs only the handshake (a probe or a check-in), and closes the connection.
 func (c *connections) ask(
 	ctx context.Context, to member.Place, purpose internalpb.Purpose,
 ) (peering.Peer, error) {
@@ -101,7 +101,7 @@ func (c *connections) ask(
 	if err != nil {
 		return peering.Peer{}, err
 	}
-	defer func() { _ = raw.Close() }() // the answer is there, or the error
+	defer func() { _ = raw.Close() }() // the result of the handshake is already known
 	_, other, err := c.shaker.Call(ctx, raw, to.Node, purpose)
 	return other, err
 }

@@ -27,8 +27,8 @@
 //	I6. After this node becomes leader of the system range, it reads which root key is active before it returns a
 //	    timestamp (elected). So no record is sealed with an old root key after the Resealer has passed it.
 //
-// Goroutines: those of serve's group end with it. The doors and the HTTP server start before the group, and end when
-// Run returns. No lock is held across a call or I/O.
+// Goroutines: those of serve's group end with it. The listeners (see door) and the HTTP server start before the group,
+// and end when Run returns. No lock is held across a call or I/O.
 //
 // How to test it: `go test ./kv/node` runs clusters in one process on real files; chaos/proc runs real processes.
 //

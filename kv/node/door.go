@@ -13,19 +13,20 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 )
 
-// door is a listener for a server that starts later. A node listens on its ports first, and may then wait long until
-// it belongs to a cluster. Until open is called, the door passes connections to greet, which closes them by default. A
-// connection is a stranger's until its caller has authenticated. When there are too many, strangers' are closed first.
+// door is a listener for a server that starts later. A node listens on its ports first, and may then wait long until it
+// belongs to a cluster. Until open is called, the door passes connections to greet, which closes them by default. The
+// door also limits the number of connections. A connection that has not authenticated yet is called a stranger. At the
+// limit, a stranger is closed to make room for a new connection.
 type door struct {
 	net.Listener
-	most  int           // connections at a time; see admit
+	most  int           // maximum number of open connections; see admit
 	conns chan accepted // unbuffered
 	greet atomic.Pointer[func(net.Conn)]
 
 	mu struct {
 		sync.Mutex
-		count     int
-		strangers map[string][]*guest // by address; the oldest first
+		count     int                 // open connections, including strangers
+		strangers map[string][]*guest // unauthenticated, by remote address, oldest first
 	}
 
 	once   sync.Once
@@ -80,15 +81,15 @@ func (d *door) run() {
 	}
 }
 
-// admit counts a connection until it is closed. When the door is full, admit closes a stranger's connection for the new
-// one: the oldest from the address with the most strangers. So a flood from some addresses does not keep out callers
-// from others. If there is no stranger, admit closes the new connection and returns nil.
+// admit counts a connection until it is closed. When the door is full, admit closes an unauthenticated connection to
+// make room: the oldest from the address with the most strangers. So a flood from some addresses does not keep out
+// callers from others. If there is no stranger, admit closes the new connection and returns nil.
 func (d *door) admit(c net.Conn) net.Conn {
 	n := &guest{Conn: c, door: d, address: admission.AddressOf(c.RemoteAddr())}
 	d.mu.Lock()
 	var leaves *guest
 	if d.mu.count >= d.most {
-		if leaves = d.leavesFirstLocked(); leaves == nil {
+		if leaves = d.evictionVictimLocked(); leaves == nil {
 			d.mu.Unlock()
 			_ = c.Close() // nothing was sent on it
 			return nil
@@ -103,8 +104,8 @@ func (d *door) admit(c net.Conn) net.Conn {
 	return n
 }
 
-// leavesFirstLocked returns the stranger's connection to close for a new one, or nil if there is none.
-func (d *door) leavesFirstLocked() *guest {
+// evictionVictimLocked returns the unauthenticated connection that admit should evict, or nil if there is none.
+func (d *door) evictionVictimLocked() *guest {
 	var most []*guest
 	for _, of := range d.mu.strangers {
 		if len(of) > len(most) {
@@ -117,7 +118,7 @@ func (d *door) leavesFirstLocked() *guest {
 	return most[0]
 }
 
-// guest is an open connection of a door. It is a stranger's until Keep is called.
+// guest is an open connection of a door. It counts as unauthenticated until Keep is called.
 type guest struct {
 	net.Conn
 	door    *door
@@ -151,7 +152,8 @@ func (g *guest) Close() error {
 	return g.Conn.Close()
 }
 
-// connectionsMax returns how many connections a port may hold: the store needs files too, and ends when it gets none.
+// connectionsMax returns how many connections a port may hold: a quarter of the process's file descriptors. The store
+// needs descriptors too, and fails if it cannot open a file.
 func connectionsMax() int {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {

@@ -17,8 +17,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// probeTimeout bounds the probe whether a store's known process still answers. A slower process counts as gone. If it
-// comes back, the gate refuses it.
+// probeTimeout bounds the check of whether a store's admitted process still answers. A process that answers later
+// counts as gone. If it comes back, the gate refuses it.
 const probeTimeout = time.Second
 
 // checkInTimeout bounds how long a starting node waits for members that do not answer, since none may answer after a
@@ -84,7 +84,8 @@ func (g *gate) standing(member authority.Member, p peering.Process) error {
 			"join as a new node", member.Node)
 	}
 	if member.Issue < state.GetIssue() {
-		return peering.Refuse("node %d was given a newer certificate, which ended this one", member.Node)
+		return peering.Refuse("node %d was given a newer certificate, so this one is invalid",
+			member.Node)
 	}
 	// A process writes its boot id and its generation to the data directory before it reports them. If they are
 	// missing here, the directory is a copy that was made earlier.

@@ -14,8 +14,9 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// generationEvery is the time between two increases of the data directory's generation. A copy that is older than
-// that is recognised.
+// generationEvery is the time between two increases of the data directory's generation. The generation is a counter
+// kept in both the data directory and the identity directory. It reveals that the data was replaced by a copy, if the
+// copy is older than this interval.
 const generationEvery = 10 * time.Second
 
 // The store's local records of the generation and of the processes that ran on the directory (peering.Process).

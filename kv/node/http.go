@@ -18,7 +18,8 @@ func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { answer(w, nil) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answer(w, ready()) })
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, MaxHeaderBytes: 16 << 10}
-	// The door ends an address's oldest connection first, so a request is safest on a new one.
+	// At its limit the door evicts the oldest connections first, so a reused connection could be closed during a
+	// request.
 	s.SetKeepAlivesEnabled(false)
 	return s
 }
@@ -33,8 +34,9 @@ func answer(w http.ResponseWriter, err error) {
 	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
 }
 
-// httpConnectionsMax bounds the connections to the HTTP port: each takes a file, and the store needs files too. All are
-// strangers' to its door, so a new one is always let in.
+// httpConnectionsMax bounds the connections to the HTTP port: each takes a file descriptor, and the store needs
+// descriptors too. HTTP connections never authenticate, so at the limit a new connection always evicts an old one (see
+// door.admit).
 const httpConnectionsMax = 128
 
 // startHTTP serves metrics and health from the start, so that operators see why a node waits. The returned function
@@ -62,7 +64,7 @@ func (n *Node) ready() error {
 		return errors.New(*why)
 	}
 	if !n.serving.Load() {
-		return errors.New("the node starts")
+		return errors.New("the node is starting")
 	}
 	if !n.cfg.Plaintext && n.certificate.shown() == nil {
 		return errors.New("the node has no certificate for clients yet")

@@ -43,7 +43,7 @@ func writeRootKey(e engine.Engine, fingerprint string) error {
 	var b storage.Batch
 	b.Set(keys.Store("keyfile"), []byte(fingerprint))
 	if err := e.Commit(&b, true); err != nil {
-		return fmt.Errorf("remember the root key: %w", err)
+		return fmt.Errorf("save the root key's fingerprint: %w", err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ type Node struct {
 	engine                engine.Engine // see openEngine
 	fatal                 chan error    // capacity 1: the first error that ends the node
 
-	home       identity.Dir
+	home       identity.Dir // the identity directory
 	serving    atomic.Bool
 	waiting    atomic.Pointer[string] // why the node waits; nil: it does not
 	id         *peering.Identity      // set by settle
@@ -107,7 +107,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer n.startHTTP()()
 	if err := n.identify(ctx); err != nil {
-		if ctx.Err() != nil { // stopped while it waited to become a member
+		if ctx.Err() != nil {
 			return nil // stopped while it waited for the cluster
 		}
 		return err
@@ -331,7 +331,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	return nil
 }
 
-// active fails unless the tenant may be served. The keyring returns no keys of any other tenant.
+// active fails unless the tenant may be served. The keyring returns an error for a tenant that is suspended or deleted.
 func (n *Node) active(ctx context.Context, t proto.TenantID) error {
 	_, err := n.keyring.Domain(ctx, t)
 	return err
@@ -349,7 +349,7 @@ func (n *Node) serve(stop context.Context) error {
 			if err := f(ctx); err != nil && ctx.Err() == nil {
 				return err
 			}
-			return nil // errors after the end are consequences of it
+			return nil // errors after ctx has ended are caused by the shutdown
 		})
 	}
 	run(n.transport.Run)
@@ -391,7 +391,7 @@ func (n *Node) serve(stop context.Context) error {
 		n.retire(ctx)
 		n.services.Drain()
 		stopServer(clientS)
-		n.handOver(ctx) // ranges that came back meanwhile
+		n.handOver(ctx) // this node may have become a leader again meanwhile
 		return nil
 	})
 	n.log.Info("node serves", "node", uint64(n.id.Member.Node), "client", n.clientL.Addr().String(),
@@ -403,7 +403,7 @@ func (n *Node) serve(stop context.Context) error {
 }
 
 // writeAdminCredential makes an admin credential if its file does not exist: in a new cluster, or after the file was
-// lost. That is no risk, because starting a node takes the keyfile, which is worth more.
+// lost. This grants no new access: starting a node requires the keyfile, which already decrypts all data.
 func (n *Node) writeAdminCredential(ctx context.Context) error {
 	path := n.cfg.AdminCredentialOut
 	order, err := n.home.Order()

@@ -44,7 +44,7 @@ type opened struct {
 	id    engine.Identity // in the old cluster
 	// into is the id of the new cluster if an earlier restoration of these copies was interrupted; otherwise zero.
 	into  [16]byte
-	boots uint64
+	boots uint64 // how often the store has been started
 	issue uint64 // number of the node's newest certificate in the old cluster
 }
 
@@ -56,8 +56,9 @@ const restoringRecord = "restoring"
 // authority, the credentials and the tenants' data stay. Each node gets a new identity directory beside its data
 // directory.
 //
-// Restore refuses copies without a quorum of some range, and copies of different moments as far as their address
-// books show it, before it changes anything. Another call with the same copies completes an interrupted restoration.
+// Before it changes anything, Restore checks the copies. It fails if they lack a quorum of some range, or if their
+// address books show that a node kept running after its copy was made. Another call with the same copies completes an
+// interrupted restoration.
 func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 	k, err := encryption.LoadKeyfile(keyfile)
 	if err != nil {
@@ -187,7 +188,8 @@ func sameCluster(stores []*opened) error {
 	}
 	for i, o := range stores {
 		if o.id.ClusterID != stores[0].id.ClusterID {
-			return fmt.Errorf("%s and %s are of different clusters", stores[0].DataDir, o.DataDir)
+			return fmt.Errorf("%s and %s belong to different clusters",
+				stores[0].DataDir, o.DataDir)
 		}
 		for _, other := range stores[:i] {
 			if other.id.StoreID == o.id.StoreID {

@@ -32,7 +32,7 @@ const (
 	certificateLeft = authority.ServerLifetime / 3
 	// certificateGain is how much longer a new certificate must last to replace a valid one for the same names.
 	certificateGain = 24 * time.Hour
-	// certificateCheck is the time between two checks of the certificate's end and names.
+	// certificateCheck is the time between two checks of the certificate's expiry and names.
 	certificateCheck = time.Minute
 	// certificateAttempt bounds one attempt to get a certificate; certificateRetry is the pause after a failed one.
 	certificateAttempt = 10 * time.Second
@@ -149,7 +149,7 @@ func (c *serverCertificate) shown() *tls.Certificate {
 	return c.mu.shown
 }
 
-// end returns the certificate's end in seconds since 1970, or 0 if there is none.
+// end returns the certificate's expiry in seconds since 1970, or 0 if there is none.
 func (c *serverCertificate) end() float64 {
 	if cert := c.shown(); cert != nil {
 		return float64(cert.Leaf.NotAfter.Unix())
@@ -241,7 +241,7 @@ func (c *serverCertificate) keep(chain [][]byte, key []byte) error {
 	var b storage.Batch
 	b.Set(serverCertificateKey(), v)
 	if err := c.engine.Commit(&b, true); err != nil {
-		return fmt.Errorf("keep the node's certificate: %w", err)
+		return fmt.Errorf("save the node's certificate: %w", err)
 	}
 	return nil
 }
@@ -270,8 +270,8 @@ func (c *serverCertificate) await(ctx context.Context) (*tls.Certificate, error)
 }
 
 // serverNames returns the hosts and IP addresses by which clients reach the node, sorted: the hosts of the given
-// addresses, more, and the machine's name. It adds the names of loopback, or the addresses of all interfaces, if the
-// node listens there. If it cannot find some of the names, it returns the others and an error.
+// addresses, the names in more, and the machine's name. It adds the names of loopback, or the addresses of all
+// interfaces, if the node listens there. If it cannot find some of the names, it returns the others and an error.
 func serverNames(addresses, more []string) (names []string, err error) {
 	all := slices.Clone(more)
 	everywhere, loopback := false, false

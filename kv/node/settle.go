@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// lookEvery is the time between two looks for a change while the node waits for an operator.
+	// lookEvery is the time between two checks of the node's directories while the node waits for an operator.
 	lookEvery = 200 * time.Millisecond
 	// retryMin and retryMax bound the pause after a failed attempt to join or to check in.
 	retryMin = 200 * time.Millisecond
@@ -37,7 +37,8 @@ type situation struct {
 	member  *peering.Identity // the node's identity; nil: it is no member
 	pending *peering.Identity // the identity of a node that is joining; nil: none
 	order   identity.Order
-	// made is the file of the admin credential if it exists. It shows that this machine has made a cluster.
+	// made is the path of the admin credential's file, or "" if the file does not exist. The file shows that this
+	// machine has made a cluster.
 	made string
 }
 
@@ -153,7 +154,7 @@ func (n *Node) settle(ctx context.Context) error {
 		case ready:
 			n.id = s.member
 			if s.order.Init {
-				return nil // writeAdminCredential ends the order
+				return nil // writeAdminCredential removes the order later
 			}
 			return n.home.Done()
 		case confirm:
