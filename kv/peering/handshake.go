@@ -39,9 +39,9 @@ const (
 )
 
 // errEnded closes a connection that was only for a probe or a join request.
-var errEnded = errors.New("the connection was for one question, which was answered")
+var errEnded = errors.New("the connection was only for a handshake, which is complete")
 
-// RefusedError means that a node does not accept another one. It stays so until an operator acts.
+// RefusedError means that a node does not accept another one. Retrying does not help until an operator acts.
 type RefusedError struct {
 	Reason string
 	ByPeer bool // the other node refused
@@ -62,16 +62,16 @@ type Identity struct {
 	Authority   *x509.Certificate
 }
 
-// Process is one start of a store. The fields are those of the protobuf message Process.
+// Process identifies one run of a node on its data directory. The fields are those of the protobuf message Process.
 type Process struct {
-	Boot       [16]byte
-	Generation uint64
+	Boot       [16]byte             // random id, chosen when the process starts
+	Generation uint64               // counter in the data directory; grows while a node runs
 	History    string               // see AddToHistory
 	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
-// Follows reports whether p is an earlier process, given by boot and generation, or continues on its data directory.
-// It is false if p runs on a copy that was made before that process reached the generation.
+// Follows reports whether p is the process with the id boot, or a later process on the same data directory. It is false
+// if p runs on a copy that was made before that process reached the generation.
 func (p Process) Follows(boot []byte, generation uint64) bool {
 	if string(p.Boot[:]) == string(boot) {
 		return true
@@ -315,7 +315,7 @@ func exchange(
 	return w, nil
 }
 
-// answer performs the called node's side of the handshake. After an error the caller closes the connection.
+// answer performs the called node's side of the handshake. It does not close the connection after an error.
 func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
 	defer cancel()
