@@ -20,8 +20,9 @@ import (
 )
 
 const (
+	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
-	// how long a client should wait when credentials cannot be checked
+	// throttleWait is how long a client should wait when credentials cannot be checked.
 	throttleWait = 200 * time.Millisecond
 )
 
@@ -31,8 +32,9 @@ type AuthConfig struct {
 	Pepper []byte           // encryption.Keyfile.Pepper
 	Now    func() time.Time // default: time.Now
 
-	// Poll is how often Run reads the revision, to see whether access was taken away. Default: 1 second. PollTimeout
-	// bounds one such read. Default: 2 seconds. So nodes see a revocation within 4 seconds, even if one read is lost.
+	// Poll is how often Run reads the revision (the version of the key auth/revision), to see whether access was taken
+	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. So nodes see a revocation within 4
+	// seconds, even if one read is lost.
 	Poll, PollTimeout time.Duration
 	// NegativeTTL is how long a refusal is cached. Default: 1 second.
 	NegativeTTL time.Duration
@@ -363,7 +365,7 @@ func (a *Authenticator) keep(keyID string, found *answer, revision uint64) {
 	a.mu.entries[keyID] = &entry{answer: *found, revision: revision, used: a.mu.tick}
 }
 
-// failed lets callers use the cached result for a while, without a new lookup.
+// failed records that a lookup failed. For NegativeTTL, callers then use the cached result without a new lookup.
 func (a *Authenticator) failed(keyID string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

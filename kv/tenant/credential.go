@@ -22,7 +22,7 @@ func newCredential(fingerprint string, pepper []byte) Credential {
 // 62^4, or 15 million, has the right ones. So callers cannot make a node look up many unknown key ids.
 const markLength = 4
 
-// mark returns the last characters of the key id that begins with drawn.
+// mark returns the suffix of a key id: a short MAC of drawn, which is the id's random part.
 func mark(pepper []byte, drawn string) string {
 	mac := hmac.New(sha256.New, pepper)
 	mac.Write([]byte("key id " + drawn))

@@ -14,9 +14,9 @@ import (
 
 // Data gives an Eraser access to the store, besides SystemKV. Both calls are idempotent.
 type Data interface {
-	// EraseTenant deletes some megabytes of a tenant's data, all versions, on all replicas. It begins at the replicated
-	// key from, or at the tenant's first key if from is empty. next is the key to continue at; it is empty when all data
-	// is deleted.
+	// EraseTenant deletes some megabytes of a tenant's data, all versions, on all replicas. It begins at from, which is
+	// a replicated key, or at the tenant's first key if from is empty. next is the key to continue at; it is empty when
+	// all data is deleted.
 	EraseTenant(
 		ctx context.Context, t proto.TenantID, from []byte,
 	) (next []byte, bytes uint64, err error)
@@ -32,7 +32,7 @@ type EraserConfig struct {
 	// that is being deleted.
 	Forget func(t proto.TenantID)
 	// Leads reports whether this node leads the system range. Only then does its Eraser delete anything. It is harmless
-	// if two nodes do so at the same time.
+	// if two nodes delete at the same time.
 	Leads func() bool
 	// Settle is how long the Eraser waits after it has seen a deletion, before it deletes data. It must be at least
 	// AuthConfig.Grace plus the longest time of a request. Otherwise a call of the tenant may still write data that is

@@ -52,7 +52,7 @@ func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) 
 type Records interface {
 	// Keys returns at most limit plain keys of tenant 0 that follow the key after, in order.
 	Keys(ctx context.Context, after string, limit int) ([]string, error)
-	// EraseHistory is the method of Data.
+	// EraseHistory deletes all but the newest version of a plain key of tenant 0.
 	EraseHistory(ctx context.Context, key string) error
 }
 
@@ -63,7 +63,7 @@ type ResealerConfig struct {
 	Records Records
 	// Rewritten reports whether other code writes the record at key so often that the Resealer can leave it out.
 	Rewritten func(key string) bool
-	// Leads is as in EraserConfig.
+	// Leads reports whether this node leads the system range. The Resealer works only while it does.
 	Leads func() bool
 	// Use makes this process seal the system's records with a root key. Only the leader of the system range seals them.
 	Use func(rootKey string) error
@@ -134,7 +134,7 @@ func (s *Resealer) look(ctx context.Context) (more bool, err error) {
 	}
 	for _, key := range keys {
 		if err := s.reseal(ctx, key, record.Id); err != nil {
-			return false, fmt.Errorf("seal record %s anew: %w", key, err)
+			return false, fmt.Errorf("reseal record %s: %w", key, err)
 		}
 		record.Next = key
 	}
@@ -154,7 +154,8 @@ func (s *Resealer) look(ctx context.Context) (more bool, err error) {
 	return !record.Done, err
 }
 
-// reseal writes a record again and deletes its older versions. It changes only a tenant's wrapped keys.
+// reseal writes a record again and deletes its older versions. The write seals the record with the active root key. The
+// content stays the same, except that the keys in a tenant's record are wrapped again by root.
 func (s *Resealer) reseal(ctx context.Context, key, root string) error {
 	for !s.cfg.Rewritten(key) && key != RootKeyKey {
 		value, version, found, err := s.cfg.KV.Get(ctx, key)
