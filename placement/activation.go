@@ -21,11 +21,11 @@ type member struct {
 
 	// Reported by heartbeats to this activation. Heartbeats with an older boot or sequence are ignored.
 	heard bool // a heartbeat has arrived
-	// time of the last heartbeat; before the first, of the activation or the join
+	// lastMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the join.
 	lastMs                    int64
-	boot, sequence            uint64
+	boot, sequence            uint64 // boot epoch and sequence number of the last heartbeat
 	generation                uint64 // the highest generation that its store has reported
-	process                   []byte // the process that reported generation
+	process                   []byte // boot id of the process that reported generation
 	used, capacity, available uint64 // bytes of its disk
 	reserve                   uint64 // bytes of its disk to keep free
 	replicas                  uint32
@@ -46,8 +46,8 @@ type member struct {
 func (m *member) node() proto.NodeID   { return proto.NodeID(m.rec.GetNode().GetNodeId()) }
 func (m *member) store() proto.StoreID { return proto.StoreID(m.rec.GetStoreId()) }
 
-// drains reports whether the store should lead nothing and take nothing: the node stops, its disk hangs or is low on
-// space, or an operator drained it.
+// drains reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its disk
+// hangs or is low on space, or an operator drained it.
 func (m *member) drains() bool { return m.draining || m.rec.GetDrained() }
 
 // activation is the driver's state in one term of leadership.

@@ -11,8 +11,8 @@ import (
 // clockOffMs is the smallest offset of a clock that is reported as a problem. Heartbeats may be late by a second.
 const clockOffMs = 5000
 
-// Members returns the nodes with clocks that count: all members except removed ones and lost ones that hold no
-// replica. It returns nil when the driver is not active.
+// Members returns the nodes whose clocks determine the cluster's time: all members except removed ones and lost ones
+// that hold no replica. It returns nil when the driver is not active.
 func (d *Driver) Members() (out []proto.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -53,7 +53,7 @@ func (c *clocks) problemOf(node proto.NodeID) string {
 	return ""
 }
 
-// problem describes a wrong or uncertain cluster's time, or returns "".
+// problem describes how the cluster's time is wrong or uncertain. It returns "" if the time is neither.
 func (c *clocks) problem() string {
 	switch {
 	case c.uncertain:

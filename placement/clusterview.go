@@ -11,9 +11,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ClusterView describes the cluster to operators: the state of every store that was not removed, the running operator
-// of every range or the reason why it has none, and a list of problems. The list leaves out StoreStatus.Unreached,
-// which the gateway combines with its own node's view.
+// ClusterView describes the cluster to administrators: the state of every store that was not removed, the running
+// scheduling operator of every range or the reason why it has none, and a list of problems. The list leaves out
+// StoreStatus.Unreached, which the gateway combines with its own node's view.
 func (d *Driver) ClusterView(
 	_ context.Context, _ *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {
@@ -137,8 +137,8 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 	return health, problems
 }
 
-// nodeState returns the state that operators see. The planner treats an awaited store as unreachable, but it may be
-// live.
+// nodeState returns the state that administrators see. The planner treats an awaited store as unreachable, but it may
+// be live.
 func (m *member) nodeState() vipkvpb.NodeState {
 	switch {
 	case m.state == schedule.Live:

@@ -47,7 +47,8 @@ type Config struct {
 	// LostAfter is how long a store may send no heartbeat before its replicas are replaced: 60 s by default. A shorter
 	// time copies data for every long restart; a longer one leaves ranges with less redundancy.
 	LostAfter time.Duration
-	// IDBlock is how many ids are reserved by one save: 1000 by default. Up to as many are skipped at a failover.
+	// IDBlock is how many ids are reserved by one save: 1000 by default. A failover skips the reserved ids that are
+	// still unused.
 	IDBlock uint64
 	// LocalityLevels names the keys of a node's locality, the outermost first: region, zone, rack, host by default.
 	LocalityLevels []string
@@ -56,8 +57,9 @@ type Config struct {
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	NowMs func() int64
 	// ClockOffsets returns how many milliseconds each node's wall clock is ahead of the cluster's time, how many the
-	// time is behind the majority of clocks, and whether the time is certain. After a full stop it is not until enough
-	// nodes have reported their clocks. Nil: problems do not mention clocks.
+	// time is behind the majority of clocks, and whether the time is certain. After all nodes were stopped, the time is
+	// uncertain until enough nodes have reported their clocks. If ClockOffsets is nil, ClusterView reports no problems
+	// with clocks.
 	ClockOffsets func() (of map[proto.NodeID]int64, behindMs int64, certain bool)
 	// Logger gets an event for each move of a replica or leader, with the reason. Nil logs nothing.
 	Logger *slog.Logger

@@ -1,16 +1,16 @@
 // Package placement is the placement driver. It knows the nodes, stores and ranges of a cluster, hands out ids, answers
 // which range holds a key, and moves replicas and leaders as package schedule decides.
 //
-// Its state is in the system range, behind State, and it is active only on the node that leads that range. While it is
-// not active, ranges still replicate and elect leaders (package raftstore), but get no new replicas. The timestamp
-// oracle is package tso; the node starts and stops it together with the driver.
+// Its state is in the system range, behind State, and it is active only on the node that leads that range. An
+// activation is the driver's state during one term of that leadership. While no driver is active, ranges still
+// replicate and elect leaders (package raftstore), but get no new replicas. The timestamp oracle is package tso; the
+// node starts and stops it together with the driver.
 //
-// The life of one decision: (1) the node becomes leader of the system range and calls Driver.Activate, which loads
-// the records; (2) every store sends a heartbeat twice a second with the changes of the ranges that it leads
-// (Heartbeat, activation.report): newer descriptors go into the range map, and Flush saves them later; (3) Tick sets
-// the state of each store by the time of its last heartbeat, and schedule.Planner decides; (4) the answers to
-// heartbeats of a range's leader carry the operator's current step until the reported epoch shows that the step is
-// done.
+// The life of one decision: (1) the node becomes leader of the system range and calls Driver.Activate, which loads the
+// records; (2) every store sends a heartbeat twice a second with the changes of the ranges that it leads (Heartbeat,
+// activation.report): newer descriptors go into the range map, and Flush saves them later; (3) Tick sets the state of
+// each store by the time of its last heartbeat, and schedule.Planner decides; (4) the answers to heartbeats of a
+// range's leader carry the current step of the planned change until the reported epoch shows that the step is done.
 //
 // Invariants:
 //

@@ -16,10 +16,10 @@ import (
 // downForMax bounds how long a drained node may be silent before its replicas are replaced.
 const downForMax = 7 * 24 * time.Hour
 
-// Drain makes a node lead nothing and take nothing until the drain is undone. It also sets how long the node may be
+// Drain keeps leaders and new replicas off a node until the drain is undone. It also sets how long the node may be
 // silent before its replicas are replaced. It returns once this is saved; the next ticks move the leaders. Errors:
-// NotLeader; InvalidArgument when the node is unknown or was removed; those of State, after which Drain may have
-// taken effect.
+// NotLeader; InvalidArgument when the node is unknown or was removed; those of State, after which Drain may have taken
+// effect.
 func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error {
 	id, downFor := proto.NodeID(req.GetNodeId()), req.GetDownForMs()
 	if downFor < 0 || downFor > downForMax.Milliseconds() || req.GetUndo() && downFor != 0 {
@@ -38,7 +38,7 @@ func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error
 	m := a.memberOfNode(id)
 	if m == nil || m.rec.GetRemoved() {
 		d.mu.Unlock()
-		return rpcerr.Invalid("node_id", fmt.Sprintf("node %d is no member of this cluster", id))
+		return rpcerr.Invalid("node_id", fmt.Sprintf("node %d is not a member of this cluster", id))
 	}
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 	rec.Drained, rec.DownForMs = !req.GetUndo(), downFor

@@ -18,7 +18,8 @@ import (
 const (
 	// planEveryTicks is how often the planner runs although nothing has changed: some decisions depend only on progress.
 	planEveryTicks = 25
-	// stallMs is the gap between ticks from which on the driver counts as paused. It received no heartbeats meanwhile.
+	// stallMs is the longest normal gap between two ticks. After a longer gap, the driver assumes that it was paused
+	// and could not receive heartbeats.
 	stallMs = 1000
 )
 

@@ -18,10 +18,10 @@ import (
 const nodeInfoMax = 4 << 10
 
 // Join admits a node by its public key. A node without an id gets a new one, which is also its store's id; the record
-// is saved before the answer. The same key again gets the same ids. A request with an id comes from a member that has
-// lost its key: it gets a new certificate, and the old one becomes invalid. Errors: NotLeader; InvalidArgument when
-// the node is unknown or was removed, when it is live but wants a new certificate, or when its peer address belongs
-// to a live node; those of State.
+// is saved before the answer. A repeated request with the same key gets the same ids. A request with an id comes from a
+// member that has lost its key: it gets a new certificate, and the old one becomes invalid. Errors: NotLeader;
+// InvalidArgument when the node is unknown or was removed, when it is live but wants a new certificate, or when its
+// peer address belongs to a live node; those of State.
 func (d *Driver) Join(
 	ctx context.Context, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {

@@ -146,6 +146,7 @@ func (m *rangeMap) complete() bool {
 	return ok && len(next) == 0
 }
 
+// standIn returns the newest displaced range whose old span contains key, or nil.
 func (m *rangeMap) standIn(key []byte) *schedule.Range {
 	var best *schedule.Range
 	for _, r := range m.displaced {

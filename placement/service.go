@@ -19,9 +19,10 @@ const (
 	allocateMax = 100_000
 )
 
-// Heartbeat stores a store's report and returns the cluster's members and the store's tasks. It does no I/O. It keeps
-// parts of the request, and the answer shares parts with the driver: neither may be changed afterwards. Errors:
-// NotLeader; InvalidArgument when the store is unknown or was removed; Throttled while it is being removed.
+// Heartbeat stores a store's report and returns the cluster's members and the scheduling steps for the store. It does
+// no I/O. It keeps parts of the request, and the answer shares parts with the driver: neither may be changed
+// afterwards. Errors: NotLeader; InvalidArgument when the store is unknown or was removed; Throttled while it is being
+// removed.
 func (d *Driver) Heartbeat(
 	_ context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
@@ -150,7 +151,7 @@ func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 	a.membersChanged()
 }
 
-// gone returns those of the replicas that their ranges no longer have (I3).
+// gone returns the orphans (replicas that have long been without a leader) that were removed from their ranges (I3).
 func (a *activation) gone(orphans []*internalpb.OrphanReplica) []*internalpb.OrphanReplica {
 	var out []*internalpb.OrphanReplica
 	for _, o := range orphans {
