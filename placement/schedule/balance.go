@@ -102,7 +102,7 @@ type hop struct {
 }
 
 // transferChain begins the shortest chain of transfers from a store to one that has fewer leaders by more than the
-// tolerance. It returns their number.
+// tolerance. It returns the number of transfers that it began.
 func (p *Planner) transferChain(led map[proto.StoreID][]*Range, from *load, tolerance int) int {
 	cameFrom := map[proto.StoreID]hop{from.ID: {}}
 	queue := []proto.StoreID{from.ID}
@@ -198,8 +198,9 @@ func (p *Planner) moveOne(on map[proto.StoreID][]*Range, stores []*load, toleran
 	return false
 }
 
-// pick chooses a range to move, and returns it with its replica on the store from. The range must have no replica on
-// the store to and keep its isolation. pick prefers ranges that from does not lead.
+// pick chooses a replica to move from the source store (from) to the target store (to), and returns it with its range.
+// The range must have no replica on the target, and the move must not make its replicas share more locality levels.
+// pick prefers ranges that the source does not lead.
 func (p *Planner) pick(ranges []*Range, from, to *load) (*Range, *internalpb.Replica) {
 	var led *Range
 	for _, r := range ranges {

@@ -33,12 +33,12 @@
 //	    changes its replicas.
 //	I6. Moves for balance are made only when they narrow a difference greater than the tolerance, with running operators
 //	    counted as if done. So a balanced cluster stays unchanged.
-//	I7. When a range needs a change that cannot be made now, its note says why.
+//	I7. When a range needs a change that cannot be made now, Planner.Note says why.
 //
 // Goroutines and locks: none; the caller serialises calls.
 //
-// How to test it: `go test ./placement/schedule`. testdata/ holds stories; TestAnyClusterConverges checks the main
-// property.
+// How to test it: `go test ./placement/schedule`. testdata/ holds scripted scenarios; TestAnyClusterConverges checks
+// the main property.
 //
 // Decided in ADR 0006 (two stores), 0011 (slow disks).
 package schedule

@@ -80,8 +80,8 @@ func (v *view) upToDateVoters(r *Range) (n int) {
 	return n
 }
 
-// wanted returns how many voters a range should have: Config.Replicas, or the largest odd number of stores if there are
-// fewer. Stores count in every state.
+// wanted returns how many voters a range should have: Config.Replicas or, if there are fewer stores, the number of
+// stores rounded down to an odd number. Unreachable and lost stores count too.
 func (v *view) wanted() int {
 	n := len(v.loads)
 	return max(1, min(v.cfg.Replicas, n-(n+1)%2))

@@ -198,8 +198,8 @@ func (v *view) hasSpace(l *load) bool {
 //
 // Of the live stores with space, only those that share the fewest locality levels with others are candidates. Of the
 // candidates that receive fewer than addsMax replicas now, target picks the one with the fewest replicas. If all
-// candidates are busy, it returns no store rather than one with worse isolation. why is then the reason; it is empty if
-// there are too few live stores.
+// candidates are busy, it returns no store rather than one with worse isolation. If no store is returned, why gives the
+// reason, or is empty if there are too few live stores.
 func (v *view) target(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
 	var eligible []*load
 	low := false
