@@ -29,7 +29,7 @@ func (c *Clock) Aim(mono, low, high int64) {
 	c.gap = min(max(c.time, low-rest), high-rest) - c.time
 }
 
-// Forward sets the time to at least to, and stops the drift until the next Aim.
+// Forward advances the time to the given value, unless it is later already, and stops the drift until the next Aim.
 func (c *Clock) Forward(mono, to int64) {
 	*c = Clock{time: max(c.At(mono), to), mono: max(c.mono, mono)}
 }

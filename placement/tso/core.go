@@ -35,7 +35,7 @@ const (
 )
 
 // Save is a bound to be saved. At is the version under which the record is written: a timestamp below the new bound and
-// above all timestamps taken so far, which no caller receives.
+// above all timestamps taken so far. It is never handed out to a caller.
 type Save struct {
 	Generation uint64
 	Term       uint64
@@ -56,7 +56,7 @@ type Core struct {
 	// physical and logical are the next free timestamp. They never go back, not even when a new incarnation begins.
 	physical int64
 	logical  int64
-	// the highest bound of this incarnation whose save was acknowledged (I1); 0 before the first
+	// bound is the highest bound of this incarnation whose save was acknowledged (I1), or 0 before the first.
 	bound  int64
 	saving bool // a save is in flight; there is at most one
 }
@@ -167,8 +167,9 @@ func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 // nextBound returns the bound to save at nowMs.
 func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.physical+roomMs) }
 
-// Extend returns the next save if one is due and none is in flight. A save is due when less than half of the window,
-// or of roomMs, is left below the bound, or if there is news to save with it.
+// Extend returns the next save if one is due and none is in flight. A save is due when less than half of the window, or
+// of roomMs, is left below the bound, or if news is true. The caller sets news when the list of members, which is saved
+// with the bound, has changed.
 func (c *Core) Extend(nowMs int64, news bool) (Save, bool) {
 	if c.phase != serving || c.saving {
 		return Save{}, false

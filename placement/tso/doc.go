@@ -3,18 +3,21 @@
 //
 // The oracle serves on the node that leads the system range. It saves one record, an upper bound, through a Saver,
 // which refuses writes of a node that no longer leads; package kv/member implements it with the system range. The
-// oracle never reads a wall clock: nodes report theirs.
+// oracle never reads a wall clock: nodes report theirs. An incarnation is one run of the oracle, from Start to Stop; a
+// number called its generation identifies it. A block is a run of consecutive timestamps. A full stop means that all
+// nodes were down at the same time.
 //
-// The life of one request: (1) a caller waits in Batcher.Timestamp; (2) one of Batcher's loops takes all waiting
+// The life of one request: (1) a caller waits in Batcher.Timestamps; (2) one of Batcher's loops takes all waiting
 // requests and makes one call to the node that leads the system range; (3) Oracle.Timestamps takes a block from
 // Core.Take, confirms that this node still leads (Config.Confirm), and answers; (4) when the block does not fit below
 // the saved bound, the request waits for Oracle.Run, which saves a higher bound ahead of need (Core.Extend,
 // Saver.SaveBound, Core.Saved).
 //
-// The life of the time: (1) every heartbeat brings a Reading of its node's clocks (Oracle.Hear); (2) a new oracle
-// continues from the time that its node remembers (timekeeper.begin); (3) Oracle.Run steers the Clock towards the
-// readings (timekeeper.look); (4) answers to heartbeats carry Oracle.Time, which each node remembers. After a full stop
-// no node remembers a time. Then the time begins near the saved bound and jumps forward to the clocks of a majority.
+// How the cluster's time is kept: (1) every heartbeat brings a Reading of its node's clocks (Oracle.Hear); (2) a new
+// oracle continues from the time that its node remembers (timekeeper.begin); (3) Oracle.Run steers the Clock towards
+// the readings (timekeeper.look); (4) answers to heartbeats carry Oracle.Time, which each node remembers. After a full
+// stop no node remembers a time. Then the time begins near the saved bound and jumps forward to the clocks of a
+// majority.
 //
 // Invariants:
 //

@@ -27,7 +27,8 @@ var ErrFewClocks = errors.New("too few nodes reported their clocks lately to cor
 // Bound is the record that an oracle saves.
 type Bound struct {
 	Ms uint64 // all timestamps handed out are below this millisecond; 0 before the first
-	// Members are the nodes with clocks that count. The next oracle may need them before it can learn them elsewhere.
+	// Members are the nodes whose clocks determine the cluster's time. The next oracle may need them before it can
+	// learn them elsewhere.
 	Members []proto.NodeID
 }
 
@@ -59,12 +60,13 @@ type Config struct {
 	EvenMs func() int64
 	// Self returns the reading of this node's own clocks.
 	Self func() Reading
-	// Members returns the nodes with clocks that count, or nil while they are unknown. It may block for a lock.
+	// Members returns the nodes whose clocks determine the cluster's time, or nil while they are unknown. It may block
+	// for a lock.
 	Members func() []proto.NodeID
 	// Confirm returns nil if this node is known to have led the system range in this term at some moment after the call
 	// began. Otherwise Timestamps returns its error.
 	Confirm func(ctx context.Context, system proto.RangeID, term uint64) error
-	// Logger: nil logs nothing.
+	// Logger receives failed saves and jumps of the time. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// Wait schedules the waits of requests for a higher bound, and of Run between its checks. Default wait.Real.
 	Wait wait.Scheduler
@@ -96,7 +98,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Oracle is the concurrent shell around a Core.
+// Oracle hands out timestamps. It adds locking, waiting and I/O to a Core, and is safe for concurrent use.
 type Oracle struct {
 	cfg   Config
 	saver Saver
@@ -302,7 +304,7 @@ func (o *Oracle) extend(ctx context.Context) (failed bool) {
 		return true
 	}
 	o.mu.saved = members
-	if o.mu.core.Saved(s) == nil { // else: another incarnation's business now (I4)
+	if o.mu.core.Saved(s) == nil { // fails if the incarnation has ended meanwhile (I4)
 		o.signalLocked()
 	}
 	return false

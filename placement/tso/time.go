@@ -60,9 +60,9 @@ func (o *Oracle) Time() (ms int64, certain, ok bool) {
 	return o.nowLocked(o.mono()), o.mu.time.certain, ok
 }
 
-// Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. of has how far each recently
+// Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. The map says how far each recently
 // reported clock is ahead of the time; behind is how far the time is behind the clocks of a majority. Negative values
-// mean the opposite. certain is that of Time.
+// mean the opposite. certain has the same meaning as in Time.
 func (o *Oracle) Offsets() (of map[proto.NodeID]int64, behind int64, certain bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -11,7 +11,7 @@ const agreeUs = 10 * 1000 * usPerMs
 type timekeeper struct {
 	clock    Clock
 	readings readings       // collected also while the oracle does not serve
-	members  []proto.NodeID // the nodes with clocks that count
+	members  []proto.NodeID // the nodes whose clocks determine the time
 	// certain is true once the time continues an earlier oracle's, or a majority of clocks has set it. Until then the
 	// time may jump, and nodes must not remember it.
 	certain bool
@@ -39,7 +39,7 @@ func (t *timekeeper) look(mono int64) {
 	case 2*count > len(t.members):
 		t.clock.Forward(mono, known)
 		t.certain = true
-	// a time remembered by a minority counts only within the limits of the clocks
+	// If only a minority remembers a time, that time is clamped to the span of the wall clocks.
 	case majority && count > 0:
 		t.clock.Forward(mono, min(max(known, e.low), e.high))
 		t.certain = true
