@@ -163,8 +163,8 @@ func TestPlanted(t *testing.T) {
 func TestStory(t *testing.T) {
 	v := judge(cycle.StrictSerializable, parse(`c1 1000000-2000000 ok: a x 1, a y 7
 		c2 5000000-6000000 ok: r x []`+"\nc3 0-9000000 ok: r x [1], r y [7]"))
-	want := `T1 is of client 1, from 1ms to 2ms: append 1 to x, and 1 more.
-T2 is of client 2, from 5ms to 6ms: read [] of x.
+	want := `T1 was run by client 1, from 1ms to 2ms: append 1 to x, and 1 more.
+T2 was run by client 2, from 5ms to 6ms: read [] of x.
 T1 had ended 3ms before T2 began, so T1 comes before T2.
 T2 read [] of x, before T1 appended 1, so T2 comes before T1.
 That is a cycle: no order of these transactions explains their results.`

@@ -65,14 +65,14 @@ type sweep struct {
 	h      *transactions
 	f      *findings
 	g      *graph
-	in     []bool
+	in     []bool // marks the nodes that lie on some cycle
 	search *search
-	effort int
-	each   int
+	effort int // Options.Effort
+	each   int // Options.Each
 }
 
-// class reports one cycle of each component that has none of a worse class. when adds the kinds process and
-// realtime.
+// class reports one cycle of class k in each component for which no worse anomaly was reported. when holds the kinds of
+// time edges (process, realtime) that the cycle may use in addition to those of k.
 func (s *sweep) class(k class, when kind) {
 	v := &view{g: s.g, kinds: k.kinds | when, apart: k.apart, in: s.in}
 	sets, of := v.components()

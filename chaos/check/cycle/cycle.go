@@ -83,17 +83,17 @@ func (c checker) Check(ops []history.Op) check.Verdict {
 // findings collects anomalies, with a description of the first few of each name.
 type findings struct {
 	h     *transactions
-	each  int
-	names []string // in the order in which they were found
-	count map[string]int
-	told  []check.Anomaly
+	each  int             // Options.Each
+	names []string        // in the order in which they were found
+	count map[string]int  // number of anomalies by name
+	told  []check.Anomaly // the anomalies that have a description
 	// covered has the sets of transactions of all anomalies found so far, described or not. A component that
 	// contains such a set is not searched for milder cycles.
 	covered [][]int32
 }
 
-// add counts an anomaly. It calls tell for its description unless there are enough of that name. The description
-// calls the transactions txns T1, T2, ...
+// add counts an anomaly. Unless enough anomalies of that name are described already, it calls tell for a description,
+// which must refer to txns as T1, T2 and so on.
 func (f *findings) add(name string, txns []int32, tell func() string) {
 	if f.count[name] == 0 {
 		f.names = append(f.names, name)
@@ -177,7 +177,8 @@ func collect(ops []history.Op) (*transactions, error) {
 	return h, nil
 }
 
-// take adds one operation.
+// take adds op to the transactions if it touches a list. known maps each key to its index in h.keys, or to -1 if the
+// key is not a list.
 func (h *transactions) take(op *history.Op, known map[place]int32) error {
 	t := txn{op: op, keys: make([]int32, len(op.Txn)), committed: op.Type == history.OK}
 	id := int32(len(h.txns))

@@ -17,12 +17,14 @@ const (
 	rw
 	process
 	realtime
-	pass // continues an edge through a node that is no transaction; the first edge has the reason
+	// pass leaves an auxiliary node. The edge by which the path left the last transaction has the reason.
+	pass
 )
 
+// data is the set of kinds that follow from the contents of lists, not from time.
 const data = ww | tail | wr | rw
 
-// edge says that node to comes after the node that the edge starts at. Nodes below graph.txns are transactions.
+// edge says that its target, the node to, comes after its source. Nodes below graph.txns are transactions.
 type edge struct {
 	to   int32
 	key  int32 // the list, for kinds in data
@@ -33,14 +35,15 @@ type edge struct {
 // graph holds the order constraints between transactions. Auxiliary nodes keep its size linear in that of the
 // history where many transactions precede many others.
 type graph struct {
-	txns  int32
-	nodes int32
+	txns  int32   // number of transactions
+	nodes int32   // number of nodes, including auxiliary ones
 	start []int32 // the edges from n are edges[start[n]:start[n+1]]
 	edges []edge
 }
 
 func (g *graph) from(n int32) []edge { return g.edges[g.start[n]:g.start[n+1]] }
 
+// builder collects the edges of a graph. edges[i] starts at the node from[i].
 type builder struct {
 	nodes int32
 	from  []int32

@@ -7,15 +7,15 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// candidates is the number of reads of one list that choose examines for a read without a fault.
+// candidates is the maximum number of reads of one list that choose examines.
 const candidates = 64
 
 // list is a key to which transactions append.
 type list struct {
 	place
-	appends []element // of all transactions, in the order of the history and of their steps
-	byValue map[string]int32
-	reads   []read // of acknowledged transactions
+	appends []element        // of all transactions, in the order of the history and of their steps
+	byValue map[string]int32 // index in appends of each value
+	reads   []read           // of acknowledged transactions
 
 	// versions is the longest valid read of the list. owner[i] is the index in appends of versions[i], or -1 if no
 	// transaction appended it or it is a duplicate.
@@ -25,11 +25,12 @@ type list struct {
 	after    []int32 // after[i]: the first index from i on with a committed owner, or len(versions)
 	unshown  []int32 // transactions, ascending, with a committed append that is not in versions
 
-	turn  int32 // the transaction that internal is checking; the next fields belong to it
-	own   []string
-	known bool // it has read this list
-	base  []string
-	since int // own[since:] was appended after the read of base
+	// turn is the transaction that transactions.internal is checking. The fields below describe that transaction.
+	turn  int32
+	own   []string // the values that it has appended so far
+	known bool     // it has read this list
+	base  []string // the result of its first read of this list
+	since int      // own[since:] was appended after the read of base
 }
 
 // element is one append.
@@ -74,7 +75,8 @@ func (h *transactions) order(f *findings) {
 	}
 }
 
-// choose sets versions to the longest read without a fault, or to the longest read if all have one.
+// choose sets versions to the longest read without an impossible element (see transactions.fault). If it finds none, it
+// takes the longest read.
 func (l *list) choose(h *transactions) {
 	byLength := make([]*read, len(l.reads))
 	for i := range l.reads {
@@ -202,7 +204,7 @@ func (l *list) of(t int32) []element {
 	return l.appends[i:j]
 }
 
-// internal finds transactions that contradict themselves, and sets own and first of every read.
+// internal finds transactions that contradict themselves. It also sets the fields own and first of every read.
 func (h *transactions) internal(f *findings) {
 	at := make([]int, len(h.keys)) // index of the next read of each list
 	for t := range h.txns {

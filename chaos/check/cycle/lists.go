@@ -99,8 +99,8 @@ func (h *transactions) tellFault(f *findings, l *list, r *read, value, name stri
 	}
 }
 
-// lists finds anomalies of single lists: those of misordered, and reads that end between two appends of one
-// transaction.
+// lists reports the anomalies of single lists: appends out of order (see misordered), and reads that end between two
+// appends of one transaction.
 func (h *transactions) lists(f *findings) {
 	for _, l := range h.keys {
 		told := h.misordered(f, l)
@@ -119,6 +119,7 @@ func (h *transactions) lists(f *findings) {
 	}
 }
 
+// tellHalf reports G1b: the read r ends with e, but the transaction of e appended more to the list.
 func (h *transactions) tellHalf(f *findings, l *list, r *read, e *element) {
 	f.covered = append(f.covered, []int32{r.txn, e.txn})
 	f.add("G1b", []int32{r.txn, e.txn}, func() string {

@@ -48,14 +48,15 @@ func (v *view) components() (sets [][]int32, of []int32) {
 type tarjan struct {
 	v      *view
 	number []int32 // from 1; 0: not visited
-	low    []int32
-	of     []int32
+	low    []int32 // lowest number reachable among the open states
+	of     []int32 // index in sets, or done; -1: not yet decided
 	open   []int32 // visited, and not yet in a component
 	calls  []call
 	sets   [][]int32
 	last   int32
 }
 
+// call is a frame of the depth-first search: a state, and the index of its next edge to follow.
 type call struct{ state, next int32 }
 
 // done marks a state that is a component by itself.
@@ -130,8 +131,8 @@ type search struct {
 	seen   []int32 // seen[s] == round: s was reached in this round
 	parent []int32
 	by     []int32 // the edge by which a state was reached
-	now    []int32
-	next   []int32
+	now    []int32 // the states at the current distance from the root
+	next   []int32 // the states one hop further
 }
 
 func newSearch(g *graph) *search {
@@ -139,8 +140,9 @@ func newSearch(g *graph) *search {
 	return &search{g: g, seen: make([]int32, n), parent: make([]int32, n), by: make([]int32, n)}
 }
 
-// shortest finds a short cycle within one component, of which at least one edge is of the kinds in first; v has the
-// kinds of the others. It returns nil if there is none. effort bounds the number of edges visited.
+// shortest finds a short cycle within the component set, or returns nil. The cycle's first edge has one of the kinds in
+// first, and its other edges have the kinds of v. of is the result of view.components. effort bounds the number of
+// edges visited.
 func (s *search) shortest(v *view, set, of []int32, first kind, effort int) []hop {
 	var best []hop
 	limit := len(set)
@@ -197,7 +199,7 @@ func (s *search) cycle(v *view, of []int32, root int32, first kind, limit int) (
 	return nil, cost
 }
 
-// trace returns the cycle that cycle found, from root.
+// trace returns the hops of the cycle that search.cycle has just found, starting at root.
 func (s *search) trace(root int32) []hop {
 	var out []hop
 	to := root

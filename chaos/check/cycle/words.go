@@ -75,7 +75,7 @@ func (h *transactions) describe(number int, t int32, keys map[int32]bool) string
 	case history.Fail:
 		outcome = ", failed"
 	}
-	return fmt.Sprintf("T%d is of client %d, from %s to %s%s: %s.\n", number, x.op.Client,
+	return fmt.Sprintf("T%d was run by client %d, from %s to %s%s: %s.\n", number, x.op.Client,
 		at(x.op.Invoke), at(x.op.Return), outcome, strings.Join(steps, ", "))
 }
 
