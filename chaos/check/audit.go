@@ -17,8 +17,8 @@ type Dump struct {
 	Streams []DumpKey `json:"streams,omitempty"`
 	// NewestOnly is true if only the newest version of each key was read.
 	NewestOnly bool `json:"newest_only,omitempty"`
-	// SafePoint is the timestamp up to which garbage was collected: versions below it may be missing if the key has
-	// a newer one at or below it. 0: all versions are there.
+	// SafePoint is the timestamp up to which garbage was collected. A version may be missing if its key has a newer
+	// version at or below SafePoint. 0: no version was collected.
 	SafePoint uint64 `json:"safe_point,omitempty"`
 }
 
@@ -35,8 +35,8 @@ type DumpVersion struct {
 	Value   string `json:"value"`
 }
 
-// Audit compares a history with the final state of its store: each acknowledged write is there once, at its
-// version, and an operation of the history explains each version in the store.
+// Audit compares a history with the final state of its store. Each acknowledged write must be stored exactly once, at
+// its version, and each stored version must come from an operation of the history.
 //
 // It also returns the history with the writes of unknown outcome resolved, which makes later searches faster. A
 // write that is in the store becomes acknowledged, with a return time by which it had taken effect; any other
@@ -72,6 +72,7 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 	return v, a.resolve(ops)
 }
 
+// audit is the state of one call of Audit.
 type audit struct {
 	dump    *Dump
 	f       *findings
@@ -90,7 +91,7 @@ type audited struct {
 // foundWrite is the place of a write in the store.
 type foundWrite struct {
 	version uint64
-	value   string // the stored value; of a record, its number
+	value   string // the stored value, or the number of a record
 }
 
 func (a *audit) at(m map[space]*audited, k space) *audited {
@@ -181,7 +182,7 @@ func (a *audit) checkAcknowledged(name space, k *audited, w keyWrite) {
 		if moved >= 0 && k.owners[moved] == nil {
 			k.owners[moved] = w.op
 			a.f.found("moved-write", evidence(w.op),
-				"%s: it is there as version %d", name, k.versions[moved].Version)
+				"%s: the write is stored as version %d", name, k.versions[moved].Version)
 			return
 		}
 		a.f.found("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
@@ -204,8 +205,8 @@ func claimed(k *audited, version uint64) bool {
 	})
 }
 
-// attribute finds the writer of a version that no acknowledgement names. If several writes fit, the one that began
-// first is taken: it explains everything that the others would.
+// attribute finds the writer of k.versions[i], a version that no acknowledgement names. If several writes fit, it takes
+// the one that began first, because that write explains every read that the others would.
 func (a *audit) attribute(name space, k *audited, i int) {
 	v := k.versions[i]
 	var other, refused, part *history.Op
@@ -234,16 +235,17 @@ func (a *audit) attribute(name space, k *audited, i int) {
 		a.own(part, k, i)
 	case other != nil:
 		a.f.found("double-apply", evidence(other),
-			"%s: its effect is there again, as version %d", name, v.Version)
+			"%s: the write is stored a second time, as version %d", name, v.Version)
 	case refused != nil:
 		a.f.found("refused-write", evidence(refused),
-			"%s: it is there as version %d", name, v.Version)
+			"%s: the write is stored as version %d", name, v.Version)
 	default:
 		a.f.found("phantom-version", nil,
 			"%s holds %q as version %d, but no operation wrote it", name, v.Value, v.Version)
 	}
 }
 
+// own records that o wrote k.versions[i].
 func (a *audit) own(o *history.Op, k *audited, i int) {
 	k.owners[i] = o
 	if a.found[o] == nil {
@@ -263,6 +265,7 @@ func (a *audit) whole(o *history.Op, version uint64) bool {
 	return true
 }
 
+// uniqueValue tells whether exactly one write that was not refused writes value to k.
 func uniqueValue(k *audited, value string) bool {
 	n := 0
 	for _, w := range k.writes {
@@ -339,7 +342,7 @@ func (a *audit) checkWhole() {
 			version := a.found[o].version
 			if k.find(version) < 0 && !a.mayBeGone(k, version) {
 				a.f.found("torn-transaction", evidence(o),
-					"It is there as version %d, but not on %s", version, w.key)
+					"The transaction is stored as version %d, but is missing on %s", version, w.key)
 			}
 		}
 	}

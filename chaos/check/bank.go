@@ -47,7 +47,7 @@ func checkBank(ops []*history.Op, f *findings) {
 		amount, about, err := deposit(op, accounts)
 		if err != nil {
 			f.found("not-a-number", evidence(op),
-				"A deposit is no number: %v", err)
+				"A deposit is not a number: %v", err)
 			return
 		}
 		if about {
@@ -69,7 +69,7 @@ func checkBank(ops []*history.Op, f *findings) {
 		whole++
 		if low, high := deposits.bounds(op); total < low || total > high {
 			f.found("total-changed", evidence(good, op),
-				"All accounts together hold %d, and it must be %s%s",
+				"All accounts together hold %d, but the total must be %s%s",
 				total, span(low, high), torn(op, ops, total, low))
 			continue
 		}
@@ -133,7 +133,7 @@ func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (total 
 		}
 		if err != nil {
 			f.found("not-a-number", evidence(o),
-				"Account %s holds no number", m.Key)
+				"Account %s does not hold a number", m.Key)
 			return 0, false
 		}
 		if balance < 0 {
@@ -150,7 +150,8 @@ func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (total 
 	return total, len(read) == len(accounts) && !moved
 }
 
-// torn looks for a transfer of which one half would explain the difference between total and want.
+// torn looks for a transfer of which the read r may have seen only one half, which would explain the difference between
+// total and want. It returns a hint to add to the anomaly's text, or "".
 func torn(r *history.Op, ops []*history.Op, total, want int64) string {
 	for _, o := range ops {
 		if !mayHaveHappened(o) || o.Invoke > r.Return || o == r {

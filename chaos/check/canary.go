@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// A canary is a text that occurs only in the values of one tenant. Keys, stream names and client ids have none,
-// because they are not encrypted. Its token does not compress, so that a search of the disks finds each canary
-// stored in clear.
+// A canary is a text that occurs only in the values of one tenant. Keys, stream names and client ids have none, because
+// they are not encrypted. A canary contains an incompressible token, so that a search of the disks finds every canary
+// that was stored unencrypted, even in a compressed block.
 const (
 	canaryMark  = "canary:"
-	canaryToken = 24 // characters, 18 bytes of a hash
+	canaryToken = 24 // length of the token: 18 bytes of a hash, in base64
 )
 
 // CanaryToken returns the part of a tenant's values that no other tenant's values have.

@@ -57,8 +57,9 @@ type keyHistory struct {
 	all      []keyWrite
 	versions []keyWrite
 	earliest []*history.Op
-	byValue  map[string]*keyWrite // nil: written more than once
-	unsure   bool                 // the value of some write is not known
+	// byValue has the write of each value, or nil if the value was written more than once.
+	byValue map[string]*keyWrite
+	unsure  bool // the value of some write is not known
 }
 
 func (k *keyHistory) add(w keyWrite) {
@@ -166,7 +167,7 @@ func (c *causal) checkSet(o *history.Op) {
 func (c *causal) judge(missing, seen, read *history.Op) {
 	if missing != nil && seen != nil && missing != seen && before(missing, seen) {
 		c.f.found("causal-reverse", evidence(missing, seen, read),
-			"A read saw a write, and not one that had been acknowledged %d ns before that began",
+			"A read saw a write, but missed another acknowledged %d ns before that write began",
 			seen.Invoke-missing.Return)
 	}
 }

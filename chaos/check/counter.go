@@ -37,7 +37,7 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 		amount, told, ok := counterNumbers(o)
 		if !ok {
 			f.found("not-a-number", evidence(o),
-				"Counter %s holds no number", name)
+				"Counter %s does not hold a number", name)
 			return
 		}
 		if o.Kind == history.Incr {
@@ -50,12 +50,13 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 	t.sort()
 	for _, r := range reads {
 		low, high := t.bounds(r.op)
-		if what := "is the sum"; r.sum < low {
+		if r.sum < low {
 			f.found("lost-increment", evidence(t.lastBefore(r.op), r.op),
-				"Counter %s: %d %s, but at least %d had been acknowledged before", name, r.sum, what, low)
+				"Counter %s: the sum is %d, but at least %d had been acknowledged before",
+				name, r.sum, low)
 		} else if r.sum > high {
 			f.found("double-apply", evidence(t.lastBefore(r.op), r.op),
-				"Counter %s: %d %s, but at most %d had been requested", name, r.sum, what, high)
+				"Counter %s: the sum is %d, but at most %d had been requested", name, r.sum, high)
 		}
 	}
 	if t.negative == 0 {
@@ -69,7 +70,8 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 	f.tooLittle("%s: no read follows all acknowledged additions", name)
 }
 
-// followsAll tells whether r began after every acknowledged addition had ended, or has a version that includes it.
+// followsAll tells whether r is a read that must include all acknowledged additions: each of them either ended before r
+// began, or has a version at or below the version that r saw.
 func followsAll(r *history.Op, told []sumRead) bool {
 	return r.Kind == history.Count && !slices.ContainsFunc(told, func(s sumRead) bool {
 		o := s.op
@@ -121,7 +123,7 @@ func checkRising(name space, reads []sumRead, f *findings) {
 		}
 		if other := ends[r.sum]; other != nil {
 			f.found("same-sum", evidence(other, r.op),
-				"Counter %s: two additions end in %d, so one of them is lost", name, r.sum)
+				"Counter %s: two additions return the sum %d, so one of them is lost", name, r.sum)
 		}
 		ends[r.sum] = r.op
 	}
@@ -130,11 +132,11 @@ func checkRising(name space, reads []sumRead, f *findings) {
 // tally bounds a sum at any moment, from additions of which some have an unknown outcome.
 type tally struct {
 	gains, losses amounts
-	negative      int
+	negative      int // number of negative additions
 }
 
-// amounts are additions of one sign, by the time of their start. The acknowledged ones are also listed by their
-// end.
+// amounts holds the additions of one sign. started lists them all by their start time; ended lists the acknowledged
+// ones by their end time.
 type amounts struct {
 	started, ended []timed
 }

@@ -26,5 +26,5 @@
 //
 // The checkers use only the history, whichever way of running has recorded it. They read the real clock only to limit
 // searches. How to test it: go test ./chaos/check. The tests simulate a small correct store with a thousand seeds, in
-// which no checker may find an anomaly. Then they spoil its histories in each way that a checker claims to detect.
+// which no checker may find an anomaly. Then they corrupt its histories in each way that a checker claims to detect.
 package check

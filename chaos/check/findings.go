@@ -18,8 +18,8 @@ type findings struct {
 	workloads map[string]bool // workloads of these operations
 	anomalies []Anomaly
 	counts    map[string]int // anomalies by name, including those beyond anomaliesMax
-	undecided []string
-	void      []string
+	undecided []string       // reasons recorded by giveUp
+	void      []string       // reasons recorded by tooLittle
 }
 
 // giveUp records why a search could not be finished.

@@ -12,7 +12,8 @@ type Guard struct {
 	MinOK int // operations acknowledged
 }
 
-// Check returns a pass, or a void verdict that lists all that is missing. Each fault must have had a visible effect.
+// Check returns a pass if enough operations were acknowledged and each fault had a visible effect. Otherwise it returns
+// a void verdict that lists the unmet requirements.
 func (g *Guard) Check(ops []history.Op, faults []history.Fault) Verdict {
 	f := &findings{}
 	acknowledged := 0
@@ -27,7 +28,7 @@ func (g *Guard) Check(ops []history.Op, faults []history.Fault) Verdict {
 	}
 	for i := range faults {
 		if x := &faults[i]; !x.Bit {
-			f.tooLittle("the fault %s did not bite: %s", describe(x), orNone(x.Evidence))
+			f.tooLittle("the fault %s had no effect: %s", describe(x), orNone(x.Evidence))
 		}
 	}
 	f.ops = max(f.ops, 1) // keeps verdict from reporting an empty history on its own

@@ -70,7 +70,7 @@ func TestGuard(t *testing.T) {
 	}{
 		"": {150, bitten},
 		"180 operations were acknowledged, at least 999": {999, bitten},
-		"did not bite: the process lived":                {0, fault},
+		"had no effect: the process lived":               {0, fault},
 	} {
 		v := (&check.Guard{MinOK: c.ops}).Check(steady(), []history.Fault{c.fault})
 		if want == "" && v.Outcome != check.Pass {

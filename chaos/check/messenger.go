@@ -37,22 +37,23 @@ type messenger struct {
 	cursors map[space]*cursor
 }
 
-// streamFacts is the knowledge about one stream.
+// streamFacts holds the appends to one stream, and the results of the reads that were checked so far.
 type streamFacts struct {
 	*elements
 	acked peaks                  // record numbers, by the time of their acknowledgement
 	asked []int64                // start times of appends that may have taken effect
-	shown map[uint64]*history.Op // the first read that showed each number
-	ids   map[uint64]string      // the id that it showed there
+	shown map[uint64]*history.Op // a read that returned each record number
+	ids   map[uint64]string      // the record id that this read returned
 	heads []headRead
 }
 
+// headRead is a read with the number that it reported for the stream's last record.
 type headRead struct {
 	op   *history.Op
 	last uint64
 }
 
-// cursor is the knowledge about one cursor.
+// cursor holds the values of one cursor that clients requested and received.
 type cursor struct {
 	told  peaks // values that clients received, by the time of the response
 	asked peaks // values that clients requested, by the time of the request
@@ -128,7 +129,7 @@ func (m *messenger) judge(o *history.Op) {
 		was, err1 := strconv.ParseUint(o.Expect, 10, 64)
 		told, err2 := strconv.ParseUint(o.Result, 10, 64)
 		if err1 != nil || err2 != nil {
-			m.f.found("malformed", evidence(o), "A cursor is no number")
+			m.f.found("malformed", evidence(o), "A cursor is not a number")
 			return
 		}
 		m.checkCursor(spaceOf(o), was, o)
@@ -275,7 +276,7 @@ func (m *messenger) checkInbox(o *history.Op) {
 	}
 }
 
-// peaks finds the greatest value that was known before a moment.
+// peaks is a series of timed values. Its method before returns the greatest value before a given time.
 type peaks []peak
 
 type peak struct {
@@ -286,7 +287,8 @@ type peak struct {
 
 func (p *peaks) add(at int64, value uint64, op *history.Op) { *p = append(*p, peak{at, value, op}) }
 
-// sort must be called once, after the last add.
+// sort orders the series by time and replaces each value by the maximum so far. It must be called once, after the last
+// add.
 func (p peaks) sort() {
 	slices.SortStableFunc(p, func(a, b peak) int { return int(a.at - b.at) })
 	for i := 1; i < len(p); i++ {

@@ -59,6 +59,7 @@ func (m *monotonic) step(o *history.Op) {
 	}
 }
 
+// see compares s with the newest state of the key that its client knows. own is true if the client wrote s itself.
 func (m *monotonic) see(s *sight, own bool) {
 	at := session{s.op.Client, s.key}
 	had := m.newest[at]

@@ -9,9 +9,9 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewPresence checks values with a time to live. A value is readable until it expires, not afterwards, and is never
-// an overwritten one. Time is that of the store's timestamps, so clocks may jump: the moment of a read lies between
-// the timestamps of the operations that ended before it and of those that began after it. In a history without
+// NewPresence checks values with a time to live. A value must be readable until it expires or is overwritten, and never
+// afterwards. Time is measured by the store's timestamps, so clocks may jump: a read took place after the timestamps of
+// all operations that ended before it, and before those of all operations that began after it. In a history without
 // timestamps, expiry is not checked.
 //
 // Anomalies: gone-too-early, there-too-long, replaced-value, phantom-value, refused-value.
@@ -86,7 +86,7 @@ func (p *peek) check(name space, c *storeClock, f *findings) {
 	if o.Result == "" {
 		if newest != nil && c.latest(o) < expiry(newest) && !p.replacedByExpired(c) {
 			f.found("gone-too-early", evidence(newest, o),
-				"%s: a value is gone %d ms before its time", name, expiry(newest)-c.latest(o))
+				"%s: a value is gone %d ms before it expires", name, expiry(newest)-c.latest(o))
 		}
 		return
 	}
@@ -100,7 +100,7 @@ func (p *peek) check(name space, c *storeClock, f *findings) {
 		f.found("replaced-value", evidence(writer, newest, o), "%s: the value had been replaced", name)
 	case c.earliest(o) >= expiry(writer):
 		f.found("there-too-long", evidence(writer, o),
-			"%s: a value is there %d ms after its time", name, c.earliest(o)-expiry(writer))
+			"%s: a value is read %d ms after it expired", name, c.earliest(o)-expiry(writer))
 	}
 }
 

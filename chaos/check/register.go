@@ -83,7 +83,7 @@ func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 				name, len(registers[name]), o.Limit)
 		}
 		if r.err != nil {
-			f.giveUp("register %s: no picture: %v", name, r.err)
+			f.giveUp("register %s: write the picture: %v", name, r.err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (s *elements) checkSeen(name space, f *findings) {
 			seen := firstSeen[e.id]
 			if seen != nil && seen.Return < r.Invoke && !in[e.id] && e.end() >= r.Invoke {
 				f.found("lost-element", evidence(e.first, seen, r),
-					"Set %s: %s was seen, and then not", name, e.id)
+					"Set %s: %s was read, but is missing in a later read", name, e.id)
 				break
 			}
 		}

@@ -22,8 +22,8 @@ const shrinkTime = 5 * time.Second
 //
 // It cuts the history at the earliest return that cannot be explained. Then it tries to remove reads and failed
 // compare-and-sets, and writes whose values no other operation saw or expected. Removing these never makes a
-// linearizable history contradictory, so the result contradicts the whole history too. If a search takes too long,
-// the operation stays.
+// linearizable history contradictory, so a contradiction in the result is also one in the whole history. If a search
+// takes too long, the operation stays.
 func shrinkRegister(ops []*history.Op) []*history.Op {
 	until := earliestContradiction(ops)
 	kept := slices.DeleteFunc(slices.Clone(ops), func(o *history.Op) bool {
@@ -71,7 +71,7 @@ func illegal(ops []*history.Op, until int64, limit time.Duration) bool {
 	return r == porcupine.Illegal
 }
 
-// unmatched tells whether o is a compare-and-set that found another value than it expected.
+// unmatched tells whether o is a compare-and-set that found a value other than the expected one.
 func unmatched(o *history.Op) bool {
 	return o.Kind == history.CAS && o.Type == history.OK && o.Result != "true"
 }
@@ -89,14 +89,14 @@ func unseenWrite(o *history.Op, rest []*history.Op) bool {
 		case r.Kind == history.Read:
 			return r.Result == o.Arg
 		case unmatched(r):
-			return r.Expect == o.Arg || mayPart(o, r, rest)
+			return r.Expect == o.Arg || mayHaveReplaced(o, r, rest)
 		}
 		return r.Kind == history.CAS && r.Expect == o.Arg
 	})
 }
 
-// mayPart tells whether r may have failed to match because o had replaced the value that r expected.
-func mayPart(o, r *history.Op, rest []*history.Op) bool {
+// mayHaveReplaced tells whether r may have failed to match because o had replaced the value that r expected.
+func mayHaveReplaced(o, r *history.Op, rest []*history.Op) bool {
 	if before(r, o) {
 		return false
 	}

@@ -115,7 +115,7 @@ func (s *elements) checkNumbers(name space, f *findings) {
 		}
 		if e.number < 1 {
 			f.found("wrong-number", evidence(e.acked),
-				"Stream %s: %q is no number of a record", name, e.acked.Result)
+				"Stream %s: %q is not a valid record number", name, e.acked.Result)
 			continue
 		}
 		if other := holder[e.number]; other != nil {
@@ -208,7 +208,7 @@ func (s *elements) checkMissing(name space, r *history.Op, at map[string]int, f 
 			f.found("lost-"+s.noun, evidence(e.acked, r),
 				"%s: %s had been acknowledged and is not there", name, e.id)
 		}
-		return // one anomaly a read is enough
+		return // one anomaly per read is enough
 	}
 }
 
@@ -248,7 +248,8 @@ func (s *elements) checkAgreement(name space, f *findings) {
 	}
 }
 
-// checkFinal reports too little if no read follows, or has, every acknowledged write.
+// checkFinal makes the verdict void unless there is a final read: one that contains every acknowledged write that had
+// not yet ended when the read began.
 func (s *elements) checkFinal(name space, f *findings) {
 	for i := len(s.reads) - 1; i >= 0; i-- {
 		if r := s.reads[i]; !slices.ContainsFunc(s.all, func(e *element) bool {

@@ -6,9 +6,9 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewTenants checks that no operation of a tenant receives a text with another tenant's canary, also in errors. If
-// fewer than two tenants received a value, the verdict is void. Workloads add canaries to the values they store,
-// and strip the tenant's own canary from the values they read, so a value without one counts too.
+// NewTenants checks that no result or error of a tenant's operation contains another tenant's canary. If fewer than two
+// tenants received a value, the verdict is void. A value without a canary counts as received too, because workloads
+// strip the tenant's own canary from the values that they read.
 //
 // Anomaly: foreign-value.
 func NewTenants() Checker {
@@ -21,7 +21,7 @@ func NewTenants() Checker {
 				for _, t := range canaries(text) {
 					if t != o.Tenant {
 						f.found("foreign-value", evidence(o),
-							"Tenant %s was told a value of tenant %s", o.Tenant, t)
+							"Tenant %s received a value of tenant %s", o.Tenant, t)
 					}
 				}
 				heard[o.Tenant] = heard[o.Tenant] || text != "" && o.Type == history.OK
@@ -34,7 +34,7 @@ func NewTenants() Checker {
 			}
 		}
 		if n < 2 {
-			f.tooLittle("%d tenants were told values: two are needed", n)
+			f.tooLittle("%d tenants received values: two are needed", n)
 		}
 	}}
 }

@@ -25,11 +25,12 @@ type TimestampOptions struct {
 // above it was seen), stale-read (of one key, older than a version known before), phantom-version (no operation
 // wrote it), refused-write, wrong-value.
 //
-// Anomalies of writes: duplicate-version, double-apply (one write at two versions), lost-update (another write came
-// between the version that a conditional write found and its own), write-skew (the same on a key that the
-// transaction only read), commit-order (not above a timestamp known before it began), read-order (the same of a
-// read's timestamp), early-commit (not above the timestamp of its own reads), stream-order (versions of records do
-// not rise).
+// Anomalies of writes and of order: duplicate-version, double-apply (one write at two versions), lost-update (another
+// write came between the version that a conditional write found and its own), write-skew (like lost-update, on a key
+// that the transaction only read), commit-order (a commit timestamp is not above a timestamp known before the write
+// began), read-order (a read timestamp is below a timestamp known before the read began), early-commit (a commit
+// timestamp is not above the transaction's read timestamp), stream-order (the versions of records do not increase with
+// their numbers).
 func NewTimestamps(o TimestampOptions) Checker {
 	return checker{"timestamps", func(ops []history.Op, f *findings) {
 		t := &timestamps{o: o, f: f, keys: map[space]*timeline{}, resolved: map[*history.Op]uint64{}}
@@ -133,6 +134,7 @@ func (t *timestamps) resolve(ops []history.Op) {
 	}
 }
 
+// explain finds the write of the version that s saw, and reports an anomaly if no write fits.
 func (t *timestamps) explain(s *sight) {
 	l := t.timeline(s.key)
 	if at, ok := l.find(s.version); ok {

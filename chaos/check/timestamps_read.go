@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// newestUpTo returns the newest version at or below ts that another operation than o wrote.
+// newestUpTo returns the newest version at or below ts that an operation other than o wrote.
 func (l *timeline) newestUpTo(ts uint64, o *history.Op) *stamp {
 	at, ok := l.find(ts)
 	if ok {
@@ -22,7 +22,7 @@ func (l *timeline) newestUpTo(ts uint64, o *history.Op) *stamp {
 	return nil
 }
 
-// checkSights checks that a read at a timestamp sees the newest version at or below it of each key.
+// checkSights checks that a read at a timestamp sees, for each key, the newest version at or below that timestamp.
 func (t *timestamps) checkSights(o *history.Op) {
 	if o.Type != history.OK || o.At == 0 || o.Kind == history.Set {
 		return
@@ -157,8 +157,8 @@ func newestBefore(facts []known) func(at int64) *known {
 
 // setElement bounds the version at which an element was added: above low, at or below high.
 type setElement struct {
-	low, high         uint64 // 0: not known
-	lowestBy, highest *history.Op
+	low, high         uint64      // 0: not known
+	lowestBy, highest *history.Op // the operations that prove low and high
 }
 
 // checkSets checks that a scan at a timestamp has exactly the elements added at or below it.

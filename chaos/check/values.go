@@ -17,7 +17,7 @@ type keyWrite struct {
 	op      *history.Op
 }
 
-// sight is the state of one key that an operation saw before it wrote there itself.
+// sight is an observation: the state of one key as an operation saw it, before any write of its own to that key.
 type sight struct {
 	key     space
 	value   string
@@ -27,7 +27,7 @@ type sight struct {
 	op      *history.Op
 }
 
-// writesOf lists the writes of o to keys, also if it failed. The elements of a set are keys of their own.
+// writesOf lists the writes of o to keys, even if o failed. The elements of a set are keys of their own.
 func writesOf(o *history.Op) []keyWrite {
 	w := keyWrite{key: spaceOf(o), value: o.Arg, version: o.Version, op: o}
 	switch o.Kind {

@@ -82,8 +82,8 @@ func TestChaosCheckWithFaultsAndState(t *testing.T) {
 	}
 	missed := strings.Replace(bit, "true", "false", 1)
 	if code, out, _ := vipkv(t, "", "chaos", "check", file, "--faults", writeFile(t, "f", missed)); code != exitVerdict ||
-		!strings.Contains(out, "did not bite: it was gone") {
-		t.Errorf("a fault that did not bite: exit %d: %s", code, out)
+		!strings.Contains(out, "had no effect: it was gone") {
+		t.Errorf("a fault that had no effect: exit %d: %s", code, out)
 	}
 	lost := `{"keys":[{"key":"a","versions":[{"version":1,"value":"v1"}]}]}`
 	if code, out, _ := vipkv(t, "", "chaos", "check", file, "--dump", writeFile(t, "d", lost)); code != exitVerdict ||
