@@ -8,6 +8,6 @@
 //	fail  it certainly did not take effect
 //	info  its outcome is unknown; it may still take effect at any later time
 //
-// After an info, the client continues under a new number, because the operation never ends. Values are unique over
-// the whole history, so that each value read identifies its write.
+// An operation with the outcome info counts as in flight for ever, so its client continues under a new number. Values
+// are unique over the whole history, so that each value read identifies its write.
 package history

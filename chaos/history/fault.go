@@ -10,12 +10,13 @@ import (
 // Fault is one injection of a fault, with times on the clock of the operations. Reports draw it as a band. A run in
 // which no fault had an effect proves nothing.
 type Fault struct {
-	Name   string   `json:"fault"`  // a name from package nemesis
-	Target string   `json:"target"` // the target in words: "node 2", "node 1 to 3", "all"
-	Nodes  []uint64 `json:"nodes,omitempty"`
+	Name   string   `json:"fault"`           // a name from package nemesis
+	Target string   `json:"target"`          // the target in words: "node 2", "node 1 to 3", "all"
+	Nodes  []uint64 `json:"nodes,omitempty"` // ids of the affected nodes
 	Start  int64    `json:"start_ns"`
 	End    int64    `json:"end_ns"` // when it was undone; 0: never
-	// Bit is true if the fault had a visible effect: the process was gone, packets were dropped, the disk stalled.
+	// Bit (as in "the fault bit") is true if the fault had a visible effect: the process was gone, packets were
+	// dropped, the disk stalled.
 	Bit      bool   `json:"bit"`
 	Evidence string `json:"evidence,omitempty"` // how the effect was seen, or why it was not
 }
@@ -44,7 +45,8 @@ func ReadFaults(r io.Reader) ([]Fault, error) {
 			return faults, nil
 		}
 		if err == nil && (f.Name == "" || f.End != 0 && f.End < f.Start) {
-			err = fmt.Errorf("%q from %d to %d is no fault", f.Name, f.Start, f.End)
+			err = fmt.Errorf("%q from %d to %d has no name, or ends before it starts",
+				f.Name, f.Start, f.End)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read faults: fault %d: %w", len(faults)+1, err)

@@ -34,7 +34,8 @@ const (
 	Incr   Kind = "incr"   // counter: Arg is the addend, decimal; Result is the sum after it
 	Count  Kind = "count"  // counter: Result is the sum, decimal
 	Txn    Kind = "txn"    // reads and writes the steps in Txn at one moment
-	Scan   Kind = "scan"   // the first or last Limit keys of all: List has their stored values
+	// Scan sets List to the stored values of the tenant's first or last Limit keys.
+	Scan Kind = "scan"
 )
 
 // Part is the kind of a transaction's step.
@@ -48,34 +49,38 @@ const (
 	PartIncr   Part = "incr"   // Value is the addend, decimal; Result is the sum after it
 )
 
-// Mop is one step of a transaction.
+// Mop (micro-operation) is one step of a transaction. Its Part defines the meaning of Value, Result and List.
 type Mop struct {
-	Part    Part     `json:"f"`
-	Key     string   `json:"key"`
-	Value   string   `json:"value,omitempty"`
-	Result  string   `json:"result,omitempty"`
-	List    []string `json:"list,omitempty"`
-	Version uint64   `json:"version,omitempty"` // of the value before this step; 0: none
+	Part   Part     `json:"f"`
+	Key    string   `json:"key"`
+	Value  string   `json:"value,omitempty"`
+	Result string   `json:"result,omitempty"`
+	List   []string `json:"list,omitempty"`
+	// Version is the key's version before the transaction; 0 if the key did not exist.
+	Version uint64 `json:"version,omitempty"`
 }
 
-// Op is one operation of one client.
+// Op is one operation of one client. Its Kind defines the meaning of Arg, Expect, Result and List.
 type Op struct {
-	Client   int      `json:"client"`
-	Workload string   `json:"workload,omitempty"` // name of the workload
-	Tenant   string   `json:"tenant,omitempty"`   // tenant of the key; empty: there is one
-	Kind     Kind     `json:"op"`
-	Key      string   `json:"key"`
-	Arg      string   `json:"arg,omitempty"`
-	Expect   string   `json:"expect,omitempty"`
-	Limit    int      `json:"limit,omitempty"`    // maximum number of items to read
-	Backward bool     `json:"backward,omitempty"` // read from the end
-	TTLMs    int64    `json:"ttl_ms,omitempty"`   // time to live of the value written; 0: for ever
-	With     Part     `json:"with,omitempty"`     // append: what else the same call does
-	Result   string   `json:"result,omitempty"`
-	List     []string `json:"list,omitempty"`
-	Txn      []Mop    `json:"txn,omitempty"`
-	// Version is a commit timestamp: of a write, its own; of a read, that of the value it saw. 0: not known, or no
-	// value.
+	Client   int    `json:"client"`
+	Workload string `json:"workload,omitempty"` // name of the workload
+	// Tenant owns the key. It is empty if the run uses only one tenant.
+	Tenant   string `json:"tenant,omitempty"`
+	Kind     Kind   `json:"op"`
+	Key      string `json:"key"`
+	Arg      string `json:"arg,omitempty"`
+	Expect   string `json:"expect,omitempty"`
+	Limit    int    `json:"limit,omitempty"`    // maximum number of items to read
+	Backward bool   `json:"backward,omitempty"` // read from the end
+	TTLMs    int64  `json:"ttl_ms,omitempty"`   // time to live of the value written; 0: for ever
+	// With selects how an Append is sent: in a transaction with a condition (PartRead), in a transaction with a delete
+	// (PartWrite), in a batch with another append (PartAppend), or alone (empty).
+	With   Part     `json:"with,omitempty"`
+	Result string   `json:"result,omitempty"`
+	List   []string `json:"list,omitempty"`
+	Txn    []Mop    `json:"txn,omitempty"`
+	// Version is the commit timestamp of a write, or of the value that a read saw. It is 0 if it is not known, or if
+	// the read found no value.
 	Version uint64 `json:"version,omitempty"`
 	// Base is the version that a conditional write (cas, incr, advance) required to be the newest. 0: not known, or
 	// no value.
@@ -83,9 +88,11 @@ type Op struct {
 	// At is the timestamp of a read of several keys. 0: it has none.
 	At uint64 `json:"at,omitempty"`
 	// Past is true if the client chose At among the timestamps of earlier reads.
-	Past     bool   `json:"past,omitempty"`
-	Invoke   int64  `json:"invoke_ns"`
-	Return   int64  `json:"return_ns"` // of info: when the client gave up
+	Past bool `json:"past,omitempty"`
+	// Invoke is the time at which the client began the operation.
+	Invoke int64 `json:"invoke_ns"`
+	// Return is the time of the response or, if the outcome is Info, the time at which the client gave up.
+	Return   int64  `json:"return_ns"`
 	Type     Type   `json:"type"`
 	Endpoint string `json:"endpoint,omitempty"`
 	Err      string `json:"err,omitempty"`

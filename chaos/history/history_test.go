@@ -73,7 +73,7 @@ func TestString(t *testing.T) {
 		`client 3 read s, from 0s to 1ns: saw [1 2 3 4 5 6 ... 8 9 10 11 12 13] of 13, read at timestamp 5`: {Client: 3,
 			Kind: history.Set, Key: "s", List: strings.Fields("1 2 3 4 5 6 7 8 9 10 11 12 13"), Return: 1, At: 5,
 			Type: history.OK},
-		`client 4 did at one moment {a is "5" of version 2; b += -1 = 4; c := "x"; d appends y}, from 0s to 1ns: acknowledged`: {
+		`client 4 ran the transaction {a is "5" of version 2; b += -1 = 4; c := "x"; d appends y}, from 0s to 1ns: acknowledged`: {
 			Client: 4, Kind: history.Txn, Return: 1, Type: history.OK, Txn: []history.Mop{
 				{Part: history.PartRead, Key: "a", Result: "5", Version: 2},
 				{Part: history.PartIncr, Key: "b", Value: "-1", Result: "4"},

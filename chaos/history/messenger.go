@@ -13,7 +13,8 @@ const (
 	// Pull reads up to Limit records of a stream: those after number Arg or, if Backward is set, the newest. List
 	// has an Entry for each, and Result is the number of the last record in the stream.
 	Pull Kind = "pull"
-	// Inbox reads all cursors Key + "/" + name. List has an Unread for each, about the stream Arg + name.
+	// Inbox reads a user's cursors, which have the keys Key + "/" + name. List has an Unread for each cursor, which
+	// compares it with the end of the stream Arg + name.
 	Inbox Kind = "inbox"
 	Touch Kind = "touch" // writes the value Arg, which expires after TTLMs
 	Peek  Kind = "peek"  // reads such a value; "": there is none
@@ -30,11 +31,11 @@ type Entry struct {
 
 func (e Entry) String() string { return fmt.Sprintf("%d %s", e.Number, e.ID) }
 
-// ParseEntry reads the form of String. An id may have spaces.
+// ParseEntry parses the output of Entry.String. An id may contain spaces.
 func ParseEntry(s string) (e Entry, err error) {
 	number, id, ok := strings.Cut(s, " ")
 	if _, err = fmt.Sscan(number, &e.Number); err != nil || !ok {
-		return e, fmt.Errorf("%q is no entry of a stream", s)
+		return e, fmt.Errorf("%q is not a valid stream entry", s)
 	}
 	e.ID = id
 	return e, nil
@@ -48,10 +49,10 @@ type Unread struct {
 
 func (u Unread) String() string { return fmt.Sprintf("%s %d %d", u.Name, u.Cursor, u.Last) }
 
-// ParseUnread reads the form of String.
+// ParseUnread parses the output of Unread.String.
 func ParseUnread(s string) (u Unread, err error) {
 	if n, err := fmt.Sscan(s, &u.Name, &u.Cursor, &u.Last); n != 3 || err != nil {
-		return u, fmt.Errorf("%q is no entry of an inbox", s)
+		return u, fmt.Errorf("%q is not a valid inbox entry", s)
 	}
 	return u, nil
 }

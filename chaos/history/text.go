@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// listMax is the number of elements that a sentence shows of a list.
+// listMax is the maximum number of list elements that Op.String shows.
 const listMax = 12
 
 // String describes the operation in one sentence.
@@ -16,10 +16,10 @@ func (o *Op) String() string {
 	if o.Tenant != "" {
 		fmt.Fprintf(&b, " of tenant %s", o.Tenant)
 	}
-	fmt.Fprintf(&b, " %s, from %s to %s: ", o.asked(), moment(o.Invoke), moment(o.Return))
+	fmt.Fprintf(&b, " %s, from %s to %s: ", o.request(), moment(o.Invoke), moment(o.Return))
 	switch o.Type {
 	case OK:
-		b.WriteString(o.told())
+		b.WriteString(o.response())
 	case Fail:
 		b.WriteString("refused")
 	default:
@@ -31,7 +31,7 @@ func (o *Op) String() string {
 	return b.String()
 }
 
-func (o *Op) asked() string {
+func (o *Op) request() string {
 	switch o.Kind {
 	case Write:
 		return fmt.Sprintf("wrote %q to %s", o.Arg, o.Key)
@@ -48,7 +48,7 @@ func (o *Op) asked() string {
 		for i := range o.Txn {
 			parts[i] = o.Txn[i].String()
 		}
-		return "did at one moment {" + strings.Join(parts, "; ") + "}"
+		return "ran the transaction {" + strings.Join(parts, "; ") + "}"
 	case Advance:
 		return fmt.Sprintf("moved the cursor %s to at least %s", o.Key, o.Arg)
 	case Touch:
@@ -57,7 +57,7 @@ func (o *Op) asked() string {
 	return "read " + o.Key
 }
 
-func (o *Op) told() string {
+func (o *Op) response() string {
 	var s string
 	switch o.Kind {
 	case Read, Count, Peek:
@@ -67,7 +67,7 @@ func (o *Op) told() string {
 	case Stream, Set, Scan, Pull, Inbox:
 		s = "saw " + elements(o.List)
 	case CAS:
-		s = map[bool]string{true: "done", false: "it was something else"}[o.Result == "true"]
+		s = map[bool]string{true: "done", false: "it did not match"}[o.Result == "true"]
 	case Append:
 		s = "acknowledged as record " + o.Result
 	case Incr:
