@@ -66,7 +66,7 @@ func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 // Passed tells whether every verdict is a pass.
 func Passed(verdicts []check.Verdict) bool { return Err(verdicts) == nil }
 
-// Err returns an error for each verdict that is no pass.
+// Err returns an error for each verdict that is not a pass.
 func Err(verdicts []check.Verdict) error {
 	var errs []error
 	for _, v := range verdicts {
@@ -134,7 +134,7 @@ func fitting(t traits, o Options) (checkers []check.Checker) {
 			checkers = append(checkers, c...)
 		}
 	}
-	// If transactions write, their checkers judge the registers too.
+	// In a workload with transfers or lists, the checkers of these transactions replace the register checker.
 	registers := t.any(history.Write, history.CAS) && !t.transfers && !t.lists
 	add(registers, check.NewRegisters(check.RegisterOptions{Limit: o.RegisterLimit, HTML: o.HTML}))
 	add(t.any(history.Append, history.Stream), check.NewStreams())
