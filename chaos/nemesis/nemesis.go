@@ -40,7 +40,7 @@ const (
 // Fault is one kind of fault.
 type Fault struct {
 	Name    string
-	Text    string // one sentence
+	Text    string // a description in one sentence
 	Needs   Capability
 	Targets []Kind // possible kinds of targets
 	// Away is true if the targets may drop out of their quorums while the fault lasts, so that a majority can be
@@ -150,7 +150,7 @@ func Faults() []Fault {
 	}
 }
 
-// Find returns the fault with this name, which may be one of its other names.
+// Find returns the fault that has name as its Name or in Also.
 func Find(name string) (Fault, bool) {
 	for _, f := range Faults() {
 		if f.Name == name || slices.Contains(f.Also, name) {
@@ -175,13 +175,13 @@ func ParseTarget(s string) (Target, error) {
 	case Leader:
 		t.Key = rest
 		if more && rest == "" {
-			return t, fmt.Errorf("target %q names no key", s)
+			return t, fmt.Errorf("target %q needs a key after the colon", s)
 		}
 		return t, nil
 	case Numbered:
 		n, err := strconv.ParseUint(rest, 10, 64)
 		if err != nil || n == 0 {
-			return t, fmt.Errorf("target %q names no node: node:3 is one", s)
+			return t, fmt.Errorf("target %q needs a node id, as in node:3", s)
 		}
 		t.Node = n
 		return t, nil
