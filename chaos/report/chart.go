@@ -11,7 +11,7 @@ import (
 // Sizes of drawings, in units of their view boxes. All drawings share the time axis.
 const (
 	width     = 1160
-	left      = 136 // of the plot; row names and numbers stand before it
+	left      = 136 // margin left of the plot, for row names and numbers
 	right     = 14
 	top       = 8
 	bottom    = 22 // for the numbers of the time axis
@@ -57,12 +57,12 @@ type band struct {
 	X, Width string
 	Y        int // of its lane
 	Color    int
-	Bit      bool
+	Bit      bool   // the fault had a visible effect
 	Open     bool   // the fault was never undone
 	Label    string // empty if there is no room for it
 	LabelX   string
 	LabelY   int
-	Beside   bool // the label stands after the band
+	Beside   bool // the label is to the right of the band
 	Faint    bool // there are many bands, or the fault had no effect
 	Text     string
 }
@@ -223,7 +223,7 @@ func (l linear) ticks() []tick {
 // line builds a path through points. A NaN interrupts it.
 type line struct {
 	b    strings.Builder
-	down bool
+	down bool // the pen is down: the next point continues the line
 }
 
 func (l *line) to(x, y float64) {

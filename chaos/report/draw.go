@@ -16,7 +16,7 @@ const (
 	laneHeight = 18
 	rowsMax    = 40
 	rowHeight  = 14
-	nameMax    = 20 // characters of a name before the plot
+	nameMax    = 20 // maximum length of a row name, in characters
 	colors     = 8
 	crowd      = 40  // number of faults above which bands are faint and have no labels
 	points     = 140 // points of a line

@@ -38,6 +38,7 @@ type page struct {
 	Charts    []chart
 	Strip     strip
 	Anomalies []anomaly
+	// Untold, MoreFault, MoreEvent and MoreGroup count the items that were cut from the list above each of them.
 	Untold    int
 	FaultRows []faultRow
 	MoreFault int
@@ -45,7 +46,7 @@ type page struct {
 	MoreEvent int
 	Groups    []groupRow
 	MoreGroup int
-	Missed    []Probe
+	Missed    []Probe // probes that the run never reached
 	Hit       []Probe
 	Style     template.CSS
 }
@@ -54,7 +55,7 @@ type anomaly struct {
 	Checker, Name, Text string
 	Ops                 []string
 	MoreOps             int
-	Open                bool
+	Open                bool // shown expanded when the page loads
 }
 
 type faultRow struct {

@@ -82,7 +82,7 @@ const (
 	Void    Outcome = "void"    // too little happened for a verdict
 )
 
-// Conclude returns the outcome, and the reasons if it is not a pass. Failures take precedence, also in a run that
+// Conclude returns the outcome, and the reasons if it is not a pass. Failures take precedence, even in a run that
 // was ended early.
 func (r *Run) Conclude() (Outcome, []string) {
 	broken, doubts := slices.Clone(r.Problems), slices.Clone(r.Doubts)

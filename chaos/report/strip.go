@@ -157,7 +157,7 @@ func samePrefix(groups []groupFact) int {
 	return len(same)
 }
 
-// short shortens a name to fit before the plot.
+// short shortens a name to fit in the margin left of the plot.
 func short(name string) string {
 	if utf8.RuneCountInString(name) <= nameMax {
 		return name
