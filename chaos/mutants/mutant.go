@@ -7,8 +7,9 @@ type Mutant struct {
 	Name   string
 	Does   string // the wrong behaviour
 	Breaks string // the broken invariant, of raftstore/replica unless it names another package
-	// Killers lists the checkers of chaos/sim that can find the bug. A campaign in which another checker fails first does
-	// not count. If only a rare sequence of events shows the bug, Killers is ownTest, and the package has a test for it.
+	// Killers lists the checkers of chaos/sim that can find the bug. If another checker fails first, the bug does not
+	// count as found. If only a rare sequence of events shows the bug, Killers holds only ownTest, and the package with
+	// the bug has a test for it.
 	Killers []string
 	Edits   []Edit
 }
@@ -33,7 +34,7 @@ func Simulated() []Mutant {
 // ownTest stands for TestMutants in the package of the bug.
 const ownTest = "own-test"
 
-// The checkers of chaos/sim. All workloads count as history.
+// The names of the checkers of chaos/sim. The name history stands for the checkers of all workloads.
 const (
 	boot         = "boot"
 	clearText    = "clear-text"

@@ -21,7 +21,7 @@ const (
 )
 
 // Write applies all mutants to the source below root. It writes the edited files into dir, and returns the path of the
-// file for the flag -overlay. The folder's name must begin with an underscore, if it lies in the module, so that the go
+// file for the flag -overlay. If dir is inside the module, its name must begin with an underscore, so that the go
 // command finds no packages in it.
 func Write(root, dir string) (overlay string, err error) {
 	files, err := apply(root, All())
@@ -107,7 +107,7 @@ type change struct {
 	by       string
 }
 
-// add finds the place of an edit.
+// add locates the text of an edit and records the change in its file.
 func (t *tree) add(mutant string, e Edit) error {
 	if !strings.Contains(e.New, "MUTANT") {
 		return fmt.Errorf("the new text %q has no MUTANT: it would always be on", e.New)
@@ -187,7 +187,7 @@ func nameOf(f *ast.FuncDecl) string {
 	if id, ok := of.(*ast.Ident); ok {
 		return id.Name + "." + f.Name.Name
 	}
-	return "" // a method of a generic type: no mutant is there
+	return "" // mutants cannot edit methods of generic types
 }
 
 // edited returns the text with all changes. The file imports package fault.
