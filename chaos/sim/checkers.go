@@ -3,13 +3,13 @@ package sim
 // The checkers that can end a run, by the name that Result.Checker has. A workload's checker has the name of the
 // workload.
 const (
-	OneLeader       = "one-leader"          // one leader a term
+	OneLeader       = "one-leader"          // a term has at most one leader
 	Leases          = "leases"              // no store leads keys on which another one has a lease
 	LogMatching     = "log-matching"        // replicas have the same committed entries
 	Completeness    = "leader-completeness" // a new leader has everything that was committed before
 	CommitForward   = "commit-forward"      // the commit index never goes back while a process lives
 	ReplicaEquality = "replica-equality"    // replicas are identical at the same applied index
-	LogPlace        = "log-place"           // the log begins at or before applied
+	LogPlace        = "log-place"           // no entry is truncated before it is applied
 	Spans           = "spans"               // ranges of a store do not overlap
 	Tombstones      = "tombstones"          // a removed replica does not come back
 	EvalTerm        = "eval-term"           // a write is in the log with the term of its evaluation
@@ -20,7 +20,7 @@ const (
 	Sizes           = "sizes"               // a range's recorded size is the size of its data
 	Leftovers       = "leftovers"           // a store holds data of its ranges only
 	Rot             = "rot"                 // a flipped bit is detected
-	Timestamps      = "timestamps"          // above all timestamps received before the request
+	Timestamps      = "timestamps"          // a new timestamp is above all received earlier
 	Time            = "time"                // the oracle's time is near the true time
 	Voters          = "voters"              // no range that had three voters is left with fewer
 	ClearText       = "clear-text"          // no disk and no message contains a value in clear

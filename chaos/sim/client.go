@@ -21,14 +21,14 @@ import (
 type simClient struct {
 	c      *cluster
 	of     workload.Workload
-	place  int // among the clients of the workload, from 0
-	node   int // in the network, from clientBase
+	place  int // index among the clients of the workload
+	node   int // number in the network, from clientBase on
 	id     int // its number in the history: new after each operation of unknown outcome
 	r      *rand.Rand
 	proc   *process
 	clock  clock                     // of the client's machine
 	clockR *rand.Rand                // draws the clock's errors
-	stores map[string]*client.Client // by tenant name; "" is simTenant
+	stores map[string]*client.Client // by tenant name
 	busy   int                       // operations in progress
 }
 
@@ -175,7 +175,8 @@ func (cl *simClient) until(ops []history.Op) {
 	}
 }
 
-// each runs f for the first client of each workload and waits for all. It fails the run after finalTimeout.
+// each runs f for the first client of each workload, and waits until all calls return. It fails the run if that takes
+// longer than finalTimeout.
 func (c *cluster) each(what string, f func(*simClient)) {
 	left := 0
 	for _, cl := range c.clients {

@@ -13,8 +13,8 @@ const epochMS = int64(1_767_225_600_000)
 type clock struct {
 	k       *kernel
 	rate    float64 // seconds counted per true second
-	started int64   // virtual time since which rate holds
-	offset  int64   // ns
+	started int64   // virtual time of the last change of rate
+	offset  int64   // difference from the true time at started, in ns
 	stopped int64   // ms since 1970 at which the wall clock of a store stopped; 0: it runs
 	wrong   bool    // may show any time; true for a minority of the stores
 }
@@ -27,9 +27,9 @@ func (c *clock) wall() int64 {
 	return epochMS*ms + c.started + int64(float64(c.k.now-c.started)*c.rate) + c.offset
 }
 
-// wallMs returns the store's wall clock in milliseconds since 1970. The cluster can take the time only from the
-// majority of its clocks, so clocks that are not marked wrong are off by at most clockOffMS. Until the initial
-// stores have joined, that holds for all clocks.
+// wallMs returns the store's wall clock in milliseconds since 1970. The cluster's only source of time is the majority
+// of its clocks, so wallMs limits the error of clocks that are not marked wrong to clockOffMS. Until the initial stores
+// have joined, it limits the error of all clocks.
 func (s *store) wallMs() int64 {
 	truth := s.c.truth.nowMs()
 	switch wall := s.clock.wall() / ms; {
@@ -42,8 +42,8 @@ func (s *store) wallMs() int64 {
 	}
 }
 
-// clockOffMS is the largest error of a right clock, in either direction. Two right clocks then differ by less than
-// the ten minutes for which the cluster accepts a request id.
+// clockOffMS is the largest error, in either direction, of a clock that is not marked wrong. Two such clocks then
+// differ by less than the ten minutes for which the cluster accepts a request id.
 const clockOffMS = 4 * 60 * 1000
 
 // setRate changes the rate from now on, without a jump.
@@ -70,7 +70,7 @@ func (s *store) leaseClock() func() time.Duration {
 	return func() time.Duration { return time.Duration((s.c.k.now - began) * percent / 100) }
 }
 
-// ticksFastest is the highest rate of ticks.
+// ticksFastest limits how much a fast clock speeds up ticks, as a factor.
 const ticksFastest = 1.5
 
 // interval converts a duration on this clock to true time.

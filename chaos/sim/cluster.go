@@ -17,7 +17,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// simTenant owns the keys of workloads that name no tenant. Named tenants have the next ids.
+// simTenant is the tenant with which a client is opened. The tenants of its workload have the following ids.
 const simTenant proto.TenantID = 7
 
 // clientBase is the node number of the first client.
@@ -45,7 +45,8 @@ type cluster struct {
 	missing   int           // replacements for lost stores that have not started yet
 }
 
-// counters count the events of a run, so that a run without faults or operations does not pass for a proof.
+// counters count the events of a run, so that tests can tell whether the run exercised anything. The method named
+// describes each field.
 type counters struct {
 	ok, failed, unknown             int
 	crashes, faults                 int
@@ -78,7 +79,7 @@ func (c *counters) named() []number {
 		{"commands of an earlier term", c.verdicts[replica.NotLeader]},
 		{"commands of an earlier epoch", c.verdicts[replica.StaleEpoch]},
 		{"commands refused: queue full", c.verdicts[replica.QueueFull]},
-		{"commands refused: can never be", c.verdicts[replica.Refused]},
+		{"commands refused permanently", c.verdicts[replica.Refused]},
 		{"commands of unknown outcome", c.verdicts[replica.Unknown]},
 	}
 }

@@ -12,14 +12,15 @@ import (
 
 // stream is a queue of writes to the disk, which are done in order.
 type stream struct {
-	kind  string // of its events
-	alone int    // one in so many jobs does not join the write before it
+	kind  string // name of its kernel events
+	alone int    // a job starts a new write with a chance of 1 in alone
 	stall *int64 // store.logStall or applyStall
 	jobs  []replica.Job
-	busy  bool
+	busy  bool // a write is in flight
 }
 
-// latency draws the duration of a disk step. If the disk is stalled, the step also waits until the moment stalled.
+// latency draws the duration of a disk step. If stalled, the end of a disk stall, is in the future, the time until then
+// is added.
 func (s *store) latency(sync bool, stalled int64) int64 {
 	lo, hi := 20*us, 300*us
 	if sync {

@@ -4,13 +4,13 @@
 //
 // # Real parts
 //
-// The replica cores (raftstore/replica), the order in which their writes, syncs, messages and answers follow each other
-// (replica.Write, Calls.Answer), the tables of range snapshots (raftstore.Export, Importer), the cores' callers'
-// interface (raftstore.Calls), the executor with its latches and mvcc (txn), envelopes (encryption), the timestamp
-// oracle and its batcher (placement/tso), the placement driver with its planner (placement), gateway and router
-// (kv/gateway), the node code that joins them (kv/member: the system range, reports, steps, leadership), and the
-// client (kv/client). All messages are encoded and decoded. This code waits through a wait.Scheduler; in a simulation
-// that is a process, whose fibers are coroutines.
+// These parts are the production code: the replica cores (raftstore/replica), the order of their writes, syncs,
+// messages and answers (replica.Write, Calls.Answer), the tables of range snapshots (raftstore.Export, Importer), the
+// interface for calling the cores (raftstore.Calls), the executor with its latches and mvcc (txn), envelopes
+// (encryption), the timestamp oracle and its batcher (placement/tso), the placement driver with its planner
+// (placement), gateway and router (kv/gateway), the node code that joins them (kv/member), and the client (kv/client).
+// All messages are encoded and decoded. This code waits through a wait.Scheduler. Here the scheduler is the type
+// process, which runs each goroutine of the production code as a coroutine, called a fiber.
 //
 // # Simulated parts
 //
@@ -32,12 +32,12 @@
 //     the disk's latency, network.send delivers messages, and process.run resumes fibers: loops of nodes, RPC handlers
 //     and clients.
 //  4. nemesis injects a plan of faults until Options.Duration (faults_*.go: processes and clocks, network, disks,
-//     ranges). The operator splits and moves ranges beside the driver. Each entry of the plan draws from a seed of
+//     ranges). The operator splits and moves ranges as the driver does. Each entry of the plan draws from a seed of
 //     its own. A fault that would destroy the last majority of a range is refused (cluster.mayLose).
 //  5. The liveness phase: all faults are undone, and the cluster must converge within healMax (oracle.converged,
 //     truth.settled).
 //  6. finalReads reads all data through clients, and the cluster converges again. oracle.final compares all replicas,
-//     truth.final searches the disks, and judge lets the workloads check the history.
+//     truth.final searches the disks, and cluster.judge checks the history.
 //
 // # Invariants
 //
@@ -53,19 +53,18 @@
 //
 // checkers.go lists the checkers that can end a run.
 //
-// During the run, oracle checks that a term has one leader, which has all entries committed before; that no other
-// store leads keys on which a store has a lease; that committed entries are the same on all replicas; that the commit
-// index never goes back; that replicas are identical at the same applied index, as read back from the engine; that
-// the log never begins behind the applied index; and that the spans of a store do not overlap. store.commit checks
-// that garbage collection changes nothing readable at the safe point or later. Every boot must succeed, and each
-// proposal and read gets one answer. truth checks that a timestamp is above all that were received before it was
-// requested, and near the true time; that no range with three voters is left with fewer; and that no raft message
-// contains a value in clear.
+// During the run, the type oracle (which is not the timestamp oracle) checks that a term has one leader, which has all
+// entries committed before; that no other store leads keys on which a store has a lease; that committed entries are the
+// same on all replicas; that the commit index never goes back; that replicas are identical at the same applied index,
+// as read back from the engine; that no entry is truncated before it is applied; and that the spans of a store do not
+// overlap. store.commit checks that garbage collection changes nothing readable at the safe point or later. Every boot
+// must succeed, and no proposal or read may be answered twice. The type truth checks that a timestamp is above all that
+// were received before it was requested, and near the true time; that no range with three voters is left with fewer;
+// and that no raft message contains an unencrypted value.
 //
 // At the end every operation has been answered, all replicas have caught up with their leaders, stores hold data of
-// their ranges only, and sizes add up. The driver's map has each key once, no version is above the oracle's last
-// timestamp, and no disk contains a value in clear. Then the workloads run their own checks (chaos/workload,
-// chaos/check).
+// their ranges only, and sizes add up. The driver's map has each key once, no version is above the last timestamp
+// handed out, and no disk contains an unencrypted value. Then package judge checks the history of each workload.
 //
 // # How to test it
 //
@@ -76,13 +75,13 @@
 //	    alike, and writes it to DIR
 //	go test ./chaos/sim -run TestSeeds -plan=FILE -v         runs a plan; testdata/plans has plans
 //	    that once found a bug, for TestPlans
-//	make sim SEEDS=1000                                      one process a core, one table: faults
+//	make sim SEEDS=1000                                      one process per core, one table: faults
 //	    by class, operations, probes reached and missed
-//	go test -tags chaos ./chaos/sim -run TestMutants -v      the seeded bugs of proto/fault,
-//	    each of which a nominated checker must find
+//	make mutants                                             the seeded bugs of chaos/mutants,
+//	    each of which one of its Killers must find
 //
-// With the tag chaos a quarter of the quirks of proto/fault are on in each run, so a seed gives a different run than
-// without the tag.
+// With the tag chaos, each run turns on a quarter of the quirks (unusual but legal behaviours; see proto/fault), so a
+// seed gives a different run than without the tag.
 //
 // One goroutine owns all state.
 //

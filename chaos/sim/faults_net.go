@@ -151,6 +151,7 @@ func (n *injection) linksTo(s *store, d *internalpb.Descriptor) (links [][2]int)
 	return links
 }
 
+// halves partitions the stores into two random groups.
 func (n *injection) halves() {
 	side := make([]bool, len(n.c.stores))
 	for i := range side {
@@ -240,7 +241,7 @@ func (n *injection) loss() {
 	n.later(between(n.r, 300*ms, 3*sec), func() { n.c.net.burst = max(0, n.c.net.burst-p) })
 }
 
-// slowNet slows the network down to 10 KB/s to 1 MB/s.
+// slowNet limits the bandwidth for a while, to between 10 KB/s and 1 MB/s.
 func (n *injection) slowNet() {
 	by := between(n.r, us, 100*us)
 	n.c.net.perByte += by

@@ -107,7 +107,7 @@ func (n *injection) clockWrong() {
 		return s.lost || !s.clock.wrong
 	})
 	if len(wrong) == 0 {
-		n.noEffect("the other clocks must be right")
+		n.noEffect("no remaining store may have a wrong clock")
 		return
 	}
 	s := wrong[n.r.IntN(len(wrong))]

@@ -5,8 +5,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// rangeFaults splits and moves ranges and transfers leadership. These are no faults, but they make other faults hit
-// a cluster in transition.
+// rangeFaults returns the classes that split and move ranges and transfer leadership. Most of them are normal
+// operations, but they make other faults hit a cluster in transition.
 func rangeFaults() []faultClass {
 	return []faultClass{
 		{"lag", 4, (*injection).lag},
@@ -19,8 +19,8 @@ func rangeFaults() []faultClass {
 	}
 }
 
-// lag cuts a follower off from its leader and stalls its applies, so that a range snapshot for it must wait for
-// them too.
+// lag cuts a follower off from its leader and stalls its applies. A range snapshot for the follower must then wait for
+// the stalled applies too.
 func (n *injection) lag() {
 	l, ok := n.leader()
 	if !ok {
@@ -53,8 +53,8 @@ func (n *injection) transferTo(l leaderStatus, to proto.StoreID) {
 	l.store.with(l.Range, func(c *replica.Core) { c.TransferLeader(l.Range, proto.ReplicaID(r.ReplicaId)) })
 }
 
-// pingPong transfers leadership away and soon back. A command that was evaluated before then reaches the same
-// leader in a later term.
+// pingPong transfers leadership away and soon back. A command that was evaluated before the transfers is then proposed
+// to the same leader in a later term.
 func (n *injection) pingPong() {
 	l, ok := n.leader()
 	if !ok {

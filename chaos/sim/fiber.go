@@ -12,9 +12,9 @@ import (
 // wallTime converts virtual time to the time.Time that the product's code sees.
 func wallTime(at int64) time.Time { return time.Unix(0, epochMS*ms+at).UTC() }
 
-// process is one life of a simulated process. It runs the product's sequential code in coroutines (fibers) and
-// implements how that code waits: each wait ends by an event of the kernel, so only one fiber runs at a time. kill
-// ends the process, wherever its fibers are.
+// process is a simulated process, from its start to its end. It runs the product's sequential code in coroutines
+// (fibers) and implements how that code waits: each wait is ended by an event of the kernel, so only one fiber runs at
+// a time. kill ends the process, wherever its fibers are waiting.
 type process struct {
 	k     *kernel
 	r     *rand.Rand
@@ -105,7 +105,7 @@ func (p *process) tidy() {
 func (p *process) park() {
 	f := p.k.current
 	if f == nil || f.p != p {
-		panic("code waits that is in no fiber of the process")
+		panic("sim: a wait was called outside the fibers of its process")
 	}
 	if p.dead || !f.yield(struct{}{}) {
 		panic(killed{})

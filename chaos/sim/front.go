@@ -37,7 +37,7 @@ type front struct {
 	calls    *raftstore.Calls
 	member   *member.Member
 	services services
-	joined   bool
+	joined   bool            // the store is a member, and its services run
 	serving  int             // RPCs in progress
 	answered map[uint64]bool // ids of the proposals and reads that have their answer
 	sealers  map[proto.TenantID]mvcc.Sealer
@@ -137,7 +137,7 @@ func (f *front) join() {
 			s.c.k.fail("store %d: %w", s.id, err)
 			return
 		}
-		if !same { // the running code has the expected id; a real node opens its store only now
+		if !same { // the process was started with another store id, so it must restart
 			s.c.k.after(0, int(s.id), "restart", func() {
 				s.reboot()
 				s.c.replace()

@@ -65,7 +65,8 @@ func (k *kernel) mixString(s string) {
 	}
 }
 
-// rng returns the stream of random numbers of one concern. One concern's draws do not shift those of another.
+// rng returns the random source for one purpose, such as the network or client n. Draws from one source do not change
+// the numbers of another.
 func (k *kernel) rng(concern string, n int) *rand.Rand {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s/%d", concern, n)

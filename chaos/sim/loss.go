@@ -11,9 +11,9 @@ import (
 // lostMax is the number of stores that a run may lose for good.
 const lostMax = 2
 
-// mayLose returns why store s must not lose its data now, or "" if it may. Each range must keep a majority of each
-// half of its configuration on stores with intact disks, in every configuration that a replica knows. Then at least
-// one copy of each committed entry remains, and the range can go on.
+// mayLose returns why store s must not lose its data now, or "" if it may. In every configuration that a replica knows,
+// the range must keep a majority of its voters on stores with intact disks; in a joint configuration, of both the old
+// and the new voters. Then at least one copy of each committed entry remains, and the range can go on.
 func (c *cluster) mayLose(s *store) (why string) {
 	lost := 1
 	for _, o := range c.stores {
@@ -43,7 +43,7 @@ func (c *cluster) mayLose(s *store) (why string) {
 	return ""
 }
 
-// survives tells whether both halves of the configuration keep a majority without s and the stores lost before.
+// survives tells whether the old and the new voters of d each keep a majority without s and the stores lost before.
 func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 	var all, left [2]int
 	for _, p := range d.Replicas {
@@ -88,14 +88,14 @@ func (c *cluster) replace() {
 	n.boot()
 }
 
-// renumber gives a store the id that the cluster has assigned to it. This is not the expected id if the response to
-// an earlier join was lost, and that id with it. same is true if the store already had the id.
+// renumber gives a store the id that the cluster has assigned to it. If the response to an earlier join was lost, that
+// join has used up the expected id, and the store gets a higher one. same is true if the store already had the id.
 func (c *cluster) renumber(s *store, id proto.StoreID) (same bool) {
 	if id == s.id {
 		return true
 	}
 	if id < s.id || s != c.stores[len(c.stores)-1] {
-		c.k.fail("store %d is called %d by the cluster", s.id, id)
+		c.k.fail("store %d was assigned the unexpected id %d", s.id, id)
 		return true
 	}
 	c.stores = c.stores[:s.id-1]

@@ -17,7 +17,7 @@ type nemesis struct {
 	undo    map[int]func() // how to undo the faults in progress
 	next    int            // number of the newest fault in undo
 	plan    []Entry        // faults injected so far
-	moments map[string]int // how often moment was called for each place
+	moments map[string]int // number of calls of moment, by event and store
 	counts  map[string]int // faults by class
 	idle    map[string]int // faults that found nothing to break, or were not allowed, by class
 }
@@ -32,7 +32,7 @@ type injection struct {
 // faultClass is a kind of fault that a run may have.
 type faultClass struct {
 	name   string
-	weight int
+	weight int // relative frequency in a drawn plan
 	run    func(*injection)
 }
 
@@ -84,7 +84,7 @@ func (n *nemesis) start() {
 			n.record(e)
 			in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 0)), class: e.Class}
 			if n.c.k.now < n.quiet {
-				in.noEffect("a fault runs its course")
+				in.noEffect("an earlier fault must run undisturbed")
 				return
 			}
 			f := classes[e.Class]
@@ -158,9 +158,9 @@ func (n *injection) leader() (leaderStatus, bool) {
 	return all[n.r.IntN(len(all))], true
 }
 
-// moment is called when a rare event begins or ends on a store. In runs with crashes, a crash follows one in 25 of
-// these calls within 3 ms, so that at times a disk holds the state in between. The choice depends on the seed and
-// on place alone.
+// moment is called when a rare event, named by what, begins or ends on a store. In runs with crashes, a crash follows
+// one in 25 of these calls within 3 ms, so that a disk is sometimes left with the event half done. The choice depends
+// only on the seed, the event, the store and the number of the call.
 func (n *nemesis) moment(s *store, what string) {
 	if n.stopped {
 		return
@@ -184,6 +184,7 @@ func (n *nemesis) moment(s *store, what string) {
 	})
 }
 
+// due tells whether a crash follows the call of moment that place identifies (see Entry.Place).
 func (n *injection) due(place string) bool {
 	drawn := n.r.IntN(25) == 0 // drawn also when the plan decides, so that later draws stay the same
 	if n.c.o.Planned {

@@ -11,10 +11,10 @@ import (
 // Options are all parameters of a run. They are drawn before it starts and printed with a failure.
 type Options struct {
 	Seed     uint64
-	Duration int64 // of the part with faults, ns
+	Duration int64 // length of the phase with faults, in ns
 
 	Stores    int
-	TickNS    int64 // of the replica cores
+	TickNS    int64 // tick interval of the replica cores
 	SlowDisks bool  // ten times the usual latency
 	// ClockSpread is the largest error of a store's clock at the start, in ns, in either direction.
 	ClockSpread int64
@@ -25,12 +25,13 @@ type Options struct {
 	Reorder              float64
 
 	// Clients.
-	Think            int64   // mean, between two operations of a client
+	Think            int64   // mean pause between a client's operations, in ns
 	DelayedProposals float64 // chance that a proposal is delayed by up to 3 s
 	// WrongClocks is the chance, before each operation, that the client's clock jumps. 0: clients' clocks are right.
 	WrongClocks float64
 
-	RangesMax int      // the nemesis splits no range when there are more
+	// RangesMax is the number of ranges, besides the system range, at which the nemesis stops splitting.
+	RangesMax int
 	Faults    []string // enabled fault classes
 	FaultGap  int64    // mean time between two faults
 

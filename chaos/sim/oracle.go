@@ -20,18 +20,19 @@ import (
 //   - a term has one leader
 //   - while a store has a lease on a range, no other store leads its keys
 //   - replicas of a range are identical at the same applied index, as read back from their engines
-//   - the log never begins behind the applied index, and the applied index never goes back while a process lives
+//   - no entry is truncated before it is applied, and the applied index never goes back while a process lives
 //   - a removed replica does not come back while its store's process lives
 //   - spans on a store do not overlap
 type oracle struct {
 	c       *cluster
-	leaders map[[2]uint64]proto.StoreID // range, term
+	leaders map[[2]uint64]proto.StoreID // the leader, by range and term
 	applied map[[2]uint64]uint64        // store, range: newest index since the last crash
-	hashes  map[[2]uint64]seen          // range, applied index
+	hashes  map[[2]uint64]seen          // the first hash, by range and applied index
 	removed map[replicaOfProcess]bool
 	log     *logOracle
 }
 
+// seen is a hash, with the store on which it was first computed and the time.
 type seen struct {
 	hash  uint64
 	store proto.StoreID
@@ -54,6 +55,7 @@ func newOracle(c *cluster) *oracle {
 		hashes: map[[2]uint64]seen{}, removed: map[replicaOfProcess]bool{}, log: newLogOracle(c)}
 }
 
+// status checks a status that a replica on store s has published.
 func (o *oracle) status(s *store, st *replica.Status) {
 	place := [2]uint64{uint64(s.id), uint64(st.Range)}
 	if st.Removed {
@@ -240,7 +242,7 @@ func (o *oracle) converged() (ok bool, why string) {
 	slices.SortFunc(byStart, func(a, b leaderStatus) int { return bytes.Compare(a.Descriptor.Start, b.Descriptor.Start) })
 	for i, l := range byStart {
 		if !bytes.Equal(l.Descriptor.Start, next) || (len(l.Descriptor.End) == 0) != (i == len(byStart)-1) {
-			return false, fmt.Sprintf("no leader for what begins at %q", next)
+			return false, fmt.Sprintf("no leader for the keys from %q", next)
 		}
 		next = l.Descriptor.End
 	}
@@ -269,6 +271,7 @@ func (o *oracle) converged() (ok bool, why string) {
 	return true, ""
 }
 
+// settled returns why the range of l has not converged, or "" if it has.
 func (o *oracle) settled(l leaderStatus) string {
 	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != min(voters, o.c.o.Stores) {
 		return fmt.Sprintf("has %d replicas", len(l.Descriptor.Replicas))
@@ -315,7 +318,8 @@ func (o *oracle) final() {
 		believed, held = believed+state.Bytes, held+int64(size)
 	}
 	if believed != held {
-		o.c.k.broken(Sizes, "ranges hold %d bytes and believe to hold %d: a command was applied twice or not at all",
+		o.c.k.broken(Sizes,
+			"ranges hold %d bytes but record a size of %d: a command was applied twice or not at all",
 			held, believed)
 	}
 	for _, s := range o.c.stores {
@@ -348,7 +352,7 @@ func (o *oracle) leftovers(s *store) {
 			return d != nil && keys.Within(key, d.Start, d.End)
 		})
 		if !mine {
-			o.c.k.broken(Leftovers, "store %d holds %q, but no range that has it", s.id, key)
+			o.c.k.broken(Leftovers, "store %d holds %q, which is in none of its ranges", s.id, key)
 			break
 		}
 	}

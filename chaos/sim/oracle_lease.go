@@ -38,8 +38,8 @@ func (o *oracle) renewed(s *store) {
 	}
 }
 
-// checkLease fails the run if holder has a lease on a range, and leader leads some of its keys in a later term or since
-// a later split.
+// checkLease fails the run if holder has a lease on range id although st, the status of a leader on another store,
+// supersedes it: st is of the same range in a later term, or of an overlapping range from a later split.
 func (o *oracle) checkLease(holder *store, id proto.RangeID, leader *store, st *replica.Status) {
 	term, ok := holder.front.calls.Lease(id)
 	if !ok || st.Descriptor == nil {

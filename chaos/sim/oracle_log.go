@@ -28,7 +28,7 @@ type logOracle struct {
 	terms   map[uint64]uint64    // range: the greatest term with a leader
 }
 
-// matchEvery is the distance between the entries of a follower that are checked. All entries of a leader are.
+// matchEvery is the distance between the checked entries of a follower. On a leader every entry is checked.
 const matchEvery = 3
 
 func newLogOracle(c *cluster) *logOracle {
@@ -55,14 +55,15 @@ func (o *logOracle) status(s *store, st *replica.Status) {
 	if st.Leads && st.Term > o.terms[id] {
 		o.terms[id] = st.Term
 		if st.LastIndex < o.known[id] {
-			o.c.k.broken(Completeness, "store %d leads range %d in term %d up to %d; %d was committed",
+			o.c.k.broken(Completeness,
+				"store %d leads range %d in term %d with last index %d; %d was committed",
 				s.id, id, st.Term, st.LastIndex, o.known[id])
 		}
 	}
 	place := [2]uint64{uint64(s.id), id}
 	was := o.commits[place]
 	if st.Commit < was {
-		o.c.k.broken(CommitForward, "store %d: range %d was committed up to %d, and is up to %d",
+		o.c.k.broken(CommitForward, "store %d: the commit index of range %d went back from %d to %d",
 			s.id, id, was, st.Commit)
 	}
 	o.commits[place] = st.Commit
@@ -97,7 +98,8 @@ func (o *logOracle) match(s *store, st *replica.Status, index uint64) {
 	}
 	o.c.count.matched++
 	if was.hash != hash {
-		o.c.k.broken(LogMatching, "range %d, entry %d: store %d has another than store %d had at %.6fs",
+		o.c.k.broken(LogMatching,
+			"range %d, entry %d: store %d differs from what store %d had at %.6fs",
 			st.Range, index, s.id, was.store, float64(was.at)/1e9)
 	}
 }

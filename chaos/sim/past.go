@@ -17,8 +17,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// commit writes a batch of a replica core. If the batch removes old versions, the data readable at the new safe point
-// must not change. Then later reads do not change either.
+// commit writes a batch of a replica core. If the batch removes old versions, commit checks that the data readable at
+// the new safe point does not change. That implies that reads at later timestamps do not change either.
 func (s *store) commit(b *storage.Batch, sync bool) error {
 	if !s.up { // an earlier write failed, and the process is gone
 		return engine.ErrFailed
@@ -39,7 +39,8 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 		after := s.visible(state)
 		for _, key := range slices.Sorted(maps.Keys(before[i])) {
 			if ts := before[i][key]; after[key] != ts && !sets(b, key, after[key]) {
-				s.c.k.broken(Past, "store %d: range %d: garbage collection took %q from %s to %s",
+				s.c.k.broken(Past,
+					"store %d: range %d: garbage collection changed the version of %q from %s to %s",
 					s.id, state.Desc.RangeId, key, ts, after[key])
 			}
 		}
@@ -54,7 +55,7 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 }
 
 // sets tells whether b writes the given version. Such a write took its timestamp long before and is applied late.
-// It is no violation: reads at the safe point wait for it.
+// It is not a violation: reads at the safe point wait for it.
 func sets(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	version := keys.Version([]byte(key), ts)
 	for op := range b.Ops {

@@ -94,7 +94,7 @@ func (h *operator) split(l leaderStatus) bool {
 	return key != nil
 }
 
-// accountRangesMax bounds the ranges up to which splitAccounts splits.
+// accountRangesMax is the number of ranges above which splitAccounts does nothing.
 const accountRangesMax = 6
 
 // splitAccounts splits a range between keys that transactions change together, if it finds one.
@@ -128,8 +128,8 @@ func (h *operator) splitAt(l leaderStatus, key []byte) {
 // keysMax is the number of keys among which key chooses.
 const keysMax = 3000
 
-// key draws one of the first keysMax keys of a range, but not the first, whose routing form begins with prefix. It
-// returns nil if there is none.
+// key draws a split key among the range's first keysMax keys whose routing form begins with prefix. It never returns
+// the first of these keys, and returns nil if there is no other.
 func (h *operator) key(l leaderStatus, prefix []byte) (key []byte) {
 	lower, upper := keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)
 	it, err := l.store.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper})

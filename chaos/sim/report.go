@@ -14,16 +14,17 @@ import (
 
 // Report sums up many runs. Each of several processes makes a report, and Add merges them.
 type Report struct {
+	// Seeds is the number of runs. Replayed of them were run twice, to check that they are deterministic.
 	Seeds, Replayed int
 	Simulated       int64 // ns
 	Events          uint64
-	Failed          []string // seed, checker and error of each failed run
-	Counts          map[string]int
+	Failed          []string                  // seed, checker and error of each failed run
+	Counts          map[string]int            // by the names of counters.named
 	Faults          map[string]int            // by class
 	Idle            map[string]int            // injections without effect, by class
 	Ops             map[string]map[string]int // workload, or kind of operation -> outcome -> count
-	Probes          map[fault.Probe]int       // nil without the tag chaos
-	ProbeSeeds      map[fault.Probe]int       // number of runs that reached it
+	Probes          map[fault.Probe]int       // hits; empty without the tag chaos
+	ProbeSeeds      map[fault.Probe]int       // number of runs that reached each probe
 	Quirks          map[fault.Quirk]int
 	Killed          map[string]int // failures by checker
 }
@@ -122,15 +123,16 @@ func LoadReport(path string) (*Report, error) {
 // unreached lists the probes that no run can reach yet, each with the reason.
 func unreached() map[fault.Probe]string {
 	return map[fault.Probe]string{
-		"applied-in-other-term": "Propose refuses such a command; the check at apply is the second line",
-		"change-of-other-epoch": "a leader proposes a change only when all before its term is applied",
-		"foreign-proposal-id":   "a leader evaluates only when all before its term is applied",
+		"applied-in-other-term": "Propose refuses such a command; the check at apply is a backstop",
+		"change-of-other-epoch": "a leader proposes a change only after applying all earlier terms",
+		"foreign-proposal-id":   "a leader evaluates only after applying all earlier terms",
 		"committed-after-all":   "routers repeat a commit until they hear the answer",
 		"oracle-save-late":      "clients here take too few timestamps to use a window up",
 	}
 }
 
-// rareSeeds is the number of runs that must reach even the rare probes, which one run in some hundreds reaches.
+// rareSeeds is the number of runs from which even the rare probes must be reached. Only one run in several hundred
+// reaches such a probe.
 const rareSeeds = 1000
 
 func rare() []fault.Probe {

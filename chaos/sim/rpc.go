@@ -73,11 +73,12 @@ func marshal(m gproto.Message) ([]byte, error) {
 type conn struct {
 	c    *cluster
 	p    *process
-	from int // node
+	from int // the caller's number in the network
 	to   *store
 }
 
-// errStreams: real nodes stream raft messages and range snapshots; here they go through network.send.
+// errStreams is the error of NewStream. Real nodes stream raft messages and range snapshots; here they go through
+// network.send.
 var errStreams = errors.New("there are no streams in a simulation")
 
 // NewStream implements grpc.ClientConnInterface.
@@ -179,6 +180,7 @@ func refusal() []byte {
 	return b
 }
 
+// back sends the response of an RPC to the caller.
 func (n *conn) back(r *reply, answer, failure []byte) {
 	data := answer
 	if failure != nil {

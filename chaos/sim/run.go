@@ -10,10 +10,10 @@ import (
 // Result is the result of a run.
 type Result struct {
 	Options Options
-	Err     error // nil: every promise held
-	Trace   uint64
-	Events  uint64
-	Time    int64 // virtual, ns
+	Err     error  // nil: every promise held
+	Trace   uint64 // hash of all events; a replay must give the same
+	Events  uint64 // number of events executed
+	Time    int64  // virtual, ns
 	History []history.Op
 	Probes  map[fault.Probe]int // how often each was reached; nil without the tag chaos
 	Quirks  map[fault.Quirk]int // how often each fired

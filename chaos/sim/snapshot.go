@@ -136,6 +136,8 @@ func (n *snapshots) offer(data []byte, answer func(replica.Reservation)) {
 	n.s.with(proto.RangeID(h.Message.RangeId), func(c *replica.Core) { c.ReserveSnapshot(in.id, h.Message, h.State) })
 }
 
+// reserved passes the core's answer to an offer on to the sender. It aborts an accepted snapshot if its tables do not
+// arrive within snapshotPatience.
 func (n *snapshots) reserved(r replica.Reservation) {
 	in := n.in[r.Snapshot]
 	if in == nil {

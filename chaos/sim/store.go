@@ -15,14 +15,15 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// coresPerStore is 2 so that handoffs between the cores of a store really cross.
+// coresPerStore is the number of replica cores of a store. With two, some handoffs go from one core to another.
 const coresPerStore = 2
 
 // store is one process and its disk. A boot replaces everything but the disk.
 type store struct {
-	c    *cluster
-	id   proto.StoreID
-	port int // of its address: the id that it had before it joined
+	c  *cluster
+	id proto.StoreID
+	// port is added to addressBase in the store's address. It is the id that the store had before it joined.
+	port int
 	disk *engine.MemDisk
 	r    *rand.Rand // draws delays of its disk and processor
 
@@ -38,18 +39,19 @@ type store struct {
 	waits       []func() // events that came while the process was paused
 	clock       clock
 
-	logStall, applyStall int64 // steps that start earlier end after this time
+	// Writes to the log, and applies, do not complete before these times.
+	logStall, applyStall int64
 	frontStall           int64 // until then most proposals are delayed
 
-	engine engine.Engine
-	fs     engine.FS
-	spans  *checkedSpans
-	cores  [coresPerStore]*core
-	logs   *stream
-	applys *stream
-	front  *front
-	snaps  *snapshots
-	status map[proto.RangeID]*replica.Status // newest published status of each replica
+	engine  engine.Engine
+	fs      engine.FS
+	spans   *checkedSpans
+	cores   [coresPerStore]*core
+	logs    *stream
+	applies *stream
+	front   *front
+	snaps   *snapshots
+	status  map[proto.RangeID]*replica.Status // newest published status of each replica
 }
 
 // core is a replica.Core. due is true while a call of its Ready is scheduled.
@@ -73,6 +75,8 @@ func (s *store) after(d int64, kind string, run func()) {
 	s.c.k.after(d, int(s.id), kind, func() { s.happen(boot, run) })
 }
 
+// happen calls run if the process with this boot number is still up. If the process is paused, run waits until it
+// resumes.
 func (s *store) happen(boot int, run func()) {
 	switch {
 	case !s.up || s.boots != boot:
@@ -100,7 +104,7 @@ func (s *store) boot() {
 	s.spans = newCheckedSpans(s)
 	s.status = map[proto.RangeID]*replica.Status{}
 	s.logs = &stream{kind: "log", alone: 4, stall: &s.logStall}
-	s.applys = &stream{kind: "apply", alone: 3, stall: &s.applyStall}
+	s.applies = &stream{kind: "apply", alone: 3, stall: &s.applyStall}
 	s.snaps, s.front = newSnapshots(s), newFront(s)
 	for i := range s.cores {
 		cfg := s.c.o.coreConfig()
@@ -157,7 +161,7 @@ func (s *store) exit(err error) {
 	s.restart()
 }
 
-// watched is an engine that ends the process when a commit fails, also if the code above the replicas made it.
+// watched is an engine that ends the process when a commit fails, even if the code above the replicas made it.
 type watched struct {
 	engine.Engine
 	s *store
@@ -173,6 +177,7 @@ func (w *watched) Commit(b *storage.Batch, sync bool) error {
 	return err
 }
 
+// restart boots the store after a delay, unless it has crashed or failed to boot again meanwhile.
 func (s *store) restart() {
 	life := s.life
 	s.c.k.after(between(s.r, 200*ms, 2*sec), 0, "restart", func() {
@@ -230,7 +235,7 @@ func (s *store) with(id proto.RangeID, f func(*replica.Core)) {
 	s.coreOf(id).post(f)
 }
 
-// pump schedules a call of Ready. Events that reach the core before it share its effects.
+// pump schedules a call of Ready, unless one is pending. That call collects the effects of all events until then.
 func (s *store) pump(c *core) {
 	if c.due {
 		return
@@ -257,8 +262,8 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 	s.write(s.logs)
 	if e.Apply.Token != 0 {
 		step := replica.LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch}
-		s.applys.jobs = append(s.applys.jobs, replica.Job{LogStep: step, Post: c.post})
-		s.write(s.applys)
+		s.applies.jobs = append(s.applies.jobs, replica.Job{LogStep: step, Post: c.post})
+		s.write(s.applies)
 	}
 	if !s.up { // a write failed, and the process has ended
 		return

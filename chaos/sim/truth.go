@@ -26,8 +26,8 @@ import (
 type truth struct {
 	c        *cluster
 	greatest proto.Timestamp // greatest timestamp received by any node
-	count    int
-	marks    [][]byte // texts that occur in values only
+	count    int             // number of timestamps handed out
+	marks    [][]byte        // texts that occur in values only
 }
 
 // fetch wraps a node's calls to the timestamp oracle and checks the timestamps that they return.
@@ -39,12 +39,12 @@ func (t *truth) fetch(fetch tso.Fetch) tso.Fetch {
 			return first, err
 		}
 		if first <= before {
-			t.c.k.broken(Timestamps, "a timestamp of %d was asked for after %d had been received",
+			t.c.k.broken(Timestamps, "got timestamp %d, but %d was received before the request",
 				first, before)
 		}
 		if off := first.Physical() - t.nowMs(); max(off, -off) > timeOffMS {
-			t.c.k.broken(Time, "the oracle's time is %d s off, right clocks are by %d at most", off/1000,
-				clockOffMS/1000)
+			t.c.k.broken(Time, "the oracle's time is %d s off, but most clocks at most %d s",
+				off/1000, clockOffMS/1000)
 		}
 		t.count += int(count)
 		t.greatest = max(t.greatest, first+proto.Timestamp(count)-1)
@@ -101,22 +101,22 @@ func (t *truth) settled() (ok bool, why string) {
 			return false, fmt.Sprintf("the driver and the leader disagree on range %d", r.Desc.RangeId)
 		}
 	}
-	return len(resp.Ranges) == len(leaders), "the driver's map has other ranges than there are"
+	return len(resp.Ranges) == len(leaders), "the driver's map has the wrong number of ranges"
 }
 
 // bodyMark begins the body of each record of the workload streams.
 const bodyMark = "message "
 
-// canary registers the prefix that all values of a tenant have, for clear.
+// canary registers the prefix of all values of a tenant, so that truth.clear searches for it.
 func (t *truth) canary(tenant string) {
 	t.marks = append(t.marks, []byte(check.CanaryValue(tenant, "")))
 }
 
-// clear fails the run if b contains a value in clear.
+// clear fails the run if b contains an unencrypted value.
 func (t *truth) clear(b []byte, where string, store proto.StoreID) {
 	for _, m := range t.marks {
 		if bytes.Contains(b, m) {
-			t.c.k.broken(ClearText, "a value with %q lies in clear in %s of store %d",
+			t.c.k.broken(ClearText, "a value with %q is unencrypted in %s of store %d",
 				m, where, store)
 		}
 	}
@@ -135,6 +135,7 @@ func (t *truth) final() {
 	}
 }
 
+// look checks that a store's disk has no unencrypted value, and no version above the greatest timestamp handed out.
 func (t *truth) look(s *store) error {
 	start, _ := keys.AllLocal()
 	_, end := keys.DataSpan(nil, nil)

@@ -12,17 +12,18 @@ import (
 // UpperOptions are the options of a run for the code above the replicas.
 type UpperOptions struct {
 	Workloads   []string
-	Clients     int   // of each workload
-	KeyOps      int   // see workload.Options
-	HeartbeatNS int64 // of nodes to the placement driver
-	WindowMs    int64 // of the oracle
-	FlushMax    int   // of the driver
-	IDBlock     uint64
-	SplitBytes  uint64
-	AttemptNS   int64 // of clients and routers, before they try another node
-	HistoryNS   int64 // see txn.Config.History
-	Apart       bool  // early splits part the keys of transactions
-	InClear     bool  // values are not encrypted: a deliberate bug that the run must find
+	Clients     int    // of each workload
+	KeyOps      int    // see workload.Options
+	HeartbeatNS int64  // interval of a node's heartbeats to the driver
+	WindowMs    int64  // see tso.Config
+	FlushMax    int    // see placement.Config
+	IDBlock     uint64 // see placement.Config
+	SplitBytes  uint64 // see raftstore.CallsConfig
+	AttemptNS   int64  // how long clients and routers wait for one node
+	HistoryNS   int64  // see txn.Config.History
+	// Apart splits ranges every 3 s between keys that transactions change together (operator.splitAccounts).
+	Apart   bool
+	InClear bool // values are not encrypted: a deliberate bug that the run must find
 }
 
 // drawUpper draws from a random stream of its own, so that DrawOptions can change without changing these options.
