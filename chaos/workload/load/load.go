@@ -28,8 +28,9 @@ type Config struct {
 	Workloads []workload.Workload
 	// Pace is the mean pause of a client between two operations. Default 40 ms.
 	Pace time.Duration
-	// Rate is the number of operations a second, all clients together, in an open loop: after a late answer a client
-	// works without pauses until it has caught up, from at most 5 s behind. 0: a closed loop with Pace.
+	// Rate is the number of operations per second of all clients together, in an open loop: after a late answer a
+	// client works without pauses until it has caught up. It skips operations that are more than 5 s overdue. 0: a
+	// closed loop with Pace.
 	Rate float64
 	// Seed for drawing operations. Runs in real time are not reproducible anyway.
 	Seed uint64

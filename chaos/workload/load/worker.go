@@ -13,7 +13,7 @@ import (
 type worker struct {
 	load   *Load
 	of     workload.Workload
-	place  int
+	place  int // index among the clients of the workload
 	r      *rand.Rand
 	period time.Duration // between operations of an open loop; 0: closed loop
 }
@@ -40,6 +40,7 @@ func (c *worker) first() time.Duration {
 	return time.Duration(c.r.Int64N(int64(c.load.cfg.Pace)))
 }
 
+// next returns when the next operation is due, given when the last one was.
 func (c *worker) next(due time.Time) time.Time {
 	now := time.Now()
 	if c.period > 0 {
