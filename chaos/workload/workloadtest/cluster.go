@@ -41,7 +41,8 @@ type Faults struct {
 	Garbled float64
 }
 
-// Longest duration of one way of a call, and how far faults reach in time.
+// callMax is the longest delay of a request or a response, lateMax the longest delay of a late or repeated write, and
+// staleBack the age of the state that a stale read sees.
 const (
 	callMax   = 4 * time.Millisecond
 	lateMax   = 2 * time.Second
@@ -53,10 +54,10 @@ type Cluster struct {
 	mu      sync.Mutex
 	faults  Faults
 	r       *rand.Rand
-	last    uint64 // timestamp
+	last    uint64 // newest timestamp handed out
 	tenants map[string]*tenant
-	order   []string
-	behind  sync.WaitGroup
+	order   []string       // tenant names in the order of their creation
+	behind  sync.WaitGroup // counts the pending delayed writes
 }
 
 // New creates an empty cluster. seed determines the faults; the results also depend on the order of the calls.
@@ -106,7 +107,7 @@ func (c *Cluster) hit(share float64) bool {
 	return c.hitLocked(share)
 }
 
-// travel waits for the duration of one way.
+// travel sleeps for the network delay of a request or a response.
 func (c *Cluster) travel() { time.Sleep(c.between(callMax)) }
 
 func (c *Cluster) between(most time.Duration) time.Duration {

@@ -12,8 +12,8 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// read takes the time of a call and runs f under the lock. f gets the tenant and the timestamp to read from. Under a
-// fault they differ from those that the answer reports.
+// read simulates the delay of a call and runs f under the lock. f gets the tenant and the timestamp to read from. The
+// fault Foreign gives it another tenant, and the fault Stale an old timestamp.
 func (t *tenant) read(ctx context.Context, f func(from *tenant, sees uint64)) error {
 	c := t.c
 	c.travel()

@@ -99,6 +99,7 @@ func (t *tenant) newestLocked(key []byte, at uint64) (version, bool) {
 	return version{}, false
 }
 
+// holdsLocked checks condition number index of a transaction: at the timestamp now, key must have the version want.
 func (t *tenant) holdsLocked(index int, key []byte, want, now uint64) error {
 	v, ok := t.newestLocked(key, now)
 	if !ok {
