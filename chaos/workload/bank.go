@@ -20,14 +20,14 @@ const (
 // bank: clients transfer money between accounts and read all accounts at one timestamp, sometimes that of an earlier
 // read.
 type bank struct {
-	books
+	base
 	accounts []string
 	moments  []uint64 // timestamps of the latest reads, a ring buffer
-	told     int      // how many timestamps were ever added
+	added    int      // how many timestamps were ever added
 }
 
 func newBank(o Options) Workload {
-	w := &bank{books: newBooks("bank", o, 4)}
+	w := &bank{base: newBase("bank", o, 4)}
 	for i := range bankAccounts {
 		w.accounts = append(w.accounts, fmt.Sprintf("%s%d", w.prefix, i))
 	}
@@ -73,15 +73,16 @@ func (w *bank) Ended(op *history.Op) {
 	if len(w.moments) < bankMoments {
 		w.moments = append(w.moments, op.At)
 	} else {
-		w.moments[w.told%bankMoments] = op.At
+		w.moments[w.added%bankMoments] = op.At
 	}
-	w.told++
+	w.added++
 }
 
+// statement returns a transaction that reads all accounts.
 func (w *bank) statement() history.Op { return w.readTxn(w.accounts) }
 
 // readTxn returns a transaction that reads keys at one timestamp.
-func (b *books) readTxn(keys []string) history.Op {
+func (b *base) readTxn(keys []string) history.Op {
 	op := b.op(history.Txn, "")
 	for _, k := range keys {
 		op.Txn = append(op.Txn, history.Mop{Part: history.PartRead, Key: k})

@@ -9,14 +9,14 @@ import (
 
 const (
 	canaryClients = 3  // of each tenant
-	edgeItems     = 20 // that a read at the edge of a tenant's key space asks for
+	edgeItems     = 20 // number of keys that a scan of canary.edge asks for
 )
 
 // canary: several tenants do the same operations on the same names, and must never see data of each other. Each
 // tenant's operations are also checked as in register, set and streams.
 type canary struct {
-	books
-	of []canaryTenant
+	base
+	of []canaryTenant // the state of each tenant
 }
 
 type canaryTenant struct {
@@ -30,7 +30,7 @@ func newCanary(o Options) Workload {
 	if len(names) == 0 {
 		names = []string{"a", "b"}
 	}
-	w := &canary{books: newBooks("canary", o, canaryClients*len(names))}
+	w := &canary{base: newBase("canary", o, canaryClients*len(names))}
 	for _, n := range names {
 		t := canaryTenant{
 			name:   n,

@@ -9,9 +9,10 @@ import (
 
 const (
 	// clients that share a counter, including one reader; more would have too many conflicts
-	counterGroup  = 3
-	counterOps    = 1000
-	counterInfos  = 8 // each widens the range of valid sums
+	counterGroup = 3
+	counterOps   = 1000
+	// writes of unknown outcome until the key is replaced; each widens the range of valid sums
+	counterInfos  = 8
 	counterReads  = 5 // one in so many operations is a read
 	counterAddend = 9 // largest addend
 )
@@ -21,7 +22,7 @@ type counter struct{ groups }
 
 func newCounter(o Options) Workload {
 	key := rotating{opsMax: o.keyOps(counterOps), infosMax: counterInfos}
-	b := newBooks("counter", o, 2*counterGroup)
+	b := newBase("counter", o, 2*counterGroup)
 	return &counter{newGroups(b, counterGroup, history.Count, key)}
 }
 

@@ -1,6 +1,5 @@
 // Package workload defines the operations of the clients in a run, once for all ways of running: the simulator, real
-// processes, a live cluster. A Workload draws operations and judges them afterwards; Exec carries one operation out on
-// a Store.
+// processes, a live cluster. A Workload draws random operations, and Exec carries one operation out on a Store.
 //
 //	register     reads, writes and compare-and-sets of single keys, with a few clients for each key
 //	monotonic    one client writes increasing values, the others read them

@@ -141,9 +141,10 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	}
 }
 
-// appendOnce appends the records, in the way that op.With says. A transaction requires that the plain key with
-// the stream's name does not exist, or deletes it. So either the stream or the key decides the outcome, and no value
-// is left that the history would have to explain.
+// appendOnce makes one attempt to append the records, in the way that op.With selects. A transaction also involves the
+// plain key that has the stream's name: it either requires that this key does not exist, or deletes it. So either the
+// stream or the key records the transaction's outcome, and neither variant leaves a value that the history would have
+// to explain.
 func appendOnce(
 	ctx context.Context, s Store, op *history.Op, records []client.Record,
 ) (client.Appended, error) {

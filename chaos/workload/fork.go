@@ -17,13 +17,13 @@ const (
 // before it began (no causal reverse). The keys of a group are far apart, so that other keys and range borders lie
 // between them.
 type fork struct {
-	books
+	base
 	run     string
 	group   int
 	written int // keys of the group for which a write was drawn
 }
 
-func newFork(o Options) Workload { return &fork{books: newBooks("fork", o, 5), run: o.Prefix} }
+func newFork(o Options) Workload { return &fork{base: newBase("fork", o, 5), run: o.Prefix} }
 
 // forkPlaces returns the prefixes that spread the keys of a group over the key space.
 func forkPlaces() []string { return []string{"a", "cz", "m", "r", "z"} }

@@ -17,12 +17,12 @@ const (
 // list: transactions append to lists and read them. The content of a list shows the order of its appends. Lists in
 // use at the same time are replaced together.
 type list struct {
-	books
+	base
 	rotating
 }
 
 func newList(o Options) Workload {
-	w := &list{books: newBooks("list-append", o, 4)}
+	w := &list{base: newBase("list-append", o, 4)}
 	w.rotating = rotating{name: w.prefix + "0", opsMax: o.keyOps(listOps), infosMax: noLimit}
 	return w
 }

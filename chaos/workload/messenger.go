@@ -15,19 +15,21 @@ const (
 	pullRecords      = 20
 	latestRecords    = 50
 	resendOneIn      = 100 // one in so many sends repeats the last one under the same id
-	resendWithin     = 50  // how many operations later, at most, because a store forgets ids
-	presenceTTLMs    = 500
-	presenceLongMs   = 20_000 // of some: longer than that of the values that replace them
-	editKeys         = 4      // editable messages of a conversation
+	// A resend comes at most this many operations after the send, because a store forgets old ids.
+	resendWithin  = 50
+	presenceTTLMs = 500
+	// Some values have this longer TTL, so that they would outlive the values that replace them.
+	presenceLongMs = 20_000
+	editKeys       = 4 // editable messages of a conversation
 )
 
 // messenger does the operations of a messenger's back end in realistic proportions: it sends and resends messages,
 // moves read cursors from several devices of a user, pulls new messages, opens conversations, lists inboxes, checks
 // membership, edits messages, and refreshes presence.
 type messenger struct {
-	books
-	of    []messengerTenant
-	drawn int // operations drawn so far
+	base
+	of    []messengerTenant // the state of each tenant
+	drawn int               // operations drawn so far
 }
 
 // messengerTenant is one tenant's conversations and users.
@@ -45,7 +47,7 @@ func newMessenger(o Options) Workload {
 	if len(names) == 0 {
 		names = []string{o.Tenant}
 	}
-	w := &messenger{books: newBooks("messenger", o, messengerClients*len(names))}
+	w := &messenger{base: newBase("messenger", o, messengerClients*len(names))}
 	w.of = make([]messengerTenant, len(names))
 	users := w.user(w.clients-1) + 1
 	for i, n := range names {
@@ -131,6 +133,7 @@ func (w *messenger) send(r *rand.Rand, place, c int) history.Op {
 	return op
 }
 
+// cursors returns the key prefix of the cursors of the user to whom the client at place belongs.
 func (w *messenger) cursors(place int) string {
 	return fmt.Sprintf("%su/%d", w.prefix, w.user(place))
 }
@@ -141,7 +144,7 @@ func (w *messenger) advance(r *rand.Rand, place, c int) history.Op {
 	return op
 }
 
-// back returns the number of a random record, at most most before the last known one.
+// back returns a random record number of conversation c, between t.last[c]-most and t.last[c].
 func (t *messengerTenant) back(r *rand.Rand, c int, most uint64) string {
 	return strconv.FormatUint(t.last[c]-min(t.last[c], r.Uint64N(most+1)), 10)
 }
@@ -175,6 +178,7 @@ func (w *messenger) member(place, c int) *rotating {
 	return &w.tenant(place).members[c*w.users()+w.user(place)]
 }
 
+// permitted reads the user's membership in conversation c.
 func (w *messenger) permitted(_ *rand.Rand, place, c int) history.Op {
 	return w.op(history.Read, w.member(place, c).keyForRead())
 }

@@ -14,7 +14,7 @@ const monotonicGroup = 4
 type monotonic struct{ groups }
 
 func newMonotonic(o Options) Workload {
-	b := newBooks("monotonic", o, monotonicGroup)
+	b := newBase("monotonic", o, monotonicGroup)
 	return &monotonic{newGroups(b, monotonicGroup, history.Read, registerKey(o))}
 }
 

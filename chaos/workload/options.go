@@ -67,7 +67,8 @@ func Names() (names []string) {
 // New creates the workload with this name.
 func New(name string, o Options) (Workload, error) {
 	if strings.ContainsAny(o.Prefix, " \n") || o.Clients < 0 || o.KeyOps < 0 {
-		return nil, fmt.Errorf("workload %s: a prefix with spaces, or a negative number", name)
+		return nil, fmt.Errorf("workload %s: Prefix has spaces, or Clients or KeyOps is negative",
+			name)
 	}
 	for _, m := range makers() {
 		if m.name == name {

@@ -18,7 +18,7 @@ const (
 type register struct{ groups }
 
 func newRegister(o Options) Workload {
-	b := newBooks("register", o, 4*registerGroup)
+	b := newBase("register", o, 4*registerGroup)
 	return &register{newGroups(b, registerGroup, history.Read, registerKey(o))}
 }
 

@@ -15,12 +15,12 @@ const (
 
 // set: clients add elements, each under a key of its own, and read all elements at one timestamp.
 type set struct {
-	books
+	base
 	rotating
 }
 
 func newSet(o Options) Workload {
-	w := &set{books: newBooks("set", o, 3)}
+	w := &set{base: newBase("set", o, 3)}
 	w.rotating = rotating{name: w.prefix + "0", opsMax: o.keyOps(setOps), infosMax: noLimit}
 	return w
 }

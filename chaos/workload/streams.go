@@ -19,7 +19,7 @@ type streams struct{ groups }
 
 func newStreams(o Options) Workload {
 	key := rotating{opsMax: o.keyOps(streamOps), infosMax: noLimit}
-	b := newBooks("streams", o, 3*streamGroup)
+	b := newBase("streams", o, 3*streamGroup)
 	return &streams{newGroups(b, streamGroup, history.Stream, key)}
 }
 

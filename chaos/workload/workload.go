@@ -8,15 +8,16 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// Workload defines the operations of the clients in a run and the promises that they check. It knows neither time nor
-// transport, so the simulator and real clients use the same workloads. It is not safe for concurrent use.
+// Workload defines the operations of the clients in a run. It knows neither time nor transport, so the simulator and
+// real clients use the same workloads. It is not safe for concurrent use.
 type Workload interface {
 	Name() string
 	// Clients returns the number of concurrent clients. Each does one operation at a time.
 	Clients() int
 	// Setup returns the operations that must succeed, in order, before the clients start.
 	Setup() []history.Op
-	// Draw returns the next operation of the client at place, from 0 to Clients()-1, without Client, times and outcome.
+	// Draw returns the next operation of a client. place is the client's index, from 0 to Clients()-1. The caller fills
+	// in the operation's Client, times and outcome.
 	Draw(r *rand.Rand, place int) history.Op
 	// Ended reports the result of an operation from Draw or Setup.
 	Ended(op *history.Op)

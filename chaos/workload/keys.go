@@ -7,35 +7,36 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// books is the state that all workloads share.
-type books struct {
-	name    string
-	tenant  string // tenant of the operations
-	prefix  string // of all keys: the run's prefix, then the workload's name
+// base holds the state and the default methods that every workload embeds.
+type base struct {
+	name   string
+	tenant string // tenant of the operations
+	// prefix begins all keys. It is the run's prefix followed by the workload's name.
+	prefix  string
 	clients int
 	values  int // how many unique values were made
 }
 
-func newBooks(name string, o Options, clients int) books {
+func newBase(name string, o Options, clients int) base {
 	if o.Clients != 0 {
 		clients = o.Clients
 	}
-	return books{name: name, tenant: o.Tenant, prefix: o.Prefix + name + "/", clients: clients}
+	return base{name: name, tenant: o.Tenant, prefix: o.Prefix + name + "/", clients: clients}
 }
 
 // Name implements Workload.
-func (b *books) Name() string { return b.name }
+func (b *base) Name() string { return b.name }
 
 // Clients implements Workload.
-func (b *books) Clients() int { return b.clients }
+func (b *base) Clients() int { return b.clients }
 
 // Setup implements Workload for workloads without preparations.
-func (b *books) Setup() []history.Op { return nil }
+func (b *base) Setup() []history.Op { return nil }
 
 // Ended implements Workload for workloads that ignore results.
-func (b *books) Ended(*history.Op) {}
+func (b *base) Ended(*history.Op) {}
 
-func (b *books) op(kind history.Kind, key string) history.Op {
+func (b *base) op(kind history.Kind, key string) history.Op {
 	return history.Op{Workload: b.name, Tenant: b.tenant, Kind: kind, Key: key}
 }
 
@@ -49,16 +50,16 @@ func onlyReads(r *rand.Rand, place, group int) bool {
 	return group > 2 && place%group == group-1 && r.IntN(readerWrites) > 0
 }
 
-func (b *books) tenants() []string { return []string{b.tenant} }
+func (b *base) tenants() []string { return []string{b.tenant} }
 
 // value returns a value that is unique in this run.
-func (b *books) value(place int) string {
+func (b *base) value(place int) string {
 	b.values++
 	return fmt.Sprintf("%s%d.%d", b.prefix, place, b.values)
 }
 
 // reads returns one read of each key.
-func (b *books) reads(kind history.Kind, keys []string) []history.Op {
+func (b *base) reads(kind history.Kind, keys []string) []history.Op {
 	ops := make([]history.Op, len(keys))
 	for i, k := range keys {
 		ops[i] = b.op(kind, k)
@@ -73,6 +74,8 @@ type rotating struct {
 	opsMax   int // operations until the key is replaced
 	infosMax int // writes of unknown outcome until the key is replaced
 
+	// generation is the number of the current key. ops and infos count the operations and the writes of unknown outcome
+	// on that key.
 	generation, ops, infos int
 }
 
@@ -117,17 +120,17 @@ func allKeys(rs []rotating) (keys []string) {
 	return keys
 }
 
-// groups is a workload whose clients share rotating keys, a few clients each.
+// groups is the base of workloads that divide their clients into small groups, each with one rotating key.
 type groups struct {
-	books
+	base
 	size int          // clients of one key
-	read history.Kind // reads all of a key
+	read history.Kind // the kind of operation that reads a key completely
 	keys []rotating
 }
 
 // newGroups creates a workload with one copy of key for each group.
-func newGroups(b books, size int, read history.Kind, key rotating) groups {
-	g := groups{books: b, size: size, read: read}
+func newGroups(b base, size int, read history.Kind, key rotating) groups {
+	g := groups{base: b, size: size, read: read}
 	for i := range (g.clients + size - 1) / size {
 		key := key
 		key.name = fmt.Sprintf("%s%s%d", g.prefix, key.name, i)
