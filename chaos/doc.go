@@ -18,18 +18,18 @@
 //	proc      real processes on loopback, which are killed, paused, or lose their disks: needs no root
 //	machine   real processes on machines made of namespaces, loop devices and control groups (netns, disk, limits,
 //	          sandbox): power losses, one-way cuts, stalls; failover uses it to measure how long writes wait
-//	soak      real processes for hours, to find memory and other resources that grow
-//	live      an existing cluster, reached by its addresses and by drivers: vipkv chaos run
+//	soak      real processes for hours, to find leaks of memory and other resources
+//	live      an existing cluster, with drivers that inject the faults: vipkv chaos run
 //
 // No node imports the harness. The fault points that it uses (package proto/fault, and the environment variables of a
 // build with the tag chaos) are not in the release binary; a test checks that. An operation of unknown outcome stays
 // unknown in the history.
 //
-// The life of one run. (1) A cluster starts, or exists already. (2) The operations of the workloads' Setup are carried
-// out, then the clients start, and each operation is recorded. (3) Faults are injected, and each ends after a time.
-// (4) All faults are over, and the cluster must become healthy by itself. (5) The reads of Final check the final state.
-// (6) The checkers and the white-box oracles judge the run. (7) The run is void if too little happened or if a fault
-// had no visible effect.
+// The life of one run. (1) A cluster starts, or exists already. (2) The operations of each Workload.Setup are carried
+// out, then the clients start, and each operation is recorded. (3) Faults are injected, and each ends after a time. (4)
+// All faults are over, and the cluster must become healthy by itself. (5) The reads of each Workload.Final check the
+// final state. (6) The checkers judge the history; the simulator also checks the internal state of the nodes. (7) If
+// too few operations succeeded, or a fault had no visible effect, the run proves nothing and is called void.
 //
 // Invariants.
 //   - I1. An error that is not ambiguous is recorded as a failure, and the checkers rely on it: the operation must not
