@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"maps"
+	"os"
 	"runtime/debug"
 	"slices"
 
@@ -37,6 +38,9 @@ func runNode(ctx context.Context, c nodeConfig) error {
 	}
 	if err := injectFaults(&cfg); err != nil {
 		return err
+	}
+	if os.Getenv("GOGC") == "" {
+		limitGarbage()
 	}
 	return node.Run(ctx, cfg)
 }

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+// garbageMin is the amount of garbage, in bytes, that a large heap may always hold.
+const garbageMin = 48 << 20
+
+// limitGarbage adjusts Go's garbage collector now and after each collection.
+//
+// By default the heap grows to twice its live size. Most of a node's heap is caches and memtables, which have no
+// pointers and so cost a collection almost nothing. limitGarbage leaves them out when it sets the allowed growth.
+func limitGarbage() {
+	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	metrics.Read(heap)
+	debug.SetGCPercent(garbagePercent(heap[0].Value.Uint64(), heap[1].Value.Uint64()))
+	// The next collection frees this object, and calls the function.
+	runtime.AddCleanup(new([64]byte), func(struct{}) { limitGarbage() }, struct{}{})
+}
+
+// garbagePercent returns by how many percent of live the heap may grow before the next collection. scanned is the
+// memory that a collection must search for pointers.
+func garbagePercent(live, scanned uint64) int {
+	return int(min(100, max(10, 100*max(garbageMin, scanned)/max(1, live))))
+}
