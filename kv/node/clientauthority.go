@@ -53,8 +53,11 @@ func (s signing) chain() [][]byte { return append([][]byte{s.Certificate()}, s.b
 // authority, or End has retired it.
 func (s signing) fingerprints() (fingerprint, old string, err error) {
 	now, err := x509.ParseCertificate(s.Certificate())
-	if err != nil || len(s.before) == 0 {
-		return credential.Fingerprint(now), "", err
+	if err != nil {
+		return "", "", err
+	}
+	if len(s.before) == 0 {
+		return credential.Fingerprint(now), "", nil
 	}
 	before, err := x509.ParseCertificate(s.before[len(s.before)-1])
 	if err != nil {
