@@ -95,7 +95,8 @@ func (d *Exec) argv(a Aim, what, text string) ([]string, error) {
 // validate renders each template with a made-up node, to find mistakes before the run.
 func (d *Exec) validate(vars map[string]string) error {
 	n := Node{ID: 1, Store: 1, Host: "127.0.0.1", ClientAddress: "127.0.0.1:1",
-		PeerAddress: "127.0.0.1:2", HTTPAddress: "127.0.0.1:3", Vars: vars}
+		PeerAddress: "127.0.0.1:2", HTTPAddress: "127.0.0.1:3", Vars: vars,
+		Locality: map[string]string{"region": "r", "zone": "z", "rack": "k", "host": "h"}}
 	for _, fault := range slices.Sorted(maps.Keys(d.Faults)) {
 		t := d.Faults[fault]
 		if t.Do == "" || t.Undo == "" {
