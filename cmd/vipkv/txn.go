@@ -127,6 +127,9 @@ func parseStep(line string) (s txnStep, err error) {
 	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
 		key, _ = strconv.Unquote(quoted) // QuotedPrefix has checked it
 		value, hasValue = strings.CutPrefix(rest[len(quoted):], " ")
+		if !hasValue && value != "" {
+			return s, errors.New("a quoted key must end with its closing quote")
+		}
 	} else {
 		key, value, hasValue = strings.Cut(rest, " ")
 	}

@@ -38,6 +38,7 @@ func TestTxn(t *testing.T) {
 		{"", []string{"append s"}, exitUsage, "", "takes a stream and a body"},
 		{"", []string{"get"}, exitUsage, "", "takes one key"},
 		{"", []string{"put a"}, exitUsage, "", "takes a key and a value"},
+		{"", []string{`delete-prefix "a"b`}, exitUsage, "", "closing quote"},
 		{"", []string{"move a b"}, exitUsage, "", "unknown step"},
 		{"\n", []string{"-"}, exitUsage, "", "0 steps"},
 		{"", []string{"get a/1", "--json"}, exitOK, `"items":[{"key":"a/1","value":"15"}]`, ""},
