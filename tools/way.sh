@@ -12,6 +12,7 @@ go build -cover -covermode=atomic -coverpkg=./... -o "$dir/vipkv" ./cmd/vipkv
 count() {
 	mkdir "$dir/$1.d"
 	export GOCOVERDIR=$dir/$1.d
+	: >"$dir/demo.log" # or the loop below may read the lines of the previous cluster
 	"$dir/vipkv" demo --nodes 1 --data "$dir/$1.data" >"$dir/demo.log" 2>&1 &
 	pid=$!
 	until grep -q 'export VIPKV' "$dir/demo.log"; do
