@@ -130,10 +130,18 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 // watchOnlyWrites replaces the transaction's reads by the versions that its written keys had at its timestamp.
 func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
 	versions, unread := map[string]uint64{}, [][]byte(nil)
+	watch := func(key []byte) {
+		version, ok := tx.read[string(key)]
+		if versions[string(key)] = version; !ok {
+			unread = append(unread, key)
+		}
+	}
 	for _, m := range tx.Mutations {
-		version, ok := tx.read[string(m.Key)]
-		if versions[string(m.Key)] = version; !ok {
-			unread = append(unread, m.Key)
+		watch(m.Key)
+	}
+	for _, n := range tx.Numbers {
+		if tx.hasRead(n.Key) { // otherwise the change does not depend on the number
+			watch(n.Key)
 		}
 	}
 	for n := batchGetMax; len(unread) > 0; {
@@ -153,6 +161,14 @@ func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
 	}
 	tx.read, tx.scanned = versions, nil
 	return nil
+}
+
+// hasRead reports whether the transaction has read a key, or a span with that key.
+func (tx *Tx) hasRead(key []byte) bool {
+	_, ok := tx.read[string(key)]
+	return ok || slices.ContainsFunc(tx.scanned, func(u Unchanged) bool {
+		return bytes.Compare(u.Start, key) <= 0 && (len(u.End) == 0 || bytes.Compare(key, u.End) < 0)
+	})
 }
 
 // Get returns the value of a key, or ErrNotFound.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -326,6 +327,34 @@ func TestSnapshotIsolation(t *testing.T) {
 		})
 		if err != nil || runs != want {
 			t.Errorf("a change of %q: %d runs, %v", changed, runs, err)
+		}
+	}
+}
+
+// With snapshot isolation, two transactions could both see a balance, and both subtract it by a NumberChange.
+func TestSnapshotWatchesNumbersThatWereRead(t *testing.T) {
+	cl, ctx, key := newCluster(t, 1).tenant("acme"), t.Context(), []byte("n")
+	if _, _, err := cl.Add(ctx, key, 1, client.NumberOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	for how, want := range map[string]int{"get": 2, "scan to z": 2, "scan to n": 1} {
+		runs := 0
+		_, err := cl.TxnWith(ctx, client.TxnOptions{Snapshot: true}, func(tx *client.Tx) (err error) {
+			if end, scans := strings.CutPrefix(how, "scan to "); scans {
+				for _, failure := range tx.Scan(ctx, nil, []byte(end)) {
+					err = failure
+				}
+			} else {
+				_, err = tx.Get(ctx, key)
+			}
+			tx.Numbers = []client.NumberChange{{Key: key, N: -1}}
+			if runs++; runs == 1 && err == nil {
+				_, _, err = cl.Add(ctx, key, -1, client.NumberOptions{})
+			}
+			return err
+		})
+		if err != nil || runs != want {
+			t.Errorf("%s: %d runs, %v", how, runs, err)
 		}
 	}
 }
