@@ -127,14 +127,22 @@ func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendR
 	return out, nil
 }
 
+// writeAppends checks all appends before it writes the first one. A write changes the stream's window, and after a
+// refusal the next command might have to fill that window again.
 func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendResponse, error) {
-	out := make([]*vipkvpb.AppendResponse, len(appends))
+	var err error
+	checked := make([]*appender, len(appends))
 	for i, r := range appends {
-		a, err := e.checkNew(r)
-		if err != nil {
+		if checked[i], err = e.checkNew(r); err != nil {
 			return nil, err
 		}
-		if out[i], err = a.write(r); err != nil {
+		if err := checked[i].checkRoom(len(r.Records)); err != nil {
+			return nil, err
+		}
+	}
+	out := make([]*vipkvpb.AppendResponse, len(appends))
+	for i, r := range appends {
+		if out[i], err = checked[i].write(r); err != nil {
 			return nil, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/txntest"
 )
 
 // records returns an append of n records without client ids.
@@ -120,5 +121,28 @@ func TestRefusedAppendOfABatchWritesNothing(t *testing.T) {
 	got := mvcc.AnswerOf[*vipkvpb.BatchAppendResponse](resp).Outcomes
 	if got[0].Error.GetTailFull() == nil || got[1].Appended.GetLastSeq() != 1 || c.store.Bytes(nil, end) != before {
 		t.Errorf("%v; %d bytes, before %d", got, c.store.Bytes(nil, end), before)
+	}
+}
+
+// A window cannot be rolled back over a new id block. If a refused Commit changed it, the next command would read all
+// ids of the stream again.
+func TestRefusedCommitKeepsTheWindows(t *testing.T) {
+	c, windows := newCluster(), map[string]*mvcc.Window{}
+	for _, s := range []string{"s", "t"} {
+		windows[string(keys.StreamPrefix(testTenant, []byte(s)))] = &mvcc.Window{}
+	}
+	refused := records("t", 1)
+	refused.ExpectLastSeq = new(uint64(9))
+	_, err := evaluate(&mvcc.Env{Reader: c.store.NewView(), Sealer: txntest.Sealer{}, Tenant: testTenant,
+		Now: c.tick(1), Draw: c.draw, Streams: windows,
+	}, &mvcc.Request{Tenant: testTenant, Message: &vipkvpb.CommitRequest{
+		Appends: []*vipkvpb.AppendRequest{records("s", 200), refused}}})
+	if !isA[*rpcerr.StreamConflictError](err) {
+		t.Fatal(err)
+	}
+	for name, w := range windows {
+		if w.Bytes() != 0 {
+			t.Errorf("the window of %q has %d bytes", name, w.Bytes())
+		}
 	}
 }
