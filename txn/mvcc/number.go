@@ -110,7 +110,7 @@ func (e *eval) numberIn(key []byte, f *found) (int64, error) {
 		return 0, err
 	}
 	n, err := strconv.ParseInt(string(value), 10, 64)
-	if err != nil {
+	if err != nil || len(value) > numberBytes { // the price of a Commit assumes short values
 		return 0, errNotNumber("the value of the key is not a whole number")
 	}
 	return n, nil

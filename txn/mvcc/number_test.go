@@ -2,6 +2,7 @@ package mvcc_test
 
 import (
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -87,3 +88,15 @@ func TestRepeatedAdd(t *testing.T) {
 }
 
 func issuedNow(c *cluster) int64 { return c.now.Physical() }
+
+// Leading zeros must not let a small Commit decrypt a large value for each of its mutations.
+func TestLongValueIsNoNumber(t *testing.T) {
+	c, r := newCluster(), &vipkvpb.CommitRequest{}
+	for _, key := range []string{"a", "b", "c"} {
+		mustPut(t, c, put(key, strings.Repeat("0", mvcc.MaxValueBytes)))
+		r.Mutations = append(r.Mutations, &vipkvpb.Mutation{Key: []byte(key), Number: &vipkvpb.Mutation_Add{Add: 1}})
+	}
+	if _, err := c.commit(r); !isA[*rpcerr.NotNumberError](err) || c.opened != 1 {
+		t.Errorf("%d values were decrypted: %v", c.opened, err)
+	}
+}

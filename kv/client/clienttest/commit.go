@@ -84,7 +84,8 @@ func (t *tenant) valueAfter(m *vipkvpb.Mutation) ([]byte, error) {
 // number returns the number in a key, or 0 if the key does not exist.
 func (t *tenant) number(key []byte) (n int64, err error) {
 	if item := t.keys[string(key)]; item != nil {
-		if n, err = strconv.ParseInt(string(item.Value), 10, 64); err != nil {
+		n, err = strconv.ParseInt(string(item.Value), 10, 64)
+		if err != nil || len(item.Value) > len("-9223372036854775808") {
 			return 0, &rpcerr.NotNumberError{NotNumber: &vipkvpb.NotNumber{Reason: "not a number"}}
 		}
 	}
