@@ -76,7 +76,8 @@ func (g *Gateway) appendInRange(
 		}
 	}
 	for _, i := range items {
-		if i.outcome.GetError().GetThrottled() != nil && ctx.Err() == nil {
+		t := i.outcome.GetError().GetThrottled()
+		if locked := t != nil && t.RetryAfterMs == 0; locked && ctx.Err() == nil {
 			if err := g.appendPart(ctx, []*batchItem{i}, id); err != nil {
 				return err
 			}

@@ -172,7 +172,9 @@ func (a *appender) find(id recordID, body []byte) (*known, error) {
 		if err != nil {
 			return nil, err
 		}
-		k.same = bytes.Equal(old, body)
+		if k.same = bytes.Equal(old, body); !k.same {
+			a.wasted += len(old)
+		}
 	}
 	return k, nil
 }

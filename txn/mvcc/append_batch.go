@@ -60,8 +60,19 @@ func (e *eval) batchAppend(r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendR
 	return resp, nil
 }
 
+// A batch is not charged for the stored records with which it conflicts. When it has decrypted wastedMax bytes of them,
+// its remaining appends are throttled for wastedPauseMs.
+const (
+	wastedMax     = 1 << 20
+	wastedPauseMs = 100
+)
+
 // appendOrNothing carries out one append of a batch. If it fails, it adds nothing to the writes of the evaluation.
 func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	if e.wasted >= wastedMax {
+		return nil, &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
+			Reason: "earlier appends conflict with large records", RetryAfterMs: wastedPauseMs}}
+	}
 	a, err := e.loadOneOf(r.Stream)
 	if err != nil {
 		return nil, err
