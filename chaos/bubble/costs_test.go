@@ -128,6 +128,18 @@ func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 			_, err := cl.Append(t.Context(), string(key("s", i%10)), body, client.AppendOptions{})
 			return err
 		},
+		"commit of an append, cursor in another range": func(i int) error {
+			return commit(client.Transaction{
+				Numbers: []client.NumberChange{{Key: key("f", i), N: 1, SetMax: true}},
+				Appends: []client.Append{{Stream: string(key("t", i)), Records: []client.Record{{}}}},
+			})
+		},
+		"commit of an append, condition in another range": func(i int) error {
+			return commit(client.Transaction{
+				Conditions: []client.Condition{{Key: key("g", i)}},
+				Appends:    []client.Append{{Stream: string(key("u", i)), Records: []client.Record{{}}}},
+			})
+		},
 		"commit in one range": func(i int) error {
 			return commit(client.Transaction{Mutations: []client.Mutation{put(key("b", i)), put(key("c", i))}})
 		},
