@@ -51,7 +51,9 @@ func run[A gproto.Message](w *world, m gproto.Message) (none A, err error) {
 	if err != nil {
 		return none, err
 	}
-	resp, err := w.Send(w.t.Context(), cmd)
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute) // an intent that stays fails the test
+	defer cancel()
+	resp, err := w.Send(ctx, cmd)
 	return mvcc.AnswerOf[A](resp), err
 }
 

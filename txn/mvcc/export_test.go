@@ -61,6 +61,11 @@ func Reencode(b []byte) error {
 			return fmt.Errorf("intent %x: %+v, %w", b, in, err)
 		}
 	}
+	if p, err := parsePending(b); err == nil {
+		if again, err := parsePending(p.append(nil)); err != nil || !reflect.DeepEqual(again, p) {
+			return fmt.Errorf("pending append %x: %+v, %w", b, p, err)
+		}
+	}
 	var ids idBlock
 	if err := ids.parse(b); err == nil && !bytes.Equal(ids.append(nil), b) {
 		return fmt.Errorf("id block %x: %+v", b, ids)

@@ -84,7 +84,8 @@ func TestFormat(t *testing.T) {
 
 func FuzzStoredValues(f *testing.F) {
 	zeros := strings.Repeat("00", 44)
-	for _, seed := range []string{"01000000000000000000", "0107" + zeros, "1201" + zeros[:50] + "0000"} {
+	for _, seed := range []string{"01000000000000000000", "0107" + zeros, "1201" + zeros[:50] + "0000",
+		zeros[:48] + "010103"} {
 		b, err := hex.DecodeString(seed)
 		if err != nil {
 			f.Fatal(err)
