@@ -59,9 +59,9 @@ func BenchmarkConfirm(b *testing.B) {
 	b.ResetTimer()
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
-			_, term, err := s.Begin(userRange)
+			led, err := s.Begin(userRange)
 			if err == nil {
-				err = s.Confirm(context.Background(), userRange, term)
+				err = s.Confirm(context.Background(), userRange, led.Term)
 			}
 			if err != nil {
 				b.Error(err)

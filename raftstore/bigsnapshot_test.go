@@ -215,7 +215,13 @@ func moveRange(s *raftstore.Store, id proto.StoreID, e engine.Engine) error {
 	if id == 1 {
 		s.Campaign(userRange)
 		var d *internalpb.Descriptor
-		if err := until(ctx, func() (err error) { d, _, err = s.Begin(userRange); return err }); err != nil {
+		if err := until(ctx, func() error {
+			led, err := s.Begin(userRange)
+			if err == nil {
+				d = led.Descriptor
+			}
+			return err
+		}); err != nil {
 			return err
 		}
 		after, err := s.ChangeReplicas(ctx, userRange, d.Epoch, &internalpb.ChangeReplicasStep{AddLearnerStore: 2})

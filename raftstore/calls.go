@@ -27,7 +27,8 @@ var errStoppedBefore = fmt.Errorf("%w before the call", ErrStopped)
 // Calls implements a store's methods for the rest of the node. It turns each call into an event for a core and waits
 // for the effect that answers it. Store embeds one. The simulator has its own kind of store and uses Calls as well.
 type Calls struct {
-	cfg CallsConfig // immutable
+	Viewer             // immutable
+	cfg    CallsConfig // immutable
 
 	nextID    atomic.Uint64                // the last id of a proposal, read or visit
 	proposals waiters[replica.Outcome]     // pending calls of propose
@@ -43,6 +44,12 @@ type Calls struct {
 	onLeader atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
 }
 
+// Viewer is the part of a store's engine that the rest of the node may use.
+type Viewer interface {
+	// NewView returns a view of the applied state.
+	NewView() storage.View
+}
+
 // CallsConfig configures Calls.
 type CallsConfig struct {
 	Store proto.StoreID
@@ -52,8 +59,8 @@ type CallsConfig struct {
 	Broadcast func(f func(*replica.Core))
 	// Workers is the number of cores. A range belongs to the core with the number id % Workers.
 	Workers int
-	// NewView returns a view of the applied state.
-	NewView func() storage.View
+	// Engine is the store's engine.
+	Engine Viewer
 	// AllocateRange and SplitPoint are as in Config.
 	AllocateRange func(context.Context) (proto.RangeID, error)
 	SplitPoint    func(r storage.Reader, key []byte) ([]byte, error)
@@ -83,7 +90,7 @@ func NewCalls(cfg CallsConfig) *Calls {
 			*f = func() {}
 		}
 	}
-	s := &Calls{cfg: cfg, large: make(chan struct{}, 1)}
+	s := &Calls{Viewer: cfg.Engine, cfg: cfg, large: make(chan struct{}, 1)}
 	s.liveness.table = support.New(cfg.Support, int64(cfg.Clock()))
 	s.liveness.view.Store(s.liveness.table.View())
 	return s
@@ -160,9 +167,6 @@ func (s *Calls) Leader(id proto.RangeID) (leader proto.StoreID, term uint64) {
 func (s *Calls) Statuses(f func(*replica.Status) bool) {
 	s.statuses.Range(func(_, v any) bool { return f(v.(*replica.Status)) })
 }
-
-// NewView returns a view of the store's engine.
-func (s *Calls) NewView() storage.View { return s.cfg.NewView() }
 
 // Stop ends all pending and later calls. A pending proposal gets an AmbiguousError, a read or a later proposal a
 // NotLeaderError, and any other call ErrStopped.

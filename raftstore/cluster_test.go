@@ -112,7 +112,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 		c.MustPut(key, []byte("old"))
 		id := c.LeaderStore(userRange)
 		old := c.Node(id).Store()
-		_, term, err := old.Begin(userRange)
+		led, err := old.Begin(userRange)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,7 +121,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 		defer cancel()
 		write := make(chan error, 1)
 		go func() { write <- raftstoretest.Put(ctx, old, userRange, key, []byte("lost")) }()
-		if err := old.Confirm(ctx, userRange, term); err == nil {
+		if err := old.Confirm(ctx, userRange, led.Term); err == nil {
 			t.Fatal("a leader without a quorum confirmed a read")
 		} else if ctx.Err() != nil {
 			t.Fatalf("a leader without a quorum never answered: %v", err)

@@ -22,20 +22,20 @@ const retryAfter = 20 * time.Millisecond
 // changeTimeout bounds the wait for a change of a descriptor.
 const changeTimeout = 10 * time.Second
 
-// Begin returns the descriptor and the term under which a command on the range may be evaluated. It fails unless this
+// Begin returns the status under which a command on the range may be evaluated. It fails unless this
 // store leads the range and has applied an entry of its term: until then, entries of earlier terms may still be
 // applied.
-func (s *Calls) Begin(id proto.RangeID) (*internalpb.Descriptor, uint64, error) {
+func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 	st, ok := s.Status(id)
 	switch {
 	case !ok || st.Descriptor == nil:
-		return nil, 0, notLeader(id, 0)
+		return nil, notLeader(id, 0)
 	case !st.Leads:
-		return nil, 0, notLeader(id, storeOf(st.Descriptor, st.Leader))
+		return nil, notLeader(id, storeOf(st.Descriptor, st.Leader))
 	case st.AppliedTerm != st.Term:
-		return nil, 0, rpcerr.Throttled(fmt.Sprintf("range %d has a new leader", id), retryAfter)
+		return nil, rpcerr.Throttled(fmt.Sprintf("range %d has a new leader", id), retryAfter)
 	}
-	return st.Descriptor, st.Term, nil
+	return st, nil
 }
 
 // StateIn returns the range's state in a view. It matches the data in the view, while the result of Begin may be
@@ -140,7 +140,7 @@ func (s *Calls) ChangeReplicas(ctx context.Context, id proto.RangeID, epoch *int
 
 // TransferLeader transfers the range's leadership to another replica and waits until this store no longer leads.
 func (s *Calls) TransferLeader(ctx context.Context, id proto.RangeID, to proto.ReplicaID) error {
-	if _, _, err := s.Begin(id); err != nil {
+	if _, err := s.Begin(id); err != nil {
 		return err
 	}
 	if !s.cfg.Offer(id, func(c *replica.Core) { c.TransferLeader(id, to) }) {

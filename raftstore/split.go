@@ -80,10 +80,11 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	if id == proto.SystemRange {
 		return nil, nil, errors.New("the system range is never split")
 	}
-	d, _, err := s.Begin(id)
+	led, err := s.Begin(id)
 	if err != nil {
 		return nil, nil, err
 	}
+	d := led.Descriptor
 	point, err := s.splitPoint(ctx, d, key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)

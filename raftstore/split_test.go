@@ -103,7 +103,7 @@ func TestSplitRefusesOldEpoch(t *testing.T) {
 		c := three(t, raftstoretest.Options{})
 		ctx := context.Background()
 		s, d := c.WaitLeader(userRange)
-		_, term, err := s.Begin(userRange)
+		led, err := s.Begin(userRange)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func TestSplitRefusesOldEpoch(t *testing.T) {
 			t.Fatalf("split into %v and %v", left, right)
 		}
 		for _, name := range []string{"a", "z"} {
-			err := s.Propose(ctx, userRange, raftstoretest.WriteCommand(d, term, raftstoretest.Key(name), []byte("x")))
+			err := s.Propose(ctx, userRange, raftstoretest.WriteCommand(d, led.Term, raftstoretest.Key(name), []byte("x")))
 			var stale *rpcerr.StaleEpochError
 			if !errors.As(err, &stale) {
 				t.Fatalf("the old epoch was answered with %v", err)

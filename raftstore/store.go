@@ -57,7 +57,7 @@ func Open(cfg Config) (*Store, error) {
 		Support: support.Config{Store: cfg.Store, Boot: rand.Uint64(), Promise: int64(cfg.promise())},
 		Send:    cfg.Transport.Send, Broadcast: s.broadcast, NoLeases: !countsSleep,
 		Clock: newClock(goClocks(), slept),
-		Store: cfg.Store, Workers: cfg.Workers, NewView: cfg.Engine.NewView,
+		Store: cfg.Store, Workers: cfg.Workers, Engine: cfg.Engine,
 		Offer: func(id proto.RangeID, f func(*replica.Core)) bool {
 			return s.workerOf(id).box.put(cfg.InboxMax, f)
 		},

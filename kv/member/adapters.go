@@ -20,15 +20,11 @@ type replication struct{ *raftstore.Calls }
 
 // Begin implements txn.Engine.
 func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation, error) {
-	d, term, err := r.Calls.Begin(id)
+	st, err := r.Calls.Begin(id)
 	if err != nil {
 		return txn.Evaluation{}, err
 	}
-	at := txn.Evaluation{Descriptor: d, Term: term}
-	if st, ok := r.Status(id); ok {
-		at.FullDisks = st.FullDisks
-	}
-	return at, nil
+	return txn.Evaluation{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks}, nil
 }
 
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which

@@ -50,11 +50,11 @@ type placementServer struct {
 // leading returns the term in which this node leads the system range, or 0. It returns the term only after the node
 // has applied an entry of that term.
 func (s *placementServer) leading() uint64 {
-	_, term, err := s.store.Begin(proto.SystemRange)
+	led, err := s.store.Begin(proto.SystemRange)
 	if err != nil {
 		return 0
 	}
-	return term
+	return led.Term
 }
 
 // leaderTask is a part of the placement driver that runs while this node leads the system range.

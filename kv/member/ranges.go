@@ -87,10 +87,11 @@ func (s *rangesServer) step(
 func (s *rangesServer) split(
 	ctx context.Context, id proto.RangeID, key []byte,
 ) (*internalpb.Descriptor, error) {
-	d, _, err := s.store.Begin(id)
+	led, err := s.store.Begin(id)
 	if err != nil {
 		return nil, err
 	}
+	d := led.Descriptor
 	if len(key) > 0 {
 		if !keys.Within(key, d.Start, d.End) {
 			return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}

@@ -58,8 +58,10 @@ func (c *Cluster) WaitLeader(id proto.RangeID) (*raftstore.Store, *internalpb.De
 		if s == nil {
 			return false
 		}
-		d, _, err := s.Begin(id)
-		store, desc = s, d
+		led, err := s.Begin(id)
+		if err == nil {
+			store, desc = s, led.Descriptor
+		}
 		return err == nil
 	})
 	return store, desc
@@ -92,11 +94,11 @@ func (c *Cluster) Put(ctx context.Context, key, value []byte) error {
 
 // Put writes a key once through a store.
 func Put(ctx context.Context, s *raftstore.Store, id proto.RangeID, key, value []byte) error {
-	d, term, err := s.Begin(id)
+	led, err := s.Begin(id)
 	if err != nil {
 		return err
 	}
-	return s.Propose(ctx, id, WriteCommand(d, term, key, value))
+	return s.Propose(ctx, id, WriteCommand(led.Descriptor, led.Term, key, value))
 }
 
 // WriteCommand returns a command that writes a key, evaluated under a descriptor and a term.
@@ -137,11 +139,11 @@ func (c *Cluster) Get(ctx context.Context, key []byte) ([]byte, error) {
 	if s == nil {
 		return nil, ErrNoLeader
 	}
-	_, term, err := s.Begin(st.Range)
+	led, err := s.Begin(st.Range)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Confirm(ctx, st.Range, term); err != nil {
+	if err := s.Confirm(ctx, st.Range, led.Term); err != nil {
 		return nil, err
 	}
 	view := s.NewView()
