@@ -53,8 +53,8 @@
 //	I5. Latches are held until the proposal's outcome is known or settled (see Engine.Propose), even if the caller
 //	    leaves.
 //	I6. A guard waits only for guards that came before it. So there is no deadlock and no starvation.
-//	I7. A read at a timestamp, and a write with a request id, are checked against the safe point in their own view
-//	    (Engine.StateIn): replication raises the safe point in the batch that removes versions.
+//	I7. A read at a timestamp, and a write with a request id, are checked against the safe point that Engine.Begin
+//	    returns after their view was taken: replication raises that safe point before it removes versions.
 //	I8. A write takes effect only in the range's term in which it has entered its lane. In a later term, another
 //	    leader may have answered a retry that changed nothing, and so left no trace of the request.
 //	I9. A version in memory (newest) is the newest one of its key while this store leads the range in the term in

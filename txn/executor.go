@@ -27,8 +27,8 @@ type Evaluation struct {
 	// FullDisks are the stores without disk space for new data of the range. If there are any, the range refuses new
 	// data.
 	FullDisks []proto.StoreID
-
-	past *internalpb.Past // past of the range in the view of the evaluation (I7)
+	// SafePoint is a committed safe point of the range. No view that was taken before Begin has a greater one (I7).
+	SafePoint proto.Timestamp
 }
 
 // Engine is the interface to replication. raftstore has the real one, txntest an in-memory one; both pass
@@ -355,15 +355,8 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 			err = fmt.Errorf("range %d: close a view: %w", c.Range, closeErr)
 		}
 	}()
-	if err := c.begin(ctx, c.at.Term); err != nil {
+	if err := c.begin(ctx, c.at.Term); err != nil { // after the view (I7)
 		return err
-	}
-	if c.Kind != mvcc.KindLatest { // a read of the newest state needs no safe point (I7)
-		state, err := c.e.cfg.Engine.StateIn(view, c.Range)
-		if err != nil {
-			return err
-		}
-		c.at.past = state.GetPast()
 	}
 	return f(view)
 }
@@ -377,7 +370,7 @@ func (c *command) evaluate(
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
 		Start: c.at.Descriptor.GetStart(), End: c.at.Descriptor.GetEnd(), Window: window,
 		Newest: c.known, Streams: c.streams, Began: c.firstWait,
-		SafePoint:     proto.Timestamp(c.at.past.GetSafePoint()),
+		SafePoint:     c.at.SafePoint,
 		RequestWindow: c.e.requests,
 	}, c.Command)
 	var stale *rpcerr.StaleEpochError

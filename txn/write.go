@@ -114,9 +114,16 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		}
 	}
 	var batch *storage.Batch
-	delta := int64(0)
+	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		batch, delta, err = g.evaluateOn(view, c.at, ts)
+		if c.Keyless { // it removes versions of plain keys, and shares its log entry with no other command
+			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
+			if err != nil {
+				return err
+			}
+			w.Removal = state.Past.GetRemovals() + 1
+		}
+		batch, w.DeltaBytes, err = g.evaluateOn(view, c.at, ts)
 		return err
 	})
 	if err != nil {
@@ -125,10 +132,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if batch.Len() == 0 {
 		return nil, g.confirm(ctx)
 	}
-	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant), Batch: batch.Bytes(), DeltaBytes: delta}
-	if c.Keyless { // it removes versions of plain keys, and shares its log entry with no other command
-		w.Removal = c.at.past.GetRemovals() + 1
-	}
+	w.Batch = batch.Bytes()
 	return &internalpb.Command{
 		EpochVersion: c.at.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.at.Term,
 		Kind: &internalpb.Command_Write{Write: w},

@@ -24,7 +24,8 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation,
 	if err != nil {
 		return txn.Evaluation{}, err
 	}
-	return txn.Evaluation{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks}, nil
+	return txn.Evaluation{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks,
+		SafePoint: st.SafePoint}, nil
 }
 
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which

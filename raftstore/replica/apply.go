@@ -191,7 +191,7 @@ func (r *replica) applyCollect(
 	}
 	r.c.eff.Apply.Batch.Append(&batch)
 	r.state.Bytes += g.DeltaBytes
-	r.state.Past = g.Past
+	r.state.Past, r.statusDirty = g.Past, true
 	return Applied, ""
 }
 

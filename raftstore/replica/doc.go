@@ -86,7 +86,8 @@
 //   - I13. An entry leaves the in-memory cache of a log only after it is applied in the engine. All caches of a core
 //     share one limit (logCache).
 //   - I14. The safe point never decreases, and a split copies it to both sides. It is written in the batch that removes
-//     versions (applyCollect), so every view shows a safe point that matches its versions.
+//     versions (applyCollect), so every view shows a safe point that matches its versions. The Effects with
+//     that batch also have a Status with the new safe point, which the driver publishes first.
 //   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that the lease rests on
 //     has made a promise to this leader in this term, for an epoch of support that has not ended (Status.Leased). It
 //     abstains from elections until then (replica.abstains), also after a restart (replica.promised). Transfers and

@@ -170,6 +170,9 @@ type Status struct {
 	// FullDisks lists the voters' stores that have less free disk space than their reserve, if there are so many that the
 	// range takes no new data. nil: the range takes new data, or this replica does not lead it.
 	FullDisks []proto.StoreID
+	// SafePoint is the range's committed safe point. Unlike the other fields it may be ahead of the engine: on a leader,
+	// it is published before the batch that removes versions is written (I14).
+	SafePoint proto.Timestamp
 
 	mayLease bool // see Leased
 	promises promises

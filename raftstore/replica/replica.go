@@ -23,7 +23,8 @@ const (
 // replica is one replica of a range on this store: a raft.RawNode and the state around it. It belongs to its Core.
 //
 // Entries pass three marks, each at or behind the one before: the raft node has committed them, state has them applied
-// in a batch that was handed out, acked has them applied in the engine. All answers and statuses speak of acked.
+// in a batch that was handed out, acked has them applied in the engine. All answers and statuses speak of acked,
+// except Status.SafePoint.
 type replica struct {
 	c         *Core
 	id        proto.RangeID
@@ -436,6 +437,7 @@ func (r *replica) publish() {
 		AppliedTerm: r.acked.AppliedTerm, Applied: r.acked.AppliedIndex, Commit: r.soft.HardState.GetCommit(),
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.acked.Bytes)),
 		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.full,
-		mayLease: mayLease, promises: r.promises,
+		SafePoint: proto.Timestamp(r.state.Past.GetSafePoint()),
+		mayLease:  mayLease, promises: r.promises,
 	})
 }

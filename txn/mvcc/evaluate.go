@@ -38,8 +38,8 @@ type Env struct {
 	// BatchGet it is the read timestamp. A Get of the latest version uses it to judge expiry; it may be 0 until
 	// Evaluate returns ErrNeedTimestamp.
 	Now proto.Timestamp
-	// SafePoint is the range's safe point in Reader. Versions that are visible only to reads below it may have been
-	// removed.
+	// SafePoint is the range's safe point in Reader, or a later one. Versions that are visible only to reads below it
+	// may have been removed.
 	SafePoint proto.Timestamp
 	// RequestWindow says how old, and how far in the future, an accepted request id may be. The versions that hold the
 	// ids are kept for longer.

@@ -187,6 +187,9 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 		s.seen(t, after, "a") || safePoint(after) != 200 {
 		t.Fatalf("safe points %d and %d", safePoint(before), safePoint(after))
 	}
+	if got := s.begin(t).SafePoint; at.SafePoint != 0 || got != 200 {
+		t.Fatalf("Begin returned the safe points %d and %d", at.SafePoint, got)
+	}
 	if _, err := s.Engine.StateIn(after, s.Range+1000); !withoutEffect(err) {
 		t.Fatalf("the state of a range that is not there: %v", err)
 	}

@@ -158,7 +158,8 @@ func (e *Engine) Begin(ctx context.Context, id ids.RangeID) (txn.Evaluation, err
 	if err != nil {
 		return txn.Evaluation{}, err
 	}
-	return txn.Evaluation{Descriptor: r.desc, Term: r.term}, nil
+	return txn.Evaluation{Descriptor: r.desc, Term: r.term,
+		SafePoint: ids.Timestamp(r.past.GetSafePoint())}, nil
 }
 
 // NewView implements txn.Engine.
