@@ -275,7 +275,6 @@ type command struct {
 	// firstWait is the timestamp at which a read of streams first met an intent (mvcc.Env.Began). Without it, a read of
 	// many busy streams could meet new intents for ever.
 	firstWait proto.Timestamp
-	streams   map[string]*mvcc.Window // the windows of Streams, during the evaluation
 }
 
 // begin checks that this store leads the range, in the given term unless that is 0, and renews c.at. A command begins
@@ -321,7 +320,7 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 	var res *mvcc.Result
 	evaluate := func(view storage.View) (err error) {
 		if err = c.checkEpoch(); err == nil {
-			res, err = c.evaluate(view, now, nil)
+			res, err = c.evaluate(view, now)
 		}
 		return err
 	}
@@ -361,18 +360,29 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 	return f(view)
 }
 
-// evaluate evaluates the command on r, which shows the range at c.at. window belongs to the stream or key that the
-// command writes.
-func (c *command) evaluate(
-	r storage.Reader, now proto.Timestamp, window *mvcc.Window,
-) (*mvcc.Result, error) {
-	res, err := mvcc.Evaluate(&mvcc.Env{
+// evaluate evaluates the command on r, which shows the range at c.at. A write borrows the windows of its streams or
+// its key meanwhile. After a panic they are dropped.
+func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
+	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
-		Start: c.at.Descriptor.GetStart(), End: c.at.Descriptor.GetEnd(), Window: window,
-		Newest: c.known, Streams: c.streams, Began: c.firstWait,
+		Start: c.at.Descriptor.GetStart(), End: c.at.Descriptor.GetEnd(),
+		Newest: c.known, Began: c.firstWait,
 		SafePoint:     c.at.SafePoint,
 		RequestWindow: c.e.requests,
-	}, c.Command)
+	}
+	if c.Kind == mvcc.KindWrite {
+		env.Window = c.e.windows.take(string(c.Window))
+		if len(c.Streams) > 0 {
+			env.Streams = c.e.windows.takeAll(c.Streams)
+		}
+	}
+	res, err := mvcc.Evaluate(env, c.Command)
+	if env.Window != nil {
+		c.e.windows.keep(string(c.Window), env.Window)
+	}
+	for _, name := range c.Streams {
+		c.e.windows.keep(name, env.Streams[name])
+	}
 	var stale *rpcerr.StaleEpochError
 	if errors.As(err, &stale) {
 		err = c.stale()

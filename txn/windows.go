@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"sync"
 
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -24,19 +25,21 @@ type keptWindow struct {
 	bytes  int64
 }
 
-// take removes a window from the cache and returns it, or an empty one if there is none. For an empty name it returns
-// nil.
+// take removes a window from the cache and returns it, or an empty one for a stream without any. For an empty name
+// or a plain key without a window it returns nil: most keys are not busy and need none.
 func (w *windows) take(name string) *mvcc.Window {
 	if name == "" {
 		return nil
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	e := w.byName[name]
-	if e == nil {
-		return &mvcc.Window{}
+	if e := w.byName[name]; e != nil {
+		return w.removeLocked(e).window
 	}
-	return w.removeLocked(e).window
+	if _, space, _, _ := keys.ParseReplicated([]byte(name)); space == keys.SpacePlain {
+		return nil
+	}
+	return &mvcc.Window{}
 }
 
 // takeAll is take for several names.
@@ -48,10 +51,10 @@ func (w *windows) takeAll(names []string) map[string]*mvcc.Window {
 	return all
 }
 
-// keep puts a window back, unless it is empty. If the cache is full, it evicts the least recently used windows, but
-// never the new one.
+// keep puts a window back, unless it is empty or has no name. If the cache is full, it evicts the least recently used
+// windows, but never the new one.
 func (w *windows) keep(name string, window *mvcc.Window) {
-	if window == nil || window.Bytes() == 0 {
+	if name == "" || window == nil || window.Bytes() == 0 {
 		return
 	}
 	w.mu.Lock()

@@ -187,21 +187,10 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 	if w.err != nil {
 		return nil
 	}
-	name := string(w.c.Window)
-	window := w.c.e.windows.take(name)
-	if len(w.c.Streams) > 0 {
-		w.c.streams = w.c.e.windows.takeAll(w.c.Streams)
+	if res, w.err = w.c.evaluate(r, ts); w.err != nil {
+		return nil
 	}
-	if res, w.err = w.c.evaluate(r, ts, window); w.err != nil {
-		res = nil
-	} else {
-		w.resp = res.Response
-	}
-	w.c.e.windows.keep(name, window)
-	for _, name := range w.c.Streams {
-		w.c.e.windows.keep(name, w.c.streams[name])
-	}
-	w.c.streams = nil
+	w.resp = res.Response
 	return res
 }
 

@@ -59,11 +59,11 @@ func ofTxn() []Mutant {
 			Edits: []Edit{
 				{"txn.command.checkEpoch",
 					"if c.at", "if !(MUTANT && c.Kind != mvcc.KindWrite) && c.at"},
-				{"txn.command.evaluate", "res, err := mvcc.Evaluate(", `
+				{"txn.command.evaluate", "env := &mvcc.Env{", `
 	if MUTANT && c.Kind != mvcc.KindWrite {
 		c.at.Descriptor = &internalpb.Descriptor{Epoch: c.at.Descriptor.GetEpoch()} // no bounds
 	}
-	res, err := mvcc.Evaluate(`},
+	env := &mvcc.Env{`},
 			},
 		},
 		{

@@ -47,7 +47,7 @@ type Env struct {
 	// Draw fills b with random bytes. Only an Append that creates a stream calls it.
 	Draw func(b []byte)
 	// Window is the leader's memory of the stream or key that a command writes (Command.Window); nil if there is none.
-	// Windows are the only parts of Env that an evaluation changes.
+	// Windows are the only parts of Env that an evaluation changes. It sets a nil Window if it finds the key busy.
 	Window *Window
 	// Streams has the windows of Command.Streams, by prefix. A missing one is read from the range.
 	Streams map[string]*Window

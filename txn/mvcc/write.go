@@ -55,9 +55,6 @@ func (e *eval) commit(c *change) (ts proto.Timestamp, duplicate bool, err error)
 
 // recordedChange returns the timestamp at which an earlier attempt of the request wrote the mutations, or 0.
 func (e *eval) recordedChange(c *change, digest []byte) (proto.Timestamp, error) {
-	if e.Window == nil {
-		e.Window = &Window{}
-	}
 	for _, m := range c.mutations {
 		if err := e.checkHolds(keys.Plain(e.Tenant, m.Key)); err != nil {
 			return 0, err
@@ -188,7 +185,7 @@ func (e *eval) write(key []byte, last *found, h *header, digest, value []byte) e
 		return err
 	}
 	e.set(keys.Version(key, e.Now), stored)
-	if h.request {
+	if h.request && e.Window != nil {
 		e.Window.recent.add(last.ts, recentVersion{e.Now, h.id})
 	}
 	return nil
@@ -277,6 +274,12 @@ func (e *eval) recorded(key []byte, id *vipkvpb.RequestId, digest []byte) (proto
 // too many to search, versionOf refuses the id as too old.
 func (e *eval) versionOf(key []byte, id reqid.ID, f found) (found, error) {
 	oldest := id.Millis() - f.ahead.millis()
+	if e.Window == nil {
+		if f.ts.Physical() < oldest { // the key is not busy
+			return found{}, nil
+		}
+		e.Window = &Window{}
+	}
 	r := &e.Window.recent
 	if !r.knows(f.ts) || !r.full && r.since.Physical() >= oldest {
 		if err := e.readRecent(key, f, oldest); err != nil {
