@@ -215,9 +215,6 @@ func (e *pebbleEngine) Commit(b *storage.Batch, sync bool) error {
 		return err
 	}
 	defer e.leave()
-	if err := checkBatch(b); err != nil {
-		return fmt.Errorf("commit: %w", err)
-	}
 	pb, err := e.encode(b)
 	if err != nil {
 		return fmt.Errorf("commit: %w", err)
@@ -250,18 +247,21 @@ func (e *pebbleEngine) guard(f func() error) error {
 	}
 }
 
-// encode returns b as a Pebble batch.
+// encode returns b as a Pebble batch. It refuses the same keys as checkBatch.
 func (e *pebbleEngine) encode(b *storage.Batch) (*pebble.Batch, error) {
 	pb := e.db.NewBatchWithSize(b.Len() + 32) // the same encoding, after a header
 	for op := range b.Ops {
-		var err error
+		err := validateKey(op.Key)
+		if err != nil {
+			return nil, err
+		}
 		switch op.Kind {
 		case storage.OpSet:
 			err = pb.Set(op.Key, op.Value, nil)
 		case storage.OpDelete:
 			err = pb.Delete(op.Key, nil)
 		case storage.OpDeleteRange:
-			if keys.Compare(op.Key, op.Value) < 0 {
+			if err = validateKey(op.Value); err == nil && keys.Compare(op.Key, op.Value) < 0 {
 				err = pb.DeleteRange(op.Key, op.Value, nil)
 			}
 		}
