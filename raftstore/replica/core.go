@@ -47,9 +47,9 @@ type Core struct {
 	frozen map[proto.RangeID]bool
 	// early holds the messages that arrived for frozen ranges, at most earlyMax each. initRight delivers them.
 	early map[proto.RangeID][]*internalpb.RaftMessage
-	// pending holds the HandoffPrepares without an answer. tryPrepared answers when the range has no log write in flight
-	// and is not leaving. Each key is also in frozen.
-	pending map[proto.RangeID]Handoff
+	// pending holds the HandoffPrepares without an answer. Ready answers when the range has no log write in flight
+	// and is not leaving. Each of these ranges is also in frozen.
+	pending []Handoff
 
 	// ticks counts the ticks since NewCore.
 	ticks int
@@ -123,7 +123,6 @@ func NewCore(cfg Config) *Core {
 		leaving:   map[proto.RangeID]bool{},
 		frozen:    map[proto.RangeID]bool{},
 		early:     map[proto.RangeID][]*internalpb.RaftMessage{},
-		pending:   map[proto.RangeID]Handoff{},
 		logAcks:   map[uint64][]logAck{},
 		applyWait: map[uint64][]applyAck{},
 		cache:     logCache{max: cfg.CacheBytesMax},
@@ -303,7 +302,6 @@ func (c *Core) applied(a applyAck) {
 	if a.removed {
 		delete(c.leaving, r.id)
 		c.cfg.Spans.Remove(r.id)
-		c.tryPrepared(r.id)
 		c.eff.Statuses = append(c.eff.Statuses, Status{Range: r.id, Removed: true})
 		return
 	}
@@ -356,8 +354,8 @@ func (c *Core) Ready() *Effects {
 			if !r.gone {
 				r.ready()
 			}
-			c.tryPrepared(r.id)
 		}
+		c.pending = slices.DeleteFunc(c.pending, c.tryPrepared)
 		c.closeApply()
 	})
 	if c.fatal != nil {

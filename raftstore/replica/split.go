@@ -142,22 +142,21 @@ func (r *replica) rightPrepared(h Handoff) {
 // prepareRight freezes the right-hand side of a split that another replica of this store is about to apply.
 func (c *Core) prepareRight(h Handoff) {
 	c.frozen[h.To] = true
-	c.pending[h.To] = h
-	c.tryPrepared(h.To)
+	c.pending = append(c.pending, h)
 }
 
 // tryPrepared answers a pending HandoffPrepare once the right-hand side has no write in flight. It drops the
-// uninitialised replica that an early message has created.
-func (c *Core) tryPrepared(id proto.RangeID) {
-	h, waits := c.pending[id]
-	if !waits || c.leaving[id] {
-		return
+// uninitialised replica that an early message has created. All replicas must have been stepped.
+func (c *Core) tryPrepared(h Handoff) (answered bool) {
+	id := h.To
+	if c.leaving[id] {
+		return false
 	}
 	answer := Handoff{Kind: HandoffPrepared, To: h.From, From: id, Replica: h.Replica}
 	if r := c.replicas[id]; r != nil {
-		if len(r.logWrites) > 0 || r.node.HasReady() || r.marked {
+		if len(r.logWrites) > 0 || r.node.HasReady() {
 			fault.Reached("split-waits-for-right")
-			return
+			return false
 		}
 		if r.initialised() {
 			invariant.Broken("range %d has state before the split that makes it", id)
@@ -176,11 +175,11 @@ func (c *Core) tryPrepared(id proto.RangeID) {
 	t := &internalpb.Tombstone{}
 	if _, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindTombstone), t); err != nil {
 		c.fail(fmt.Errorf("read the tombstone of range %d: %w", id, err))
-		return
+		return false
 	}
 	answer.Skip = answer.Skip || uint64(h.Replica) < t.NextReplicaId
-	delete(c.pending, id)
 	c.eff.Handoffs = append(c.eff.Handoffs, answer)
+	return true
 }
 
 // initRight starts the right-hand side of an applied split and delivers the messages that waited for it. If the split
