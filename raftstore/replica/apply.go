@@ -18,10 +18,10 @@ import (
 // runApplies applies the committed entries of applyQueue: it adds their effects to the ApplyStep. It stops at a split
 // that must wait for the right-hand side's core.
 func (r *replica) runApplies() {
-	for len(r.applyQueue) > 0 && !r.preparing && r.doomed == 0 && r.hosted() && r.c.fatal == nil {
+	for len(r.applyQueue) > 0 && !r.preparing && r.doomed == 0 && !r.expelled && r.c.fatal == nil {
 		item := &r.applyQueue[0]
 		ack := applyAck{r: r}
-		for len(item.entries) > 0 && ack.split == nil && r.hosted() {
+		for len(item.entries) > 0 && ack.split == nil && !r.expelled {
 			if !r.applyEntry(item.entries[0], &ack) {
 				break
 			}
@@ -36,12 +36,6 @@ func (r *replica) runApplies() {
 		}
 		r.flushApply(ack)
 	}
-}
-
-// hosted tells whether the descriptor lists this replica. An uninitialised replica, which has no descriptor, counts as
-// hosted.
-func (r *replica) hosted() bool {
-	return r.state.Desc == nil || replicaByID(r.state.Desc, uint64(r.replicaID)) != nil
 }
 
 // flushApply adds the range's state to the batch that holds the effects of its entries (I1).
@@ -260,20 +254,11 @@ func (r *replica) applyChange(e *raftpb.Entry, cmd *internalpb.Command, ch *inte
 	}
 	cc.Context = nil
 	r.node.ApplyConfChange(cc)
-	if me := replicaByID(ch.After, uint64(r.replicaID)); r.leads() {
+	me := replicaByID(ch.After, uint64(r.replicaID))
+	if r.leads() {
 		fault.Sometimes("joint-leader-leaves", me == nil || me.Role == internalpb.ReplicaRole_LEARNER)
 	}
-	r.state.Desc = ch.After
+	r.state.Desc, r.expelled = ch.After, me == nil
 	r.statusDirty = true
 	o.Descriptors = []*internalpb.Descriptor{ch.After}
-}
-
-// afterApply continues the work that had to wait for the applies in flight.
-func (r *replica) afterApply() {
-	r.runHeld()
-	if r.doomed == 0 && !r.hosted() && r.applyInFlight == 0 {
-		r.destroy(r.state.Desc.NextReplicaId)
-	}
-	r.runApplies()
-	r.maybeDestroy()
 }

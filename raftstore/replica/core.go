@@ -289,10 +289,7 @@ func (c *Core) logged(a logAck) {
 	} else {
 		r.deliver(a.responses)
 	}
-	r.maybeDestroy()
-	if !r.gone {
-		c.mark(r)
-	}
+	c.mark(r)
 }
 
 func (c *Core) applied(a applyAck) {
@@ -320,7 +317,12 @@ func (c *Core) applied(a applyAck) {
 	c.cache.applied(r.log, a.state.AppliedIndex)
 	r.deliver(a.responses)
 	r.answerReads()
-	r.afterApply()
+	if len(r.held) > 0 { // a range snapshot waits for the applies (I4)
+		r.runHeld()
+	}
+	if r.expelled && r.doomed == 0 && r.applyInFlight == 0 {
+		r.destroy(r.state.Desc.NextReplicaId)
+	}
 	c.mark(r)
 }
 

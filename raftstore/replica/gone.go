@@ -61,7 +61,7 @@ func (r *replica) destroy(next uint64) {
 // maybeDestroy removes a doomed replica once none of its writes is in flight. One batch deletes all its data and
 // writes the tombstone (I3).
 func (r *replica) maybeDestroy() {
-	if r.gone || r.doomed == 0 || len(r.logWrites) > 0 || r.applyInFlight > 0 || r.preparing || r.installing {
+	if len(r.logWrites) > 0 || r.applyInFlight > 0 || r.preparing || r.installing {
 		return
 	}
 	if r.snapshot != nil {

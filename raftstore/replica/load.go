@@ -66,7 +66,8 @@ func (c *Core) Load(id proto.RangeID) error {
 		return fmt.Errorf("load range %d: its span overlaps that of range %d", id, other)
 	}
 	c.cfg.Spans.Set(id, d.Start, d.End)
-	if !r.hosted() { // a crash came between the apply of the removal and the deletion of the data
+	if replicaByID(d, uint64(r.replicaID)) == nil {
+		// A crash came between the apply of the removal and the deletion of the data.
 		fault.Reached("boot-of-removed")
 		r.destroy(d.NextReplicaId)
 	}

@@ -64,8 +64,8 @@ func (r *replica) refuse(proposal uint64, v Verdict, reason string) {
 // that ends the joint configuration. The new voters may need its vote, and it votes only for a log that is at least as
 // long as its own.
 func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
-	role := replicaByID(r.state.Desc, uint64(r.replicaID)).GetRole()
-	if role == internalpb.ReplicaRole_VOTER_OUTGOING && r.changing != 0 && r.changing != proposal {
+	if r.changing != 0 && r.changing != proposal &&
+		replicaByID(r.state.Desc, uint64(r.replicaID)).GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING {
 		r.refuse(proposal, QueueFull, "the leader is leaving the range")
 		return
 	}

@@ -123,6 +123,9 @@ type replica struct {
 	// preparedFor is the HandoffPrepared for the first entry of applyQueue. rightPrepared sets it, applySplit consumes it
 	// in the same call.
 	preparedFor *Handoff
+	// expelled is true once applyChange has applied a descriptor without this replica. It applies no later entry, and is
+	// doomed when that descriptor is in the engine.
+	expelled bool
 	// doomed is 0 while the replica is live. destroy sets it: the replica is then removed as soon as none of its writes is
 	// in flight (maybeDestroy), and replica ids below doomed must not come back to this store (I8).
 	doomed uint64
@@ -227,7 +230,7 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 // ready turns the output of the raft node into effects, until the node has no more.
 func (r *replica) ready() {
 	r.issueReads()
-	for !r.gone && r.node.HasReady() {
+	for r.node.HasReady() {
 		rd := r.node.Ready()
 		r.noteLeadership()
 		for _, rs := range rd.ReadStates {
@@ -249,11 +252,12 @@ func (r *replica) ready() {
 		}
 		r.runApplies()
 	}
-	if r.gone {
-		return
+	if r.snapshot != nil {
+		r.dropIgnoredSnapshot()
 	}
-	r.dropIgnoredSnapshot()
-	r.maybeDestroy()
+	if r.doomed != 0 {
+		r.maybeDestroy()
+	}
 	r.publish()
 }
 

@@ -197,14 +197,13 @@ func (c *Core) SnapshotAborted(id proto.RangeID, snapshot uint64) {
 		if r := c.replicas[id]; r != nil && r.snapshot != nil && r.snapshot.id == snapshot && !r.snapshot.received {
 			r.snapshot = nil
 			c.cfg.Spans.Release(id)
-			r.maybeDestroy()
 		}
 	})
 }
 
 // dropIgnoredSnapshot drops a received range snapshot that raft has ignored: it is not among the log writes of raft.
 func (r *replica) dropIgnoredSnapshot() {
-	if r.snapshot == nil || !r.snapshot.received || r.installing {
+	if !r.snapshot.received || r.installing {
 		return
 	}
 	for _, m := range r.held {
