@@ -116,7 +116,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	var batch *storage.Batch
 	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		if c.Keyless { // it removes versions of plain keys, and shares its log entry with no other command
+		if c.Keyless { // it removes versions of plain keys, and is alone in its log entry
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err

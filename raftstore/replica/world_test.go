@@ -188,6 +188,7 @@ func (s *testStore) take(c *Core, e *Effects) {
 		}
 		s.status[st.Range] = *st
 	}
+	s.checkSafePoints(&e.Apply.Batch)
 	if e.SlowDisk {
 		w.printf("store %d: the disk is slow", s.id)
 	}
@@ -202,6 +203,22 @@ func (s *testStore) take(c *Core, e *Effects) {
 	}
 	for _, id := range e.Dropped {
 		w.printf("store %d: snapshot %d is dropped", s.id, id)
+	}
+}
+
+// checkSafePoints checks that the safe points in a batch are published before the batch is written (I14).
+func (s *testStore) checkSafePoints(b *storage.Batch) {
+	for op := range b.Ops {
+		for id, st := range s.status {
+			if !st.Leads || keys.Compare(op.Key, keys.Local(id, keys.KindApplied)) != 0 {
+				continue
+			}
+			state := &internalpb.RangeState{}
+			s.must(gproto.Unmarshal(op.Value, state))
+			if safe := state.Past.GetSafePoint(); safe > uint64(st.SafePoint) {
+				s.w.printf("store %d: range %d: safe point %d is not published", s.id, id, safe)
+			}
+		}
 	}
 }
 
