@@ -158,20 +158,25 @@ func (e *Executor) Drain() { e.runners.Wait() }
 // Execute carries out one command. Its errors are those of rpcerr's table and the context's.
 func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	c := &command{Command: cmd, e: e}
-	var l *lock // the intent that the command has met
-	defer func() { e.locks.leave(l) }()
-	for {
-		resp, err := c.execute(ctx)
-		var met *mvcc.LockedError
-		if !errors.As(err, &met) {
-			if c.Settles && err == nil {
-				e.locks.settled(cmd)
-			}
-			return resp, err
-		}
+	resp, err := c.execute(ctx)
+	var met *mvcc.LockedError
+	if errors.As(err, &met) {
 		if c.NoWait {
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
 		}
+		resp, err = c.retry(ctx, met)
+	}
+	if c.Settles && err == nil {
+		e.locks.settled(cmd)
+	}
+	return resp, err
+}
+
+// retry waits for the intent that the command has met and executes the command again, until it meets no intent.
+func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Response, err error) {
+	var l *lock
+	defer func() { c.e.locks.leave(l) }()
+	for {
 		if c.Kind == mvcc.KindLatest && c.Newest == nil && c.firstWait == 0 {
 			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
 				return nil, err
@@ -179,6 +184,9 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		}
 		if l, err = c.await(ctx, l, met); err != nil {
 			return nil, err
+		}
+		if resp, err := c.execute(ctx); !errors.As(err, &met) {
+			return resp, err
 		}
 	}
 }

@@ -122,7 +122,9 @@ func (l *lane) take() *group {
 	}
 	ready := len(g.writes)
 	l.ready = slices.Delete(l.ready, 0, ready)
-	g.guards = l.joinLocked(g.guards, add)
+	if l.mu.waiters > 0 {
+		g.guards = l.joinLocked(g.guards, add)
+	}
 	g.chain = len(g.writes) > ready
 	if invariant.Costly {
 		g.checkLatches()

@@ -72,11 +72,11 @@ func ofTxn() []Mutant {
 			Breaks:  "a tenant sees its own data only",
 			Killers: []string{history, finalRead},
 			Edits: []Edit{
-				{"txn.Executor.Execute", "var l *lock", `
+				{"txn.Executor.Execute", "resp, err := c.execute(ctx)", `
 	if _, get := c.Message.(*vipkvpb.GetRequest); MUTANT && get && c.Tenant > 1 {
 		c.Tenant--
 	}
-	var l *lock`},
+	resp, err := c.execute(ctx)`},
 			},
 		},
 		{
