@@ -26,7 +26,6 @@ type Codec struct {
 }
 
 type scratch struct {
-	header     [headerLength]byte
 	aad        []byte
 	compressed []byte
 }

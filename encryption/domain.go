@@ -106,11 +106,12 @@ type subkeyID struct {
 }
 
 type subkey struct {
-	id    subkeyID
-	aead  cipher.AEAD
-	born  time.Time    // when it began to seal; zero for a subkey that only opens
-	seals atomic.Int64 // how many values it has sealed
-	used  uint64       // guarded by Domain.mu: the tick of the last use
+	id     subkeyID
+	aead   cipher.AEAD
+	header [headerLength]byte // of its uncompressed envelopes; zero for a subkey that only opens
+	born   time.Time          // when it began to seal; zero for a subkey that only opens
+	seals  atomic.Int64       // how many values it has sealed
+	used   uint64             // guarded by Domain.mu: the tick of the last use
 }
 
 // NewDomain makes a domain from unwrapped keys, which it copies. At least one of them must be active.
@@ -220,6 +221,8 @@ func (d *Domain) redraw(old *subkey, now time.Time) error {
 		return err
 	}
 	k.born = now
+	h := header{suite: id.suite, flags: flagStart, dek: id.dek, prefix: id.prefix}
+	h.encode(&k.header)
 	d.keepLocked(k)
 	d.sealing.Store(k)
 	return nil

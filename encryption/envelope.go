@@ -13,6 +13,7 @@ const (
 	suiteGCM     = 0x01
 	flagZstd     = 0x01
 	flagStart    = 0x08
+	flagsAt      = 2 // offset of the flags
 	aadSchema    = 1
 	headerLength = 20 // without the nonce
 	prefixLength = 12
@@ -37,7 +38,7 @@ type header struct {
 }
 
 func (h *header) encode(b *[headerLength]byte) {
-	b[0], b[1], b[2], b[3] = envelopeV1, h.suite, h.flags, aadSchema
+	b[0], b[1], b[flagsAt], b[3] = envelopeV1, h.suite, h.flags, aadSchema
 	binary.BigEndian.PutUint32(b[4:], h.dek)
 	copy(b[8:], h.prefix[:])
 }
@@ -50,7 +51,7 @@ func parseHeader(envelope []byte) (h header, reason string) {
 	if envelope[0] != envelopeV1 {
 		return h, "unknown version"
 	}
-	h.suite, h.flags = envelope[1], envelope[2]
+	h.suite, h.flags = envelope[1], envelope[flagsAt]
 	if h.suite != sealSuite && h.suite != suiteGCM {
 		return h, "unknown suite"
 	}
@@ -91,16 +92,16 @@ func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
 	}
 	s := d.opts.Codec.get()
 	defer d.opts.Codec.put(s)
-	h := header{suite: sealSuite, flags: flagStart, dek: key.id.dek, prefix: key.id.prefix}
+	h := key.header
 	if !d.opts.NoCompression {
 		if compressed, saved := d.opts.Codec.deflate(s, plaintext); saved {
-			plaintext, h.flags = compressed, h.flags|flagZstd
+			plaintext = compressed
+			h[flagsAt] |= flagZstd
 		}
 	}
-	h.encode(&s.header)
-	s.aad = appendAAD(s.aad[:0], d.id, m, s.header[:])
+	s.aad = appendAAD(s.aad[:0], d.id, m, h[:])
 	dst = slices.Grow(dst, Overhead+len(plaintext))
-	dst = append(dst, s.header[:]...)
+	dst = append(dst, h[:]...)
 	return key.aead.Seal(dst, nil, plaintext, s.aad), nil
 }
 
