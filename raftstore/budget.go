@@ -15,7 +15,7 @@ import (
 type budget struct {
 	max      int64
 	waiting  atomic.Int64 // bytes of messages with entries in the inboxes
-	unsynced atomic.Int64 // bytes of entries in the cores: replica.Core.UnsyncedBytes of all
+	unsynced atomic.Int64 // bytes of entries in the cores: replica.Effects.UnsyncedBytes of all
 }
 
 // take reserves room for a message with entries. It returns false if there is none. A message always fits into an empty
@@ -59,9 +59,9 @@ func (s *Store) Step(messages []*internalpb.RaftMessage) {
 }
 
 // settle updates the budget after Ready: the messages that the core has got no longer wait, and their entries are
-// part of Core.UnsyncedBytes.
-func (w *worker) settle() {
-	now := int64(w.core.UnsyncedBytes())
+// part of Effects.UnsyncedBytes.
+func (w *worker) settle(e *replica.Effects) {
+	now := int64(e.UnsyncedBytes)
 	w.s.budget.unsynced.Add(now - w.unsynced)
 	w.unsynced = now
 	w.s.budget.waiting.Add(-w.stepped)

@@ -21,7 +21,7 @@ type worker struct {
 	awake     atomic.Int64 // Core.Awake after the last tick
 
 	// This worker's part of the store's budget. stepped is the size of the messages with entries that the core has got
-	// since the last settle. unsynced is Core.UnsyncedBytes at the last settle.
+	// since the last settle. unsynced is Effects.UnsyncedBytes at the last settle.
 	stepped, unsynced int64
 }
 
@@ -53,8 +53,9 @@ func (w *worker) run(ctx context.Context) {
 			w.sinceTick.Store(0)
 			w.awake.Store(int64(w.core.Awake()))
 		}
-		w.dispatch(w.core.Ready())
-		w.settle()
+		effects := w.core.Ready()
+		w.dispatch(effects)
+		w.settle(effects)
 		clear(events)
 		spare = events
 	}

@@ -78,7 +78,7 @@ type Core struct {
 	queueBytes int
 	// cache limits the log entries of all replicas that stay in memory.
 	cache logCache
-	// unsynced is the value of UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and drop those in
+	// unsynced is Effects.UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and drop those in
 	// replica.held.
 	unsynced int
 	// lowDisks holds the stores that have less free disk space than their reserve, this store included. noteDisk changes
@@ -131,9 +131,6 @@ func NewCore(cfg Config) *Core {
 		support:   &support.View{Starting: true},
 	}
 }
-
-// UnsyncedBytes returns the size of the log entries in memory that are received or proposed but not yet on the disk.
-func (c *Core) UnsyncedBytes() int { return c.unsynced }
 
 // Message handles a message from another store.
 func (c *Core) Message(m *internalpb.RaftMessage) {
@@ -370,6 +367,7 @@ func (c *Core) Ready() *Effects {
 		return eff
 	}
 	eff := c.eff
+	eff.UnsyncedBytes = c.unsynced
 	c.eff = Effects{}
 	return &eff
 }

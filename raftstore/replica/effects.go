@@ -34,6 +34,8 @@ type Effects struct {
 	Statuses []Status
 	// SlowDisk is true if entries were overdue on this store's disk at the last tick (Config.OverdueTicks).
 	SlowDisk bool
+	// UnsyncedBytes is the size of all log entries in memory that are received or proposed but not yet on the disk.
+	UnsyncedBytes int
 	// Fatal stops the store. It is set once, and all other fields are empty then.
 	Fatal error
 }
