@@ -106,7 +106,7 @@ type eval struct {
 	expires int64               // earliest expiry of the values that the command needs; 0: none
 	dropped map[string]struct{} // engine keys that the batch deletes
 	checked int                 // keys visited in spans that must be unchanged
-	wasted  int                 // bytes of stored bodies that were decrypted and differed from the request
+	wasted  int                 // bytes of decrypted bodies that differed from the request
 	it      storage.Iter        // over the range's span, made on first use
 	resume  []byte              // Response.ResumeKey
 	tired   bool                // Response.Tired
