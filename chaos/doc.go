@@ -6,6 +6,7 @@
 //	history   the file format for the clients' operations, their results, and the injected faults
 //	workload  the operations of the clients and the promises that they check; workload/load runs them in real time
 //	nemesis   the names of all faults
+//	observe   the health, ranges and leaders of a cluster of real nodes, and waits for conditions on them
 //	check     checks a history; check/cycle finds cycles of transactions; judge selects the checkers for a file
 //	mutants   the seeded bugs that the checkers must find
 //	report    writes a page for people, and JSON and JUnit files for programs

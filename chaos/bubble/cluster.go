@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
@@ -50,6 +50,7 @@ type Options struct {
 
 // Cluster is a few nodes in this process. Only one goroutine may use it; its clients are safe for concurrent use.
 type Cluster struct {
+	observe.View
 	Net *Network
 
 	opts    Options
@@ -102,6 +103,7 @@ func NewEmpty(o Options) (*Cluster, error) {
 		o.Log = io.Discard
 	}
 	c := &Cluster{opts: o}
+	c.View = observe.New(c, startWithin)
 	if o.Beside == nil {
 		c.Net = NewNetwork(o.Seed)
 	} else {
@@ -310,9 +312,11 @@ func (c *Cluster) Admin(ctx context.Context) (*client.Admin, error) {
 		return c.admin.Admin(), nil
 	}
 	var secret []byte
-	err := waitFor(ctx, "the admin credential", func() (err error) {
-		secret, err = os.ReadFile(c.adminFile())
-		return err
+	err := observe.WaitFor(ctx, startWithin, "the admin credential", func() (_ string, err error) {
+		if secret, err = os.ReadFile(c.adminFile()); err != nil {
+			return err.Error(), nil
+		}
+		return "", nil
 	})
 	if err != nil {
 		return nil, err
@@ -336,66 +340,23 @@ func (c *Cluster) Tenant(ctx context.Context, name string) (*client.Client, erro
 	return c.Open(credential)
 }
 
-// Status returns the cluster's own status report.
-func (c *Cluster) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
-	a, err := c.Admin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return a.Status(ctx)
-}
-
 // WaitHealthy waits until exactly live nodes are live, and each range has a leader and all its replicas.
 func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
-	return waitFor(ctx, "a healthy cluster", func() error {
-		st, err := c.Status(ctx)
-		if err != nil {
-			return err
+	return c.WaitStatus(ctx, startWithin, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
+		if observe.Unhealthy(s, live) != "" || len(observe.Live(s)) > live {
+			return fmt.Sprintf("want %d live nodes: %v", live, s)
 		}
-		have := 0
-		for _, n := range st.Nodes {
-			if n.State == vipkvpb.NodeState_NODE_STATE_LIVE {
-				have++
-			}
-		}
-		if have != live || st.Ranges == 0 || st.UnderReplicated > 0 || st.WithoutLeader > 0 {
-			return fmt.Errorf("%d of %d nodes live, %v", have, live, st)
-		}
-		return nil
+		return ""
 	})
-}
-
-// Ranges lists all ranges.
-func (c *Cluster) Ranges(ctx context.Context) ([]*vipkvpb.RangeInfo, error) {
-	a, err := c.Admin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	ranges, _, err := a.ListRanges(ctx, nil, 0)
-	return ranges, err
 }
 
 // Leader waits until the last range, which holds tenants' data, has a running leader, and returns that node.
 func (c *Cluster) Leader(ctx context.Context) (n int, err error) {
-	err = waitFor(ctx, "a leader", func() error {
-		ranges, err := c.Ranges(ctx)
-		if err != nil {
-			return err
-		}
+	err = c.WaitRanges(ctx, startWithin, "a leader", func(ranges observe.Ranges) string {
 		if n = int(ranges[len(ranges)-1].LeaderStore); n == 0 || !c.Running(n) {
-			return fmt.Errorf("leader is store %d (0: none), which does not run", n)
+			return fmt.Sprintf("leader is store %d (0: none), which does not run", n)
 		}
-		return nil
+		return ""
 	})
 	return n, err
-}
-
-// waitFor polls ok until it returns nil, for at most startWithin.
-func waitFor(ctx context.Context, what string, ok func() error) error {
-	return proc.WaitFor(ctx, startWithin, what, func() (string, error) {
-		if err := ok(); err != nil {
-			return err.Error(), nil
-		}
-		return "", nil
-	})
 }

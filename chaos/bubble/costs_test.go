@@ -15,8 +15,6 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -171,11 +169,7 @@ func TestCosts(t *testing.T) {
 		must(t, err)
 		cl, err := o.Tenant(t.Context(), "acme")
 		must(t, err)
-		admin, err := o.Admin(t.Context())
-		must(t, err)
-		acme, err := admin.GetTenant(t.Context(), "acme")
-		must(t, err)
-		_, err = admin.SplitRange(t.Context(), keys.Plain(proto.TenantID(acme.Id), []byte("m")))
+		_, err = o.Split(t.Context(), "acme", []byte("m"))
 		must(t, err)
 		for i := range runs {
 			_, err := cl.Put(t.Context(), fmt.Appendf(nil, "read/%04d", i), make([]byte, 256), client.PutOptions{})

@@ -9,8 +9,6 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 )
 
 // gaps writes to each range every 50 ms for d, without waiting for earlier answers, and returns the longest time
@@ -47,12 +45,8 @@ func TestWritesGoOnSoon(t *testing.T) {
 		must(t, err)
 		cl, err := c.Tenant(t.Context(), "acme")
 		must(t, err)
-		admin, err := c.Admin(t.Context())
-		must(t, err)
-		acme, err := admin.GetTenant(t.Context(), "acme")
-		must(t, err)
 		for r := 1; r < ranges; r++ {
-			_, err = admin.SplitRange(t.Context(), keys.Plain(proto.TenantID(acme.Id), fmt.Appendf(nil, "%d", r)))
+			_, err = c.Split(t.Context(), "acme", fmt.Appendf(nil, "%d", r))
 			must(t, err)
 		}
 		time.Sleep(20 * time.Second) // the leaders are spread

@@ -10,8 +10,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
-	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -36,11 +34,6 @@ func (w *world) fill(store *client.Client, prefix string, total int) {
 // split splits the keys that the load has used into up to n ranges.
 func (w *world) split(n int) {
 	w.t.Helper()
-	ctx := w.t.Context()
-	admin, err := w.Admin(ctx)
-	must(w.t, err)
-	tenant, err := admin.GetTenant(ctx, "load")
-	must(w.t, err)
 	var used []string
 	for _, o := range w.load.Ops() {
 		used = append(used, o.Key)
@@ -49,7 +42,7 @@ func (w *world) split(n int) {
 	used = slices.Compact(used)
 	for i := 1; i < n; i++ {
 		key := used[i*len(used)/n]
-		_, err := admin.SplitRange(ctx, keys.Plain(proto.TenantID(tenant.Id), []byte(key)))
+		_, err := w.Split(w.t.Context(), "load", []byte(key))
 		must(w.t, err)
 	}
 }

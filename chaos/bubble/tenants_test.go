@@ -10,7 +10,6 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -48,7 +47,7 @@ func TestTenantIsStoppedAndDeleted(t *testing.T) {
 		w.fill(acme, "k", 5<<20)
 		info, err := admin.GetTenant(ctx, "acme")
 		must(t, err)
-		_, err = admin.SplitRange(ctx, keys.Plain(proto.TenantID(info.Id), []byte("k/000100")))
+		_, err = w.Split(ctx, "acme", []byte("k/000100"))
 		must(t, err)
 
 		state := func(want string) func(error) bool {

@@ -101,7 +101,7 @@ func Prepare(ctx context.Context, c *machine.Cluster, hold time.Duration, seed u
 	for i := range ranges {
 		b.keys = append(b.keys, fmt.Appendf(nil, "key-%d", i))
 	}
-	if b.starts, err = c.SplitAt(ctx, tenant, b.keys); err != nil {
+	if b.starts, err = c.SplitAndWait(ctx, tenant, b.keys...); err != nil {
 		return nil, err
 	}
 	if b.client, err = c.Open(ctx, key); err != nil {
@@ -131,7 +131,7 @@ func (b *Bench) victims(ctx context.Context, m Mode) ([]int, error) {
 	if m.aim == leaderToOracle {
 		except = oracle
 	}
-	leader := proc.MostLeaders(proc.Beginning(all, b.starts), except)
+	leader := all.Beginning(b.starts).MostLeaders(except)
 	if leader == 0 || oracle == 0 {
 		return nil, errors.New("no node leads a range that is written to, or the system range")
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -38,7 +39,7 @@ func (n Node) String() string { return fmt.Sprintf("node %d", n.ID) }
 // admin is the part of the admin client that a run uses.
 type admin interface {
 	Status(ctx context.Context) (*vipkvpb.StatusResponse, error)
-	ListRanges(ctx context.Context, after []byte, limit int) ([]*vipkvpb.RangeInfo, []byte, error)
+	observe.Lister
 	TransferLeader(ctx context.Context, rangeID, store uint64) error
 	SplitRange(ctx context.Context, key []byte) ([]byte, error)
 	GetTenant(ctx context.Context, name string) (*vipkvpb.Tenant, error)
@@ -51,8 +52,8 @@ type view struct {
 	cluster   string // the cluster's id
 	version   string
 	nodes     []Node
-	ranges    []*vipkvpb.RangeInfo // in key order
-	placement uint64               // node of the placement driver; 0: none
+	ranges    observe.Ranges
+	placement uint64 // node of the placement driver; 0: none
 	status    *vipkvpb.StatusResponse
 }
 
@@ -73,18 +74,10 @@ func look(ctx context.Context, a admin, vars map[uint64]map[string]string) (*vie
 			Vars: vars[n.Id], live: n.State == vipkvpb.NodeState_NODE_STATE_LIVE})
 	}
 	slices.SortFunc(v.nodes, func(a, b Node) int { return int(a.ID) - int(b.ID) })
-	var after []byte
-	for {
-		page, next, err := a.ListRanges(ctx, after, 0)
-		if err != nil {
-			return nil, fmt.Errorf("list ranges: %w", err)
-		}
-		v.ranges = append(v.ranges, page...)
-		if len(next) == 0 {
-			return v, nil
-		}
-		after = next
+	if v.ranges, err = observe.List(ctx, a); err != nil {
+		return nil, err
 	}
+	return v, nil
 }
 
 func (v *view) node(id uint64) (Node, bool) {
@@ -109,17 +102,11 @@ func (v *view) unhealthy() string {
 			return fmt.Sprintf("%v is not live", n)
 		}
 	}
-	switch s := v.status; {
-	case len(v.ranges) == 0:
-		return "it has no ranges"
-	case s.WithoutLeader > 0:
-		return fmt.Sprintf("%d ranges have no leader", s.WithoutLeader)
-	case s.UnderReplicated > 0:
-		return fmt.Sprintf("%d ranges have too few replicas", s.UnderReplicated)
-	case s.PlacementLeaderNode == 0:
+	reason := observe.Unhealthy(v.status, len(v.nodes))
+	if reason == "" && v.placement == 0 {
 		return "no node runs the placement driver"
 	}
-	return ""
+	return reason
 }
 
 // waitHealthy waits until the cluster reports that it is healthy and every node accepts connections.
@@ -147,7 +134,7 @@ func healthProblem(ctx context.Context, a admin) string {
 		return reason
 	}
 	for _, n := range v.nodes {
-		if !listens(ctx, n.ClientAddress) {
+		if !observe.Listens(ctx, n.ClientAddress) {
 			return fmt.Sprintf("%v does not listen at %s", n, n.ClientAddress)
 		}
 	}

@@ -19,7 +19,7 @@ type leaderless struct {
 }
 
 func (a leaderless) Status(context.Context) (*vipkvpb.StatusResponse, error) {
-	s := &vipkvpb.StatusResponse{PlacementLeaderNode: 1}
+	s := &vipkvpb.StatusResponse{PlacementLeaderNode: 1, Ranges: 1}
 	if time.Now().Before(a.until) {
 		s.WithoutLeader = 1
 	}

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os/exec"
 	"strings"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -42,7 +42,7 @@ func (u *Undo) Do(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", u.Text, err)
 		}
 	}
-	if len(u.Run) > 0 && (u.Unless == "" || !listens(ctx, u.Unless)) {
+	if len(u.Run) > 0 && (u.Unless == "" || !observe.Listens(ctx, u.Unless)) {
 		start := command
 		if u.Detach {
 			start = detached
@@ -56,18 +56,12 @@ func (u *Undo) Do(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, awaitWithin)
 	defer cancel()
-	for !listens(ctx, u.Await) {
+	for !observe.Listens(ctx, u.Await) {
 		if err := pause(ctx, 100*time.Millisecond); err != nil {
 			return fmt.Errorf("%s: nothing listens at %s: %w", u.Text, u.Await, err)
 		}
 	}
 	return nil
-}
-
-func listens(ctx context.Context, addr string) bool {
-	d := net.Dialer{Timeout: time.Second}
-	conn, err := d.DialContext(ctx, "tcp", addr)
-	return err == nil && conn.Close() == nil
 }
 
 // command runs argv to its end and returns its output, shortened to outputMax bytes.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
@@ -70,7 +71,8 @@ func twin(ctx context.Context, h *hurt) error {
 	if err := h.c.Start(n); err != nil {
 		return err
 	}
-	err := proc.WaitFor(ctx, servesWithin, fmt.Sprintf("node %d serves", n), func() (string, error) {
+	what := fmt.Sprintf("node %d serves", n)
+	err := observe.WaitFor(ctx, servesWithin, what, func() (string, error) {
 		reason, err := proc.Waits(ctx, http.DefaultTransport, h.c.HTTP(n))
 		if err != nil {
 			reason = err.Error()

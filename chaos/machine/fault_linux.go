@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/vipkv/vipkv/chaos/history"
-	"github.com/vipkv/vipkv/chaos/proc"
 )
 
 // Fault is one way to break machines.
@@ -118,7 +117,7 @@ func everyone(_ context.Context, c *Cluster, _ *rand.Rand) ([]int, error) { retu
 // leader returns the node that leads the most ranges.
 func leader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	ranges, err := c.LedRanges(ctx)
-	return []int{proc.MostLeaders(ranges, 0)}, err
+	return []int{ranges.MostLeaders(0)}, err
 }
 
 // Faults returns all faults of this package.

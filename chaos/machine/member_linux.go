@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 // replaceWithin is how long the cluster may take to rebuild all replicas of a lost node. It includes the tunable
@@ -68,18 +68,10 @@ func addNode(ctx context.Context, h *hurt) error {
 // waitReplicas waits until a node has at least one replica.
 func (c *Cluster) waitReplicas(ctx context.Context, node int) error {
 	what := fmt.Sprintf("node %d is given replicas", node)
-	return proc.WaitFor(ctx, replaceWithin, what, func() (string, error) {
-		ranges, err := c.Ranges(ctx)
-		if err != nil {
-			return err.Error(), nil
+	return c.WaitRanges(ctx, replaceWithin, what, func(ranges observe.Ranges) string {
+		if ranges.Replicas()[node] > 0 {
+			return ""
 		}
-		for _, r := range ranges {
-			for _, p := range r.Replicas {
-				if p.StoreId == uint64(node) {
-					return "", nil
-				}
-			}
-		}
-		return fmt.Sprintf("none of %d ranges", len(ranges)), nil
+		return fmt.Sprintf("none of %d ranges", len(ranges))
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 
 	"github.com/vipkv/vipkv/chaos/netns"
-	"github.com/vipkv/vipkv/chaos/proc"
 )
 
 // pairFaults separate two nodes from each other; all other nodes reach both.
@@ -31,7 +30,7 @@ func leaderAndOracle(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, erro
 	if len(c.Nodes()) < 2 {
 		return nil, errors.New("there is only one node")
 	}
-	best := cmp.Or(proc.MostLeaders(ranges, oracle), c.others(oracle)[0])
+	best := cmp.Or(ranges.MostLeaders(oracle), c.others(oracle)[0])
 	return []int{best, oracle}, nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 const (
@@ -130,7 +132,7 @@ func restartEach(ctx context.Context, h *hurt) error {
 		if err := h.c.Start(n); err != nil {
 			return err
 		}
-		time.Sleep(reportsWithin)
+		time.Sleep(observe.ReportsWithin)
 		if err := h.c.Healthy(ctx); err != nil {
 			return err
 		}
@@ -140,9 +142,6 @@ func restartEach(ctx context.Context, h *hurt) error {
 	}
 	return nil
 }
-
-// reportsWithin is the maximum age of the information in the cluster's status.
-const reportsWithin = 2 * time.Second
 
 // threadStates returns one letter for the state of each thread of a process: R running, S sleeping, D waiting for a
 // disk, T stopped.

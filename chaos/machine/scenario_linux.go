@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
@@ -131,13 +132,13 @@ func (c *Cluster) hurt(ctx context.Context, s Scenario, work *load.Load, r *repo
 	if s.Fault.Minority && during.Acked < ackedAtLeast {
 		r.Problems = append(r.Problems, fmt.Sprintf("too few writes despite a majority: %v", during))
 	}
-	mended := time.Now()
-	time.Sleep(reportsWithin)
+	time.Sleep(observe.ReportsWithin)
+	reported := time.Now()
 	err = c.Healthy(ctx)
 	r.Facts = []report.Fact{
 		{Name: "seed", Value: fmt.Sprint(s.Seed)},
 		{Name: "during the fault", Value: during.String()},
-		{Name: "healthy after", Value: (time.Since(mended) - reportsWithin).Round(time.Second).String()},
+		{Name: "healthy after", Value: time.Since(reported).Round(time.Second).String()},
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -122,7 +123,7 @@ func (s *story) importUnderFire(t *testing.T) {
 	must(t, <-done)
 	took := time.Since(began)
 	must(t, c.WaitHealthy(ctx, 3))
-	must(t, proc.WaitFor(ctx, repairWithin, "ranges split after the kill", func() (string, error) {
+	must(t, observe.WaitFor(ctx, repairWithin, "ranges split after the kill", func() (string, error) {
 		if n := ranges(ctx); n < acceptRanges || n <= atKill {
 			return fmt.Sprintf("%d ranges, %d at the kill; want at least %d", n, atKill, acceptRanges), nil
 		}
@@ -131,20 +132,16 @@ func (s *story) importUnderFire(t *testing.T) {
 	all, err := c.Ranges(ctx)
 	must(t, err)
 	t.Logf("%d messages in %v; %d ranges at the start, %d when node %d was killed, %d at the end; leaders %v",
-		s.messages.count, took.Round(time.Second), first, atKill, victim, len(all), proc.Leaders(all))
+		s.messages.count, took.Round(time.Second), first, atKill, victim, len(all), all.Leaders())
 	if midway {
 		t.Error("the import ended while the node was dead: nothing of it ran with the node back")
 	}
 	must(t, c.WaitCaughtUp(t.Context()))
-	must(t, proc.WaitFor(ctx, repairWithin, "leaders spread", func() (string, error) {
-		r, err := c.Ranges(ctx)
-		if err != nil {
-			return err.Error(), nil
+	must(t, c.WaitRanges(ctx, repairWithin, "leaders spread", func(r observe.Ranges) string {
+		if l := r.Leaders(); len(l) < 3 {
+			return fmt.Sprintf("leaders by node: %v", l)
 		}
-		if l := proc.Leaders(r); len(l) < 3 {
-			return fmt.Sprintf("leaders by node: %v", l), nil
-		}
-		return "", nil
+		return ""
 	}))
 	must(t, s.runImport(t, 0))
 	s.verify(t)
@@ -213,7 +210,7 @@ func (s *story) fourthNode(t *testing.T) {
 	must(t, s.c.WaitHealthy(ctx, 3))
 	n, err := s.c.AddNode(ctx)
 	must(t, err)
-	must(t, proc.WaitFor(ctx, repairWithin, "the new node gets replicas", func() (string, error) {
+	must(t, observe.WaitFor(ctx, repairWithin, "the new node gets replicas", func() (string, error) {
 		if have := s.replicas(t)[n]; have < 5 {
 			return fmt.Sprintf("%d replicas", have), nil
 		}
@@ -227,13 +224,7 @@ func (s *story) replicas(t *testing.T) map[int]int {
 	t.Helper()
 	ranges, err := s.c.Ranges(t.Context())
 	must(t, err)
-	out := map[int]int{}
-	for _, r := range ranges {
-		for _, p := range r.Replicas {
-			out[int(p.StoreId)]++
-		}
-	}
-	return out
+	return ranges.Replicas()
 }
 
 // lostNode kills a node and removes its disk. Its ranges must get three live voters again without a command, and no

@@ -2,12 +2,15 @@ package proc_test
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // Two of three nodes are killed. The third serves no reads and no writes, reports that by its exit code,
@@ -41,7 +44,7 @@ func TestAloneServesNothing(t *testing.T) {
 		t.Fatal("the lone node has ended")
 	}
 	must(t, c.Start(2))
-	must(t, proc.WaitFor(ctx, smokePatience, "two of three serve", func() (string, error) {
+	must(t, observe.WaitFor(ctx, smokePatience, "two of three serve", func() (string, error) {
 		if code, errs, _ := put("after"); code != 0 {
 			return errs, nil
 		}
@@ -66,7 +69,7 @@ func TestJoinWaitsForThePeer(t *testing.T) {
 	joiner, err := proc.Start{Binary: bin.release, Args: args, Log: log}.Process()
 	must(t, err)
 	t.Cleanup(func() { must(t, joiner.Kill()) })
-	must(t, proc.WaitFor(t.Context(), smokePatience, "the node says that it cannot join", func() (string, error) {
+	must(t, observe.WaitFor(t.Context(), smokePatience, "the node says that it cannot join", func() (string, error) {
 		says, err := proc.Tail(log, 64<<10)
 		if !strings.Contains(says, "level=WARN") || !strings.Contains(says, "join") {
 			return "it says: " + says, err
@@ -79,15 +82,11 @@ func TestJoinWaitsForThePeer(t *testing.T) {
 		t.Fatalf("it gave up: %s", says)
 	}
 	must(t, p.c.Start(1))
-	must(t, proc.WaitFor(t.Context(), smokePatience, "the node joins", func() (string, error) {
-		s, err := p.c.Status(t.Context())
-		if err != nil {
-			return err.Error(), nil
+	must(t, p.c.WaitStatus(t.Context(), smokePatience, "the node joins", func(s *vipkvpb.StatusResponse) string {
+		if len(s.Nodes) < 2 || !slices.Contains(observe.Live(s), 2) {
+			return "it is not live"
 		}
-		if len(s.Nodes) < 2 || !s.Live(2) {
-			return "it is not live", nil
-		}
-		return "", nil
+		return ""
 	}))
 	p.kept(t)
 }
@@ -105,7 +104,7 @@ func TestStopWhileJoining(t *testing.T) {
 		log := filepath.Join(scratch, name)
 		p, err := proc.Start{Binary: bin.release, Args: args, Log: log}.Process()
 		must(t, err)
-		must(t, proc.WaitFor(t.Context(), smokePatience, "it tries to join", func() (string, error) {
+		must(t, observe.WaitFor(t.Context(), smokePatience, "it tries to join", func() (string, error) {
 			says, err := proc.Tail(log, 64<<10)
 			if !strings.Contains(says, "join") {
 				return "it says: " + says, err

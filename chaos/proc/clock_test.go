@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const year = 365 * 24 * time.Hour
@@ -45,7 +47,7 @@ func TestWrongClocks(t *testing.T) {
 		must(t, c.SetClock(n, ahead))
 		from := run.Now()
 		time.Sleep(4 * time.Second)
-		must(t, proc.WaitFor(ctx, smokePatience, what+" is wrong, and writes go on", func() (string, error) {
+		must(t, observe.WaitFor(ctx, smokePatience, what+" is wrong, and writes go on", func() (string, error) {
 			if seen := load.Count(run.Ops(), from, run.Now()); seen.Acked < smokeInFault {
 				return seen.String(), nil
 			}
@@ -55,15 +57,11 @@ func TestWrongClocks(t *testing.T) {
 		if _, err := store.Get(ctx, []byte("long")); err != nil {
 			t.Errorf("%s: a key that lives for 15 minutes: %v", what, err)
 		}
-		must(t, proc.WaitFor(ctx, smokePatience, "the cluster notices the clock", func() (string, error) {
-			status, err := c.Status(ctx)
-			if err != nil {
-				return err.Error(), nil
+		must(t, c.WaitStatus(ctx, smokePatience, "the cluster notices the clock", func(s *vipkvpb.StatusResponse) string {
+			if problems := strings.Join(s.Problems, "\n"); !strings.Contains(problems, "has a clock that is") {
+				return "it says: " + problems
 			}
-			if problems := strings.Join(status.Problems, "\n"); !strings.Contains(problems, "has a clock that is") {
-				return "it says: " + problems, nil
-			}
-			return "", nil
+			return ""
 		}))
 	}
 	first := oracle(t, c)

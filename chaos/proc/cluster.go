@@ -9,16 +9,18 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/identity"
 	vnode "github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/peering"
-	"github.com/vipkv/vipkv/proto/wait"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -26,7 +28,6 @@ const (
 	startWithin = 5 * time.Minute // a very slow machine needs minutes
 	stopWithin  = 2 * time.Minute // for a graceful shutdown
 	callWithin  = 2 * time.Minute // for a call of Admin or Tenant, with its retries
-	pollEvery   = 100 * time.Millisecond
 	// Ports are below the range that the kernel uses for outgoing connections, so that the port of a stopped node stays
 	// free.
 	portsFrom, portsTo = 12000, 30000
@@ -70,6 +71,8 @@ type node struct {
 // Cluster is a running cluster of real processes on this machine. Only one goroutine may use it; its clients are safe
 // for concurrent use.
 type Cluster struct {
+	observe.View
+
 	opts   Options
 	nodes  []*node
 	admin  *client.Client
@@ -85,6 +88,7 @@ func New(ctx context.Context, o Options) (c *Cluster, err error) {
 		o.Nodes = 3
 	}
 	c = &Cluster{opts: o, tenant: map[string]*client.Client{}}
+	c.View = observe.New(c, startWithin)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -281,11 +285,12 @@ func (c *Cluster) AddNode(ctx context.Context) (int, error) {
 			return n, err
 		}
 	}
-	return n, c.wait(ctx, fmt.Sprintf("node %d joins", n), func(s *Status) string {
+	what := fmt.Sprintf("node %d joins", n)
+	return n, c.WaitStatus(ctx, startWithin, what, func(s *vipkvpb.StatusResponse) string {
 		if !c.Running(n) {
 			return fmt.Sprintf("node %d has ended", n)
 		}
-		if !s.Live(n) {
+		if !slices.Contains(observe.Live(s), n) {
 			return "it is not live"
 		}
 		return ""
@@ -311,24 +316,26 @@ func (c *Cluster) place(n int) (*node, error) {
 	}, nil
 }
 
-// Open returns a client with the given credential.
-func (c *Cluster) Open(ctx context.Context, credential string) (*client.Client, error) {
-	return client.Open(ctx, client.Options{
-		Endpoints: c.Endpoints(), Credential: credential,
-	})
-}
-
-// openPatient is like Open, but the client has the long timeout callWithin, so that its calls do not fail on a slow
-// machine.
-func (c *Cluster) openPatient(ctx context.Context, credential string) (*client.Client, error) {
-	return client.Open(ctx, client.Options{
-		Endpoints: c.Endpoints(), Credential: credential, Timeout: callWithin,
+// WaitHealthy waits until this many nodes are live, all running nodes accept connections, and all ranges have a
+// leader and all their replicas. The cluster's report may be as old as the nodes' last heartbeats, so it may miss a
+// short outage.
+func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
+	return c.WaitStatus(ctx, startWithin, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
+		if m := observe.Unhealthy(s, live); m != "" {
+			return m
+		}
+		for n := range c.nodes {
+			if c.Running(n+1) && !observe.Listens(ctx, c.Endpoint(n+1)) {
+				return fmt.Sprintf("node %d does not listen", n+1)
+			}
+		}
+		return ""
 	})
 }
 
 // waitAdmin waits until node 1 has made the cluster and its admin credential.
 func (c *Cluster) waitAdmin(ctx context.Context) error {
-	return WaitFor(ctx, startWithin, "node 1 makes a cluster", func() (string, error) {
+	return observe.WaitFor(ctx, startWithin, "node 1 makes a cluster", func() (string, error) {
 		if !c.Running(1) {
 			return "", errors.New("it has ended")
 		}
@@ -462,6 +469,3 @@ func FreeAddresses(n int) (addrs []string, err error) {
 	}
 	return addrs, nil
 }
-
-// pause waits for d. It returns early with an error if ctx ends.
-func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }

@@ -35,7 +35,7 @@ func TestAcceptWriteGap(t *testing.T) {
 	for i := range gapRanges {
 		keys = append(keys, fmt.Appendf(nil, "key-%d", i))
 	}
-	_, err = c.SplitAt(ctx, "gap", keys)
+	_, err = c.SplitAndWait(ctx, "gap", keys...)
 	must(t, err)
 	must(t, c.WaitHealthy(ctx, 3))
 	var gaps, quiet []time.Duration

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/fault/point"
@@ -113,7 +114,7 @@ func (s *retryStory) verifyAppend(t *testing.T, name string, a answer) {
 func (s *retryStory) leader(t *testing.T, name string) int {
 	t.Helper()
 	leader, since := 0, time.Now()
-	must(t, proc.WaitFor(t.Context(), smokePatience, "the tenant's range has a leader", func() (string, error) {
+	must(t, observe.WaitFor(t.Context(), smokePatience, "the tenant's range has a leader", func() (string, error) {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+s.credential)
 		r, err := vipkvpb.NewKVClient(dialClient(t, s.c, 1)).Locate(ctx, &vipkvpb.LocateRequest{
 			Start: append([]byte{'k'}, name...), Limit: 1})
@@ -168,7 +169,7 @@ func insist(
 	ctx context.Context, t *testing.T, write writer, node int, name string, id *vipkvpb.RequestId,
 ) (a answer) {
 	t.Helper()
-	must(t, proc.WaitFor(ctx, smokePatience, "the write is answered", func() (string, error) {
+	must(t, observe.WaitFor(ctx, smokePatience, "the write is answered", func() (string, error) {
 		var err error
 		if a, err = write(ctx, t, node, name, id); err != nil {
 			return err.Error(), nil

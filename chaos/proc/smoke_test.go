@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
@@ -55,7 +56,7 @@ func TestSmoke(t *testing.T) {
 		t.Helper()
 		from := run.Now()
 		time.Sleep(d)
-		must(t, proc.WaitFor(ctx, smokePatience, "a majority runs and takes writes", func() (string, error) {
+		must(t, observe.WaitFor(ctx, smokePatience, "a majority runs and takes writes", func() (string, error) {
 			if n := load.Count(run.Ops(), from, run.Now()); n.Acked < smokeInFault {
 				return n.String(), nil
 			}
@@ -84,7 +85,7 @@ func TestSmoke(t *testing.T) {
 		time.Sleep(3 * time.Second)
 	})
 
-	must(t, proc.WaitFor(ctx, smokePatience, "enough happens for a verdict", func() (string, error) {
+	must(t, observe.WaitFor(ctx, smokePatience, "enough happens for a verdict", func() (string, error) {
 		if n := load.Count(run.Ops(), 0, 0); n.OK < smokeOps || n.Acked < smokeWrites {
 			return n.String(), nil
 		}
@@ -95,7 +96,7 @@ func TestSmoke(t *testing.T) {
 	ops := run.Ops()
 	after, err := c.Ranges(ctx)
 	must(t, err)
-	all, elections := load.Count(ops, 0, 0), proc.Terms(after)-proc.Terms(before)
+	all, elections := load.Count(ops, 0, 0), after.Terms()-before.Terms()
 	t.Logf("in all: %v; %d elections, %d ranges at the end", all, elections, len(after))
 	if elections < 2 {
 		t.Errorf("too little happened for a verdict: %v, %d elections", all, elections)
@@ -114,9 +115,9 @@ func TestSmoke(t *testing.T) {
 // leading waits until a range has a leader, and returns the node that leads the most ranges.
 func leading(t *testing.T, c *proc.Cluster) (n int) {
 	t.Helper()
-	must(t, proc.WaitFor(t.Context(), smokePatience, "a range has a leader", func() (string, error) {
+	must(t, observe.WaitFor(t.Context(), smokePatience, "a range has a leader", func() (string, error) {
 		ranges, err := c.Ranges(t.Context())
-		if n = proc.MostLeaders(ranges, 0); n == 0 {
+		if n = ranges.MostLeaders(0); n == 0 {
 			return "none has", err
 		}
 		return "", nil

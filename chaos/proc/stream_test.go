@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -138,7 +139,7 @@ func (b *busy) truncate(t *testing.T) {
 func streamLeader(t *testing.T, c *proc.Cluster, credential string) (leader int) {
 	t.Helper()
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+credential)
-	must(t, proc.WaitFor(ctx, smokePatience, "the stream's range has a leader", func() (string, error) {
+	must(t, observe.WaitFor(ctx, smokePatience, "the stream's range has a leader", func() (string, error) {
 		r, err := vipkvpb.NewKVClient(dialClient(t, c, 1)).Locate(ctx, &vipkvpb.LocateRequest{
 			Start: append([]byte{'s'}, busyStream...), Limit: 1})
 		if err != nil {

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -278,7 +279,7 @@ func (c *cluster) readsNothing(ctx context.Context) error {
 // recover waits until each client can read.
 func (c *cluster) recover(ctx context.Context) error {
 	for _, s := range c.stores {
-		err := proc.WaitFor(ctx, recoverWithin, "reads work again", func() (string, error) {
+		err := observe.WaitFor(ctx, recoverWithin, "reads work again", func() (string, error) {
 			ctx, cancel := context.WithTimeout(ctx, readWait)
 			defer cancel()
 			if _, err := s.Get(ctx, checkKey); err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/proto"
 	layout "github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -137,7 +137,7 @@ func (b *bench) split(ctx context.Context, key func(int) string) error {
 
 // settle waits until nearly all replicas sleep.
 func (b *bench) settle(ctx context.Context) error {
-	return proc.WaitFor(ctx, 5*time.Minute, "the ranges sleep", func() (string, error) {
+	return observe.WaitFor(ctx, 5*time.Minute, "the ranges sleep", func() (string, error) {
 		n, err := b.vipkv.sum(ctx, awake)
 		if n > 10 {
 			return fmt.Sprintf("%d replicas are awake", n), err

@@ -1,0 +1,74 @@
+package observe
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+)
+
+// Split splits at each of a tenant's keys, so that each key begins a range. It returns the first keys of these ranges.
+func (v View) Split(ctx context.Context, tenant string, at ...[]byte) (starts [][]byte, err error) {
+	a, err := v.starter.Admin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range at {
+		start, err := v.fullKey(ctx, tenant, k)
+		if err == nil {
+			_, err = a.SplitRange(ctx, start)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("split at key %q: %w", k, err)
+		}
+		starts = append(starts, start)
+	}
+	return starts, nil
+}
+
+// SplitAndWait is like Split, and also waits until the cluster reports the new ranges.
+func (v View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([][]byte, error) {
+	starts, err := v.Split(ctx, tenant, at...)
+	if err != nil {
+		return nil, err
+	}
+	return starts, v.WaitRanges(ctx, v.limit, "each key begins a range", func(ranges Ranges) string {
+		if have := len(ranges.Beginning(starts)); have < len(starts) {
+			return fmt.Sprintf("%d of %d keys do", have, len(starts))
+		}
+		return ""
+	})
+}
+
+// fullKey returns a tenant's key with the tenant's prefix, as in the bounds of ranges.
+func (v View) fullKey(ctx context.Context, tenant string, key []byte) ([]byte, error) {
+	a, err := v.starter.Admin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t, err := a.GetTenant(ctx, tenant)
+	if err != nil {
+		return nil, err
+	}
+	return keys.Plain(proto.TenantID(t.Id), key), nil
+}
+
+// LeaderOf returns the node that leads the range of a tenant's key. It waits until there is a leader.
+func (v View) LeaderOf(ctx context.Context, tenant string, key []byte) (node int, err error) {
+	full, err := v.fullKey(ctx, tenant, key)
+	if err != nil {
+		return 0, err
+	}
+	what := fmt.Sprintf("the range of key %q has a leader", key)
+	err = v.WaitRanges(ctx, v.limit, what, func(ranges Ranges) string {
+		for _, r := range ranges {
+			if keys.Within(full, r.Start, r.End) && r.LeaderStore != 0 {
+				node = int(r.LeaderStore)
+				return ""
+			}
+		}
+		return fmt.Sprintf("none yet, among %d ranges", len(ranges))
+	})
+	return node, err
+}

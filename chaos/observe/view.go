@@ -1,0 +1,118 @@
+package observe
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+// ReportsWithin is the maximum age of the information that a cluster reports about itself.
+const ReportsWithin = 2 * time.Second
+
+const (
+	pollEvery    = 100 * time.Millisecond
+	statusWithin = 10 * time.Second // for one poll of the status
+)
+
+// Starter starts and stops the nodes of a cluster. Nodes count from 1, and node n has the store n.
+type Starter interface {
+	// Admin returns a client with the admin credential.
+	Admin(ctx context.Context) (*client.Admin, error)
+	// Running reports whether node n runs.
+	Running(n int) bool
+}
+
+// View observes the cluster of a Starter.
+type View struct {
+	starter Starter
+	limit   time.Duration
+}
+
+// New returns a view of a cluster. limit is the timeout of all waits that have no parameter for it.
+func New(s Starter, limit time.Duration) View { return View{starter: s, limit: limit} }
+
+// Status returns the cluster's own status report.
+func (v View) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
+	a, err := v.starter.Admin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return a.Status(ctx)
+}
+
+// WaitStatus is like WaitFor, for a condition on the cluster's status. It retries failed requests.
+func (v View) WaitStatus(ctx context.Context, limit time.Duration, what string,
+	missing func(*vipkvpb.StatusResponse) string) error {
+	return WaitFor(ctx, limit, what, func() (string, error) {
+		ctx, cancel := context.WithTimeout(ctx, statusWithin)
+		defer cancel()
+		s, err := v.Status(ctx)
+		if err != nil {
+			return "no answer: " + err.Error(), nil
+		}
+		return missing(s), nil
+	})
+}
+
+// Live returns the ids of the nodes that the cluster counts as live.
+func Live(s *vipkvpb.StatusResponse) (ids []int) {
+	for _, n := range s.Nodes {
+		if n.State == vipkvpb.NodeState_NODE_STATE_LIVE {
+			ids = append(ids, int(n.Id))
+		}
+	}
+	return ids
+}
+
+// Unhealthy returns the first reason why a cluster is not healthy, or "". A healthy cluster has at least the given
+// number of live nodes, and each of its ranges has a leader and all its replicas.
+func Unhealthy(s *vipkvpb.StatusResponse, live int) string {
+	switch have := len(Live(s)); {
+	case have < live:
+		return fmt.Sprintf("%d of %d nodes are live", have, live)
+	case s.Ranges == 0:
+		return "it has no ranges"
+	case s.WithoutLeader > 0:
+		return fmt.Sprintf("%d ranges have no leader", s.WithoutLeader)
+	case s.UnderReplicated > 0:
+		return fmt.Sprintf("%d ranges have too few replicas", s.UnderReplicated)
+	}
+	return ""
+}
+
+// Listens reports whether addr accepts a TCP connection within a second.
+func Listens(ctx context.Context, addr string) bool {
+	d := net.Dialer{Timeout: time.Second}
+	conn, err := d.DialContext(ctx, "tcp", addr)
+	return err == nil && conn.Close() == nil
+}
+
+// WaitFor polls the function missing until that returns "", for at most limit. Any other string says why the wait is
+// not over. If missing returns an error, WaitFor fails at once. what names the awaited event in errors.
+func WaitFor(ctx context.Context, limit time.Duration, what string,
+	missing func() (string, error)) error {
+	until := time.Now().Add(limit)
+	for {
+		m, err := missing()
+		if err != nil {
+			return fmt.Errorf("%s: %w", what, err)
+		}
+		if m == "" {
+			return nil
+		}
+		if time.Now().After(until) {
+			return fmt.Errorf("%s: gave up after %v: %s", what, limit, m)
+		}
+		if err := pause(ctx, pollEvery); err != nil {
+			return fmt.Errorf("%s: %w: %s", what, err, m)
+		}
+	}
+}
+
+// pause waits for d. It returns early with an error if ctx ends.
+func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
