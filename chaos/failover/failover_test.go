@@ -66,11 +66,11 @@ func TestFailover(t *testing.T) {
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "vipkv")
 	must(t, proc.Build(binary))
-	o := machine.Options{Binary: binary, Dir: dir}
+	o := proc.Options{Binary: binary, Dir: dir}
 	if *set.set != "" {
 		o.Set = strings.Split(*set.set, ",")
 	}
-	c, err := machine.New(ctx, o)
+	c, err := machine.New(ctx, o, 0)
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	b, err := failover.Prepare(ctx, c, *set.hold, uint64(time.Now().UnixNano()))

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"syscall"
 
 	"github.com/vipkv/vipkv/chaos/netns"
 )
@@ -18,20 +17,11 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, er
 		return "", err
 	}
 	nodes := c.Nodes()
-	for _, n := range nodes { // all at once, so that there are few elections in between
-		if err := c.Process(n).Signal(syscall.SIGTERM); err != nil {
-			return "", err
-		}
+	if err := c.Stop(nodes...); err != nil { // all at once, so that there are few elections in between
+		return "", err
 	}
 	var dirs []string
 	for _, n := range nodes {
-		code, err := c.Process(n).Wait(stopWithin)
-		if err == nil && code != 0 {
-			err = fmt.Errorf("node %d stopped with code %d", n, code)
-		}
-		if err != nil {
-			return "", err
-		}
 		dirs = append(dirs, c.DataDir(n))
 	}
 	compared, err = CompareReplicas(dirs)

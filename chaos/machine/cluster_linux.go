@@ -14,25 +14,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
-const diskBytesDefault = 1 << 30 // image files are sparse
-
-// Options of a Cluster.
-type Options struct {
-	// Binary is the path of vipkv. Required.
-	Binary string
-	// Dir is an existing directory for all files. Required.
-	Dir string
-	// Nodes is the number of nodes at the start. Default 3.
-	Nodes int
-	// Set holds tunables for all nodes, as KEY=VALUE.
-	Set []string
-	// Env, when set, returns additional environment variables for a node.
-	Env func(node int) []string
-	// DiskBytes is the size of a node's disk. Default 1 GiB.
-	DiskBytes int64
-	// Seed determines which packets are lost.
-	Seed uint64
-}
+const diskBytes = 1 << 30 // of each node; image files are sparse
 
 // box is the machine of one node.
 type box struct {
@@ -45,31 +27,25 @@ type Cluster struct {
 	*proc.Cluster
 	Net *netns.Network
 
-	opts  Options
+	dir   string
 	boxes map[int]*box // by node number
 	gone  map[int]bool // nodes that are lost for good
 }
 
 // New creates a cluster, starts it, and waits until it is healthy. After an error there is nothing to close.
-func New(ctx context.Context, o Options) (c *Cluster, err error) {
-	if o.DiskBytes == 0 {
-		o.DiskBytes = diskBytesDefault
-	}
-	if o.Nodes == 0 {
-		o.Nodes = 3
-	}
-	c = &Cluster{opts: o, boxes: map[int]*box{}, gone: map[int]bool{}}
+// New sets o.Site. seed determines which packets are lost.
+func New(ctx context.Context, o proc.Options, seed uint64) (c *Cluster, err error) {
+	c = &Cluster{dir: o.Dir, boxes: map[int]*box{}, gone: map[int]bool{}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	if c.Net, err = netns.New(o.Seed); err != nil {
+	if c.Net, err = netns.New(seed); err != nil {
 		return c, err
 	}
-	c.Cluster, err = proc.New(ctx, proc.Options{
-		Binary: o.Binary, Dir: o.Dir, Nodes: o.Nodes, Set: o.Set, Env: o.Env, Site: c.site,
-	})
+	o.Site = c.site
+	c.Cluster, err = proc.New(ctx, o)
 	return c, err
 }
 
@@ -81,7 +57,7 @@ func (c *Cluster) site(n int) (s proc.Site, err error) {
 	}
 	b := &box{}
 	c.boxes[n] = b
-	b.disk, err = disk.New(filepath.Join(c.opts.Dir, "disk"+strconv.Itoa(n)), c.opts.DiskBytes)
+	b.disk, err = disk.New(filepath.Join(c.dir, "disk"+strconv.Itoa(n)), diskBytes)
 	if err != nil {
 		return s, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/machine"
 	"github.com/vipkv/vipkv/chaos/mutants"
+	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/report"
 )
 
@@ -20,7 +21,7 @@ func TestPowerLossFindsWhatWasNotSynced(t *testing.T) {
 	}
 	overlay, err := mutants.Write("../..", filepath.Join(t.TempDir(), "mutants"))
 	must(t, err)
-	c := newCluster(t, machine.Options{
+	c := newCluster(t, proc.Options{
 		Env: func(int) []string { return []string{"VIPKV_MUTANT=skip-log-sync"} },
 	}, "-tags", "chaos", "-overlay", overlay)
 	f, err := machine.FaultNamed("power-loss-all")

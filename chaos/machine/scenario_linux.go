@@ -95,7 +95,7 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (r *report.Run, err error
 	}
 	dump, err := judge.ReadDump(final, stores, work.Ops(), judge.DumpOptions{Prefix: prefix})
 	if err == nil {
-		conclude(r, s, work.Ops(), dump)
+		conclude(r, work.Ops(), dump)
 	}
 	return r, err
 }
@@ -144,7 +144,7 @@ func (c *Cluster) hurt(ctx context.Context, s Scenario, work *load.Load, r *repo
 }
 
 // conclude judges the history, and whether enough happened for a verdict.
-func conclude(r *report.Run, s Scenario, ops []history.Op, dump *check.Dump) {
+func conclude(r *report.Run, ops []history.Op, dump *check.Dump) {
 	guard := &check.Guard{MinOK: okAtLeast}
 	r.Verdicts = judge.All(ops, r.Faults, judge.Options{Dump: dump, Guard: guard})
 	r.Facts = append(r.Facts, report.Fact{Name: "in all", Value: load.Count(ops, 0, 0).String()})

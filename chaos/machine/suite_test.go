@@ -57,10 +57,10 @@ func must(t *testing.T, err error) {
 
 // newCluster builds the program with these arguments for go build, and starts a cluster that ends with the test. If the
 // test fails, it prints the nodes' logs.
-func newCluster(t *testing.T, o machine.Options, build ...string) *machine.Cluster {
+func newCluster(t *testing.T, o proc.Options, build ...string) *machine.Cluster {
 	t.Helper()
 	sandboxtest.Need(t, "machines", machine.Probe)
-	o.Dir, o.Seed = t.TempDir(), *set.seed
+	o.Dir = t.TempDir()
 	o.Binary = filepath.Join(o.Dir, "vipkv")
 	must(t, proc.Build(o.Binary, build...))
 	t.Cleanup(func() {
@@ -68,7 +68,7 @@ func newCluster(t *testing.T, o machine.Options, build ...string) *machine.Clust
 			t.Log(proc.Logs(o.Dir))
 		}
 	})
-	c, err := machine.New(t.Context(), o)
+	c, err := machine.New(t.Context(), o, *set.seed)
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	return c
@@ -101,7 +101,7 @@ func TestChaos(t *testing.T) {
 	if *set.rounds == 0 {
 		t.Skip("needs -rounds=1 or more, and five minutes for each: make chaos-short")
 	}
-	c := newCluster(t, machine.Options{
+	c := newCluster(t, proc.Options{
 		Set: []string{"split-bytes=262144", "lost-after=" + lostAfter.String()},
 	})
 	t.Logf("repeat with -seed %d, as far as real time can be repeated", *set.seed)

@@ -370,16 +370,23 @@ func (c *Cluster) Kill(n int) error {
 	return nil
 }
 
-// Stop stops a node by SIGTERM. The node must end with exit code 0.
-func (c *Cluster) Stop(n int) error {
-	if err := c.Process(n).Signal(syscall.SIGTERM); err != nil {
-		return err
+// Stop sends SIGTERM to nodes, one right after the other, and waits for them. Each must end with exit code 0.
+func (c *Cluster) Stop(nodes ...int) error {
+	for _, n := range nodes {
+		if err := c.Process(n).Signal(syscall.SIGTERM); err != nil {
+			return err
+		}
 	}
-	code, err := c.Process(n).Wait(stopWithin)
-	if err == nil && code != 0 {
-		err = fmt.Errorf("node %d stopped with code %d", n, code)
+	for _, n := range nodes {
+		code, err := c.Process(n).Wait(stopWithin)
+		if err != nil {
+			return err
+		}
+		if code != 0 {
+			return fmt.Errorf("node %d stopped with code %d", n, code)
+		}
 	}
-	return err
+	return nil
 }
 
 // KillAll sends SIGKILL to all nodes, one right after the other, and waits until they have ended.
