@@ -104,7 +104,7 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 // an operation that saw or wrote this version, or a newer one, of one of its keys. Without such an operation, it is
 // the end of the history.
 func latestBy(ops []history.Op) func(o *history.Op, version uint64) int64 {
-	facts := map[space][]known{}
+	facts := map[space][]peak{}
 	end := int64(math.MinInt64)
 	for i := range ops {
 		o := &ops[i]
@@ -113,14 +113,14 @@ func latestBy(ops []history.Op) func(o *history.Op, version uint64) int64 {
 			continue
 		}
 		for _, w := range writesOf(o) {
-			facts[w.key] = append(facts[w.key], known{o.Return, w.version, o})
+			facts[w.key] = append(facts[w.key], peak{o.Return, w.version, o})
 		}
 		for _, s := range sightsOf(o) {
-			facts[s.key] = append(facts[s.key], known{o.Return, s.version, o})
+			facts[s.key] = append(facts[s.key], peak{o.Return, s.version, o})
 		}
 	}
 	for _, list := range facts {
-		slices.SortStableFunc(list, func(a, b known) int { return cmp.Compare(a.version, b.version) })
+		slices.SortStableFunc(list, func(a, b peak) int { return cmp.Compare(a.value, b.value) })
 		for i := len(list) - 2; i >= 0; i-- {
 			list[i].at = min(list[i].at, list[i+1].at)
 		}
@@ -129,8 +129,8 @@ func latestBy(ops []history.Op) func(o *history.Op, version uint64) int64 {
 		by := end
 		for _, w := range writesOf(o) {
 			list := facts[w.key]
-			i, _ := slices.BinarySearchFunc(list, version, func(k known, v uint64) int {
-				return cmp.Compare(k.version, v)
+			i, _ := slices.BinarySearchFunc(list, version, func(k peak, v uint64) int {
+				return cmp.Compare(k.value, v)
 			})
 			if i < len(list) {
 				by = min(by, list[i].at)

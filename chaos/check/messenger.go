@@ -275,33 +275,3 @@ func (m *messenger) checkInbox(o *history.Op) {
 		}
 	}
 }
-
-// peaks is a series of timed values. Its method before returns the greatest value before a given time.
-type peaks []peak
-
-type peak struct {
-	at    int64
-	value uint64
-	op    *history.Op
-}
-
-func (p *peaks) add(at int64, value uint64, op *history.Op) { *p = append(*p, peak{at, value, op}) }
-
-// sort orders the series by time and replaces each value by the maximum so far. It must be called once, after the last
-// add.
-func (p peaks) sort() {
-	slices.SortStableFunc(p, func(a, b peak) int { return int(a.at - b.at) })
-	for i := 1; i < len(p); i++ {
-		if p[i].value < p[i-1].value {
-			p[i].value, p[i].op = p[i-1].value, p[i-1].op
-		}
-	}
-}
-
-func (p peaks) before(t int64) (value uint64, op *history.Op) {
-	i := sort.Search(len(p), func(i int) bool { return p[i].at >= t })
-	if i == 0 {
-		return 0, nil
-	}
-	return p[i-1].value, p[i-1].op
-}

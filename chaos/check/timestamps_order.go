@@ -11,7 +11,7 @@ import (
 // checkRealTime checks that an operation has a greater timestamp than every operation that had ended before it began,
 // on any key.
 func (t *timestamps) checkRealTime(ops []history.Op) {
-	var facts []known
+	var facts peaks
 	first := map[space]*history.Op{} // the earliest attempt to append each record
 	for i := range ops {
 		o := &ops[i]
@@ -29,10 +29,10 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			greatest = max(greatest, s.version)
 		}
 		if greatest != 0 {
-			facts = append(facts, known{o.Return, greatest, o})
+			facts.add(o.Return, greatest, o)
 		}
 	}
-	newest := newestBefore(facts)
+	facts.sort()
 	for i := range ops {
 		o := &ops[i]
 		begun := o.Invoke
@@ -40,17 +40,14 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			// A retry returns the version of the first attempt.
 			begun = first[elementKey(o.Tenant, o.Key, o.Arg)].Invoke
 		}
-		n := newest(begun)
-		if n == nil {
-			continue
+		newest, by := facts.before(begun)
+		if v := t.versionOf(o); v != 0 && v <= newest {
+			t.f.found("commit-order", evidence(by, o),
+				"A commit has timestamp %d, and %d was known before it began", v, newest)
 		}
-		if v := t.versionOf(o); v != 0 && v <= n.version {
-			t.f.found("commit-order", evidence(n.op, o),
-				"A commit has timestamp %d, and %d was known before it began", v, n.version)
-		}
-		if o.Type == history.OK && o.At != 0 && !o.Past && o.At < n.version {
-			t.f.found("read-order", evidence(n.op, o),
-				"A read took place at timestamp %d, and %d was known before it began", o.At, n.version)
+		if o.Type == history.OK && o.At != 0 && !o.Past && o.At < newest {
+			t.f.found("read-order", evidence(by, o),
+				"A read took place at timestamp %d, and %d was known before it began", o.At, newest)
 		}
 	}
 }

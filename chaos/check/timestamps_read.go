@@ -85,17 +85,10 @@ func (t *timestamps) checkConditions(o *history.Op) {
 	}
 }
 
-// known is the fact that a version existed at a time, with the operation that shows it.
-type known struct {
-	at      int64
-	version uint64
-	op      *history.Op
-}
-
 // checkPointReads checks that a read of one key sees no older version than one known before it began, and no write
 // that began after it ended.
 func (t *timestamps) checkPointReads(ops []history.Op) {
-	facts := map[space][]known{}
+	facts := map[space]peaks{}
 	reads := map[space][]sight{}
 	for i := range ops {
 		o := &ops[i]
@@ -104,25 +97,25 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 		}
 		for _, w := range writesOf(o) {
 			if w.version != 0 {
-				facts[w.key] = append(facts[w.key], known{o.Return, w.version, o})
+				facts[w.key] = append(facts[w.key], peak{o.Return, w.version, o})
 			}
 		}
 		for _, s := range sightsOf(o) {
 			if !s.known {
 				continue
 			}
-			facts[s.key] = append(facts[s.key], known{o.Return, s.version, o})
+			facts[s.key] = append(facts[s.key], peak{o.Return, s.version, o})
 			if o.At == 0 {
 				reads[s.key] = append(reads[s.key], s)
 			}
 		}
 	}
 	for _, k := range sorted(reads) {
-		newest := newestBefore(facts[k])
+		facts[k].sort()
 		for _, s := range reads[k] {
-			if n := newest(s.op.Invoke); n != nil && n.version > s.version {
-				t.f.found("stale-read", evidence(n.op, s.op),
-					"%s: version %d was read, and version %d was known before", k, s.version, n.version)
+			if newest, by := facts[k].before(s.op.Invoke); newest > s.version {
+				t.f.found("stale-read", evidence(by, s.op),
+					"%s: version %d was read, and version %d was known before", k, s.version, newest)
 			}
 			l := t.timeline(k)
 			at, ok := l.find(s.version)
@@ -131,27 +124,6 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 					"%s: version %d was read before its write began", k, s.version)
 			}
 		}
-	}
-}
-
-// newestBefore returns a function that finds the fact with the greatest version among those known before a time.
-func newestBefore(facts []known) func(at int64) *known {
-	slices.SortStableFunc(facts, func(a, b known) int { return cmp.Compare(a.at, b.at) })
-	best := make([]*known, len(facts))
-	for i := range facts {
-		best[i] = &facts[i]
-		if i > 0 && best[i-1].version >= facts[i].version {
-			best[i] = best[i-1]
-		}
-	}
-	return func(at int64) *known {
-		i, _ := slices.BinarySearchFunc(facts, at, func(k known, at int64) int {
-			return cmp.Compare(k.at, at)
-		})
-		if i == 0 {
-			return nil
-		}
-		return best[i-1]
 	}
 }
 

@@ -1,0 +1,41 @@
+package check
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/vipkv/vipkv/chaos/history"
+)
+
+// peaks is a series of timed values. Its method before returns the greatest value before a given time.
+type peaks []peak
+
+// peak is the fact that a value existed at a time, with the operation that shows it.
+type peak struct {
+	at    int64
+	value uint64
+	op    *history.Op
+}
+
+func (p *peaks) add(at int64, value uint64, op *history.Op) { *p = append(*p, peak{at, value, op}) }
+
+// sort orders the series by time and replaces each value by the maximum so far. It must be called once, after the last
+// add.
+func (p peaks) sort() {
+	slices.SortStableFunc(p, func(a, b peak) int { return cmp.Compare(a.at, b.at) })
+	for i := 1; i < len(p); i++ {
+		if p[i].value <= p[i-1].value {
+			p[i].value, p[i].op = p[i-1].value, p[i-1].op
+		}
+	}
+}
+
+// before returns the greatest value before t and the first operation that showed it, or 0 and nil.
+func (p peaks) before(t int64) (value uint64, op *history.Op) {
+	i := sort.Search(len(p), func(i int) bool { return p[i].at >= t })
+	if i == 0 {
+		return 0, nil
+	}
+	return p[i-1].value, p[i-1].op
+}
