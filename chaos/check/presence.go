@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/proto"
 )
 
 // NewPresence checks values with a time to live. A value must be readable until it expires or is overwritten, and never
@@ -27,9 +28,6 @@ func NewPresence() Checker {
 		}
 	}}
 }
-
-// logicalBits is the number of low bits of a timestamp that count within a millisecond.
-const logicalBits = 18
 
 func checkPresence(name space, ops []*history.Op, c *storeClock, f *findings) {
 	byValue := map[string]*history.Op{}
@@ -105,7 +103,9 @@ func (p *peek) check(name space, c *storeClock, f *findings) {
 }
 
 // expiry returns the millisecond at which a value expires.
-func expiry(touch *history.Op) int64 { return int64(touch.Version>>logicalBits) + touch.TTLMs }
+func expiry(touch *history.Op) int64 {
+	return proto.Timestamp(touch.Version).Physical() + touch.TTLMs
+}
 
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
@@ -144,7 +144,7 @@ func clockOf(ops []history.Op) *storeClock {
 // earliest and latest bound the millisecond in which a read took place.
 func (c *storeClock) earliest(o *history.Op) int64 {
 	ts, _ := c.ended.before(o.Invoke)
-	return int64(ts >> logicalBits)
+	return proto.Timestamp(ts).Physical()
 }
 
 func (c *storeClock) latest(o *history.Op) int64 {
@@ -152,5 +152,5 @@ func (c *storeClock) latest(o *history.Op) int64 {
 	if i == len(c.begun) {
 		return math.MaxInt64
 	}
-	return int64(c.begun[i].least >> logicalBits)
+	return proto.Timestamp(c.begun[i].least).Physical()
 }

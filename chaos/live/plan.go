@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -122,7 +123,7 @@ func (p *Plan) suite() error {
 		p.Suite = "smoke"
 		duration = 100 * time.Second
 	case "failover":
-		p.Rate = or(p.Rate, 50)
+		p.Rate = cmp.Or(p.Rate, 50)
 	case "soak":
 		duration = time.Hour
 		swarm = Swarm{Every: 30 * time.Second, Hold: 8 * time.Second}
@@ -139,21 +140,13 @@ func (p *Plan) suite() error {
 		}
 	}
 	if s := p.Faults.Swarm; s != nil {
-		s.Every, s.Hold = or(s.Every, swarm.Every), or(s.Hold, swarm.Hold)
-		p.Duration = or(p.Duration, or(duration, 100*time.Second))
+		s.Every, s.Hold = cmp.Or(s.Every, swarm.Every), cmp.Or(s.Hold, swarm.Hold)
+		p.Duration = cmp.Or(p.Duration, duration, 100*time.Second)
 		if len(s.Targets) == 0 {
 			s.Targets = []string{"one", "leader", "placement"}
 		}
 	}
 	return nil
-}
-
-func or[T comparable](value, otherwise T) T {
-	var zero T
-	if value == zero {
-		return otherwise
-	}
-	return value
 }
 
 // Complete returns a copy of the plan with defaults filled in and validated. It does not modify p.
@@ -165,13 +158,13 @@ func (p Plan) Complete() (Plan, error) {
 	if err := p.suite(); err != nil {
 		return p, err
 	}
-	p.WarmUp = or(p.WarmUp, 5*time.Second)
-	p.Rate, p.Ranges = or(p.Rate, 100), or(p.Ranges, 4)
+	p.WarmUp = cmp.Or(p.WarmUp, 5*time.Second)
+	p.Rate, p.Ranges = cmp.Or(p.Rate, 100), cmp.Or(p.Ranges, 4)
 	if len(p.Workloads) == 0 {
 		p.Workloads = []string{"register", "set", "counter", "streams"}
 	}
 	if p.StopIf.Errors != "" {
-		p.StopIf.For = or(p.StopIf.For, 30*time.Second)
+		p.StopIf.For = cmp.Or(p.StopIf.For, 30*time.Second)
 	}
 	checks := []func() error{p.checkSizes, p.checkWorkloads, p.checkFaults, p.checkDrivers}
 	for _, check := range checks {

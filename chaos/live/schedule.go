@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -66,7 +67,7 @@ func plan(s Step, drivers []Driver) (planned, error) {
 	if err != nil {
 		return planned{}, err
 	}
-	s.Target, s.Hold = or(s.Target, string(f.Targets[0])), or(s.Hold, stepHold)
+	s.Target, s.Hold = cmp.Or(s.Target, string(f.Targets[0])), cmp.Or(s.Hold, stepHold)
 	t, err := nemesis.ParseTarget(s.Target)
 	if err != nil {
 		return planned{}, err

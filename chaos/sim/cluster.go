@@ -96,7 +96,7 @@ func newCluster(o *Options, log func(string, ...any)) *cluster {
 	c := &cluster{k: &kernel{seed: o.Seed, log: log}, o: o}
 	c.net = newNetwork(c.k, o)
 	c.oracle = newOracle(c)
-	c.truth, c.operator = &truth{c: c, marks: [][]byte{[]byte(bodyMark)}}, newOperator(c)
+	c.truth, c.operator = &truth{c: c, marks: [][]byte{[]byte(workload.BodyMark)}}, newOperator(c)
 	for i := 1; i <= o.Stores; i++ {
 		c.stores = append(c.stores, newStore(c, i))
 	}

@@ -26,7 +26,6 @@ import (
 type truth struct {
 	c        *cluster
 	greatest proto.Timestamp // greatest timestamp received by any node
-	count    int             // number of timestamps handed out
 	marks    [][]byte        // texts that occur in values only
 }
 
@@ -46,7 +45,6 @@ func (t *truth) fetch(fetch tso.Fetch) tso.Fetch {
 			t.c.k.broken(Time, "the oracle's time is %d s off, but most clocks at most %d s",
 				off/1000, clockOffMS/1000)
 		}
-		t.count += int(count)
 		t.greatest = max(t.greatest, first+proto.Timestamp(count)-1)
 		return first, nil
 	}
@@ -103,9 +101,6 @@ func (t *truth) settled() (ok bool, why string) {
 	}
 	return len(resp.Ranges) == len(leaders), "the driver's map has the wrong number of ranges"
 }
-
-// bodyMark begins the body of each record of the workload streams.
-const bodyMark = "message "
 
 // canary registers the prefix of all values of a tenant, so that truth.clear searches for it.
 func (t *truth) canary(tenant string) {

@@ -24,8 +24,11 @@ func open(op *history.Op, value []byte) string {
 	return strings.TrimPrefix(string(value), check.CanaryValue(op.Tenant, ""))
 }
 
+// BodyMark begins the body of each record that a workload appends.
+const BodyMark = "message "
+
 // body returns the body of the record with this client id.
-func body(id string) string { return "message " + id }
+func body(id string) string { return BodyMark + id }
 
 // recordID returns the client id of a record, or a description if its body does not belong to this id.
 func recordID(op *history.Op, r *client.Record) string {

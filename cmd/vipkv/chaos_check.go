@@ -1,9 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -133,14 +130,9 @@ func readDump(r io.Reader) (*check.Dump, error) {
 	if err != nil {
 		return nil, err
 	}
-	dec := json.NewDecoder(bytes.NewReader(b))
-	dec.DisallowUnknownFields()
 	var d check.Dump
-	if err := dec.Decode(&d); err != nil {
+	if err := strictJSON(b, &d); err != nil {
 		return nil, fmt.Errorf("read the final state: %w", err)
-	}
-	if err := dec.Decode(&struct{}{}); !errors.Is(err, io.EOF) {
-		return nil, errors.New("read the final state: there is more than one document")
 	}
 	return &d, nil
 }

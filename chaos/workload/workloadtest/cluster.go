@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/workload"
+	"github.com/vipkv/vipkv/proto"
 )
 
 // Faults holds the probability of each fault, from 0 to 1. The first three faults may happen to a correct store.
@@ -90,13 +91,11 @@ func (c *Cluster) Settle() { c.behind.Wait() }
 
 // nextLocked returns a new timestamp: milliseconds, then an 18-bit counter.
 func (c *Cluster) nextLocked() uint64 {
-	c.last = max(c.last+1, uint64(time.Now().UnixMilli())<<logicalBits)
+	c.last = max(c.last+1, uint64(time.Now().UnixMilli())<<proto.TimestampLogicalBits)
 	return c.last
 }
 
-const logicalBits = 18
-
-func millisOf(ts uint64) int64 { return int64(ts >> logicalBits) }
+func millisOf(ts uint64) int64 { return proto.Timestamp(ts).Physical() }
 
 func (c *Cluster) hitLocked(share float64) bool { return share > 0 && c.r.Float64() < share }
 

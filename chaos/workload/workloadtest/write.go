@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -203,4 +204,6 @@ func (t *tenant) appendLocked(name string, records []client.Record, now uint64, 
 }
 
 // staleAt returns an old timestamp for stale reads.
-func staleAt() uint64 { return uint64(time.Now().Add(-staleBack).UnixMilli()) << logicalBits }
+func staleAt() uint64 {
+	return uint64(time.Now().Add(-staleBack).UnixMilli()) << proto.TimestampLogicalBits
+}
