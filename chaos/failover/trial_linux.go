@@ -10,7 +10,6 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/machine"
-	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -147,7 +146,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	if err != nil {
 		return t, err
 	}
-	probe := proc.StartProbe(b.client, b.keys)
+	probe := load.StartProbe(b.client, b.keys)
 	defer probe.Stop()
 	time.Sleep(warm + rand.N(time.Second)) // a random phase of ticks and heartbeats
 	nodes, err := b.victims(ctx, m)
@@ -172,7 +171,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	stop := probe.Now()
 	writes := probe.Stop()
 	counts, gaps := load.Count(writes, 0, 0), check.Measure(writes, check.ByKey)
-	t.Acked, t.Failed, t.Errors = counts.Acked, counts.Failed, map[string]int{}
+	t.Acked, t.Failed, t.Errors = counts.Acked, counts.Failed+counts.Unknown, map[string]int{}
 	for i := range writes {
 		if writes[i].Err != "" {
 			t.Errors[writes[i].Err]++
@@ -188,7 +187,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 
 // hold waits for the duration of the fault: for lasts or, if that is 0, until writes go on steadily, but at most for
 // b.Hold.
-func (b *Bench) hold(probe *proc.Probe, lasts time.Duration) {
+func (b *Bench) hold(probe *load.Probe, lasts time.Duration) {
 	if lasts > 0 {
 		time.Sleep(lasts)
 		return

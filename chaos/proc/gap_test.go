@@ -40,7 +40,7 @@ func TestAcceptWriteGap(t *testing.T) {
 	must(t, c.WaitHealthy(ctx, 3))
 	var gaps, quiet []time.Duration
 	for trial := range *set.trials {
-		probe := proc.StartProbe(cl, keys)
+		probe := load.StartProbe(cl, keys)
 		time.Sleep(gapWarm + rand.N(time.Second)) // a random phase of ticks and heartbeats
 		victim := leading(t, c)
 		killed := probe.Now()

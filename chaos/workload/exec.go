@@ -64,11 +64,11 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 	default:
 		err = execMessenger(ctx, s, op)
 	}
-	op.Type, op.Err = outcome(err)
+	op.Type, op.Err = Outcome(err)
 }
 
-// outcome classifies an error. An ambiguous write may still take effect; any other error means that it did not.
-func outcome(err error) (history.Type, string) {
+// Outcome classifies an error. An ambiguous write may still take effect; any other error means that it did not.
+func Outcome(err error) (history.Type, string) {
 	var ambiguous *rpcerr.AmbiguousError
 	switch {
 	case err == nil:
@@ -128,7 +128,7 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	unknown := false
 	for range appendAttempts {
 		done, err := appendOnce(ctx, s, op, records)
-		if op.Type, op.Err = outcome(err); op.Type == history.OK {
+		if op.Type, op.Err = Outcome(err); op.Type == history.OK {
 			op.Result, op.Version = strconv.FormatUint(done.FirstSeq, 10), done.Version
 		}
 		if op.Type != history.Info {

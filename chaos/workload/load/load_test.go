@@ -210,3 +210,21 @@ func TestConfig(t *testing.T) {
 		}
 	}
 }
+
+// unanswered is a store whose writes have an unknown outcome.
+type unanswered struct{ workload.Store }
+
+func (unanswered) Put(context.Context, []byte, []byte, client.PutOptions) (done client.Written, err error) {
+	return done, rpcerr.Ambiguous("no answer")
+}
+
+// A probe recorded writes of unknown outcome as failed, which means that they had no effect.
+func TestProbeKeepsUnknownOutcomes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := load.StartProbe(unanswered{}, [][]byte{[]byte("k")})
+		time.Sleep(time.Second)
+		if c := load.Count(p.Stop(), 0, 0); c.Unknown == 0 || c.Failed+c.OK > 0 {
+			t.Error(c)
+		}
+	})
+}

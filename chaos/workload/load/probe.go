@@ -1,4 +1,4 @@
-package proc
+package load
 
 import (
 	"context"
@@ -8,16 +8,17 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// ProbePace is the time between two writes to a key of a Probe: 20 writes a second.
-const ProbePace = 50 * time.Millisecond
+// probePace is the time between two writes to a key of a Probe: 20 writes a second.
+const probePace = 50 * time.Millisecond
 
 // Probe writes to keys at a fixed rate and records when each write was acknowledged. The loop is open: a cluster that
 // hangs does not reduce the rate.
 type Probe struct {
-	cl    *client.Client
+	cl    workload.Store
 	keys  [][]byte
 	began time.Time
 	stop  context.CancelFunc
@@ -29,7 +30,7 @@ type Probe struct {
 }
 
 // StartProbe starts to write to keys until Stop. Each key should be in a range of its own.
-func StartProbe(cl *client.Client, keys [][]byte) *Probe {
+func StartProbe(cl workload.Store, keys [][]byte) *Probe {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Probe{cl: cl, keys: keys, began: time.Now(), stop: stop, acked: make([]int64, len(keys))}
 	for i := range keys {
@@ -39,7 +40,7 @@ func StartProbe(cl *client.Client, keys [][]byte) *Probe {
 }
 
 func (p *Probe) run(ctx context.Context, key int) {
-	t := time.NewTicker(ProbePace)
+	t := time.NewTicker(probePace)
 	defer t.Stop()
 	for n := 0; ; n++ {
 		select {
@@ -52,13 +53,13 @@ func (p *Probe) run(ctx context.Context, key int) {
 }
 
 func (p *Probe) put(key, n int) {
-	op := history.Op{Kind: history.Write, Key: string(p.keys[key]), Invoke: p.Now(), Type: history.OK}
-	_, err := p.cl.Put(context.Background(), p.keys[key], fmt.Appendf(nil, "%d", n), client.PutOptions{})
+	op := history.Op{Kind: history.Write, Key: string(p.keys[key]), Invoke: p.Now()}
+	value := fmt.Appendf(nil, "%d", n)
+	_, err := p.cl.Put(context.Background(), p.keys[key], value, client.PutOptions{})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if op.Return = p.Now(); err != nil {
-		op.Type, op.Err = history.Fail, err.Error()
-	} else {
+	op.Type, op.Err = workload.Outcome(err)
+	if op.Return = p.Now(); err == nil {
 		p.acked[key] = op.Return
 	}
 	p.ops = append(p.ops, op)
