@@ -438,8 +438,10 @@ func Logs(dir string) string {
 	var text strings.Builder
 	logs, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	for _, f := range logs {
-		var tail string
-		tail, err = Tail(f, 6<<10)
+		tail, err := Tail(f, 6<<10)
+		if err != nil {
+			tail = err.Error()
+		}
 		fmt.Fprintf(&text, "--- %s\n%s\n", filepath.Base(f), tail)
 	}
 	if err != nil {
