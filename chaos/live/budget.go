@@ -100,14 +100,13 @@ func (m *measured) judge(all []budget) (out []report.Budget) {
 			r.OK = float64(gap) <= b.limit && len(m.probes) > 0
 		case strings.HasPrefix(b.name, "gap."):
 			name := strings.Split(b.name, ".")[1]
-			n := 0
-			gap := m.longest(func(f history.Fault) bool {
-				mine := f.Name == name && f.Bit
-				if mine {
+			mine := func(f history.Fault) bool { return f.Name == name && f.Bit }
+			gap, n := m.longest(mine), 0
+			for _, f := range m.faults {
+				if mine(f) {
 					n++
 				}
-				return mine
-			})
+			}
 			r.Value = fmt.Sprintf("%v, of %d", gap.Round(time.Millisecond), n)
 			r.OK = float64(gap) <= b.limit && n > 0 && len(m.probes) > 0
 		case b.name == "recovery.max":

@@ -121,6 +121,7 @@ func TestBudgets(t *testing.T) {
 		},
 		faults: []history.Fault{
 			{Name: "kill", Start: 1000 * ms, End: 2000 * ms, Bit: true},
+			{Name: "kill", Start: 4000 * ms, End: 4500 * ms, Bit: true},
 			{Name: "pause", Start: 100 * ms, End: 200 * ms}, // without effect
 		}}
 	p := Plan{Budgets: map[string]string{"gap.max": "17s", "gap.kill.max": "11s", "gap.pause.max": "1h", "errors.max": "20%",
@@ -131,7 +132,7 @@ func TestBudgets(t *testing.T) {
 	}
 	want := map[string]report.Budget{
 		"gap.max":       {Value: "16.8s", OK: true},
-		"gap.kill.max":  {Value: "16.8s, of 1", OK: false},
+		"gap.kill.max":  {Value: "16.8s, of 2", OK: false},
 		"gap.pause.max": {Value: "0s, of 0", OK: false}, // nothing was measured: not kept
 		"errors.max":    {Value: "12.50%", OK: true},
 		"recovery.max":  {Value: "2s", OK: false},
@@ -144,6 +145,7 @@ func TestBudgets(t *testing.T) {
 	}
 	// A gap that lasts until the end counts; one long before a fault does not.
 	m.probes = append(m.probes[:5], write("b", 5000, 20_000, history.Info))
+	m.faults = m.faults[:1]
 	m.faults[0].Start, m.faults[0].End = 50*ms, 60*ms
 	if got := m.longest(func(f history.Fault) bool { return f.Name == "kill" }); got != 19990*time.Millisecond {
 		t.Errorf("the longest is %v", got)
