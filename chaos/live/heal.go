@@ -55,6 +55,7 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 	}()
 	t := time.NewTicker(guardLook)
 	defer t.Stop()
+	undone := map[int]bool{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -62,7 +63,7 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 		case <-gone:
 			return healLeft(ctx, path, log)
 		case <-t.C:
-			if err := healOverdue(ctx, path, log); err != nil {
+			if err := healOverdue(ctx, path, undone, log); err != nil {
 				fmt.Fprintf(log, "guard: %v\n", err)
 			}
 		}
@@ -86,19 +87,20 @@ func healLeft(ctx context.Context, path string, log io.Writer) error {
 }
 
 // healOverdue undoes overdue faults without closing them in the journal: the run holds the journal, and if it is
-// alive it undoes them again.
-func healOverdue(ctx context.Context, path string, log io.Writer) error {
+// alive it undoes them again. undone holds the ids of the faults that earlier calls have undone.
+func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.Writer) error {
 	open, err := ReadJournal(path)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, o := range open {
-		if time.Since(o.Until) < guardGrace {
+		if undone[o.ID] || time.Since(o.Until) < guardGrace {
 			continue
 		}
 		fmt.Fprintf(log, "guard: %s on %s is overdue, undoing it: %s\n", o.Fault, o.Target, o.Undo.Text)
-		errs = append(errs, o.Undo.Do(ctx))
+		err := o.Undo.Do(ctx)
+		undone[o.ID], errs = err == nil, append(errs, err)
 	}
 	return errors.Join(errs...)
 }

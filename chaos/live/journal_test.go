@@ -187,6 +187,28 @@ func TestGuard(t *testing.T) {
 	}
 }
 
+// The guard repeated the undo of an overdue fault twice a second. Only an undo that failed is repeated.
+func TestGuardUndoesOnce(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "journal")
+	j := openJournal(t, path)
+	defer closeJournal(t, j)
+	for _, command := range []string{"true", "false"} {
+		if _, err := j.Begin(Open{Fault: "pause", Undo: Undo{Text: command, Run: []string{command}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var log bytes.Buffer
+	undone := map[int]bool{}
+	for range 2 {
+		if healOverdue(t.Context(), path, undone, &log) == nil {
+			t.Error("the failed undo is not reported")
+		}
+	}
+	if s := log.String(); strings.Count(s, "true") != 1 || strings.Count(s, "false") != 2 {
+		t.Error(s)
+	}
+}
+
 func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
