@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -140,41 +141,45 @@ func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 
 // release makes nodes available for other faults. If their fault took them out of service, it first waits until the
 // cluster is healthy again, awaitWithin has passed, or ctx ends. Giving up is safe, because reserve checks the quorums
-// before each fault.
+// before each fault. The measurement of the recovery continues after awaitWithin.
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
-	if len(nodes) == 0 {
+	free := sync.OnceFunc(func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for _, n := range nodes {
+			delete(r.mu.busy, n.ID)
+		}
+	})
+	defer free()
+	if len(nodes) == 0 || !s.fault.Away {
 		return
 	}
-	took, recovered := time.Duration(0), true
-	if s.fault.Away {
-		took, recovered = recovery(ctx, r.admin)
-	}
-	if recovered && s.fault.Away {
+	giveUp := time.AfterFunc(awaitWithin, free)
+	defer giveUp.Stop()
+	took, recovered := recovery(ctx, r.admin)
+	if recovered {
 		r.event("healthy again after %s", s.fault.Name)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.recovery = max(r.mu.recovery, took)
 	r.mu.waiting = r.mu.waiting || !recovered // run.recovery then completes the measurement
-	for _, n := range nodes {
-		delete(r.mu.busy, n.ID)
-	}
 }
 
-// recovery waits until the cluster is healthy, for at least settleTime and at most awaitWithin. took is the time until
-// the last report of a problem. ok is false if the wait timed out or ctx ended.
+// recovery waits until the cluster is healthy, for at least settleTime. took is the time until the last report of a
+// problem. ok is false if ctx ended first.
 func recovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
-	for begin := time.Now(); time.Since(begin) < awaitWithin; {
+	begin := time.Now()
+	for {
 		if healthProblem(ctx, a) != "" {
 			took = time.Since(begin)
 		} else if time.Since(begin) >= settleTime {
 			return took, true
 		}
 		if pause(ctx, lookEvery) != nil {
-			break
+			return took, false
 		}
 	}
-	return took, false
 }
 
 // begin prepares an injection, journals its undo, and injects the fault. If the injection fails after the journal

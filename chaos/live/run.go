@@ -101,7 +101,7 @@ type run struct {
 		mended  time.Time       // when the last fault was undone
 
 		recovery time.Duration // longest time from an undo until the cluster was healthy
-		waiting  bool          // true if release ever gave up waiting for a healthy cluster
+		waiting  bool          // true if the fault phase ended during a recovery
 	}
 }
 
