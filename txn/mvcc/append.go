@@ -18,9 +18,10 @@ type appender struct {
 	*eval
 	keys   streamKeys
 	h      headRow
-	window *Window // nil until fill if the leader has none
+	window *Window // if the leader has no cached window, nil until fill is called
 }
 
+// load reads the head of the named stream and returns an appender for the stream.
 func (e *eval) load(name []byte) (*appender, error) {
 	a := &appender{eval: e, keys: streamKeys{keys.StreamPrefix(e.Tenant, name)}, window: e.Window}
 	var err error
@@ -77,6 +78,7 @@ func (a *appender) checkTimes(r *vipkvpb.AppendRequest) error {
 	return nil
 }
 
+// expectations checks the request's expect_last_seq and expect_epoch against the head.
 func (a *appender) expectations(r *vipkvpb.AppendRequest) error {
 	if r.ExpectLastSeq != nil && *r.ExpectLastSeq != a.h.last {
 		return a.conflict("expect_last_seq is not the stream's last sequence number")

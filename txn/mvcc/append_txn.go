@@ -46,7 +46,7 @@ func (p *pending) answer(commit proto.Timestamp) *vipkvpb.AppendResponse {
 	}
 }
 
-// WithID returns copies of appends that have the id of their request. The copies share the records.
+// WithID returns copies of the appends with RequestId set to id. The copies share the records.
 func WithID(appends []*vipkvpb.AppendRequest, id *vipkvpb.RequestId) []*vipkvpb.AppendRequest {
 	out := make([]*vipkvpb.AppendRequest, len(appends))
 	for i, r := range appends {
@@ -91,8 +91,8 @@ func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse,
 	return resp, nil
 }
 
-// appendedBefore reports whether the stream has the records of an append. A Commit without mutations has no version
-// for its request id, so its first append says whether it is a duplicate.
+// appendedBefore reports whether the stream has the records of an append. A Commit without mutations writes no version
+// that could store its request id, so its first append says whether it is a duplicate.
 func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
 	a, err := e.loadOneOf(r.Stream)
 	if err != nil {

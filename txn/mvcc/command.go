@@ -26,7 +26,7 @@ type Request struct {
 	Continued bool
 	// NoWait makes a command that meets the intent of a transaction return an internalpb.Locked. Otherwise it waits.
 	NoWait bool
-	// KeptMs, if not 0, makes a Truncate fail if the stream has another KeepMs by now.
+	// KeptMs, if not 0, makes a Truncate fail if the stream's retention time (KeepMs) no longer equals KeptMs.
 	KeptMs int64
 }
 
@@ -48,9 +48,9 @@ func AnswerOf[M gproto.Message](r *Response) (m M) {
 	return m
 }
 
-// Command is a valid request, with all that the rest of the product needs to know of it. Parse makes it. A new command
-// is a method of Command in the file of its service, command_kv.go or command_streams.go, and a case at the top of that
-// file.
+// Command is a valid request, with the properties that are needed to route, order and evaluate it. Parse creates it. To
+// add a command, write a method of Command in the file of its service (command_kv.go or command_streams.go), and add a
+// case to the switch at the top of that file.
 type Command struct {
 	Request
 	Kind Kind
@@ -69,18 +69,18 @@ type Command struct {
 	Dated bool
 	// Settles is true if the command removes the intents of a transaction.
 	Settles bool
-	// Short is true for a read of one value, which needs no turn among the tenant's evaluations.
+	// Short is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
 	Short bool
-	// Spans are the spans that the command latches: first the written ones, each kind in the order of its keys. They are
-	// never changed, since earlier attempts may still use them. All writes to one stream latch the key of its head,
-	// wherever the changed records lie.
+	// Spans are the spans that the command latches: the written spans in key order, then the read spans in key order.
+	// They are never changed, since earlier attempts may still use them. All writes to one stream latch the key of its
+	// head, wherever the changed records lie.
 	Spans []Span
 	// Route leads to the range that evaluates the command: that of the first span, unless a plan says otherwise, or the
 	// command is a Replace or Redact, which goes to the range of its record.
 	Route Route
 	// Together is true if the range must hold all spans.
 	Together bool
-	// Newest is the key whose newest version is all that the command reads, if it is a Get of that version; else nil.
+	// Newest is the replicated key of a Get that reads the newest version. It is nil for all other commands.
 	Newest []byte
 	// Window is the name of the Window that an evaluation uses: the prefix of a stream, or the plain key that holds the
 	// request id in its version. It is nil if the command uses none. That includes a continued Truncate, which runs in
@@ -93,9 +93,9 @@ type Command struct {
 	// RequestID points to the request id in a write that can have one, else it is nil.
 	RequestID **vipkvpb.RequestId
 	// Term is the only term of the range in which the command may be evaluated; 0: any. At is the timestamp at which it
-	// writes; 0: a fresh one. It must be above all versions of the keys, and reads of those keys at a timestamp are not
-	// repeatable. Parse leaves both 0. Only the node that leads the system range sets them, for its own records, so they
-	// are never sent to other nodes.
+	// writes; 0: a fresh one. A nonzero At must be above all versions of the keys, and reads of those keys at a
+	// timestamp are not repeatable. Parse leaves both 0. Only the node that leads the system range sets them, for its
+	// own records, so they are never sent to other nodes.
 	Term uint64
 	At   proto.Timestamp
 	// Price estimates the cost of the command in bytes before its evaluation: the bytes that it writes, and the memory

@@ -39,7 +39,7 @@ func commitOf(r *vipkvpb.CommitRequest) change {
 	return c
 }
 
-// Digest returns the fingerprint of a Commit: a request with the same id and another fingerprint is another request.
+// Digest returns the fingerprint of a Commit: a request with the same id but a different fingerprint is not a retry.
 func Digest(r *vipkvpb.CommitRequest) []byte {
 	c := commitOf(r)
 	return c.digest()

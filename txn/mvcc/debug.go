@@ -26,7 +26,7 @@ func (c *Command) versions(r *vipkvpb.VersionsRequest) error {
 	return validKey("key", r.Key)
 }
 
-// versions describes the intent of a key, and a page of its versions from newest on.
+// versions describes the intent of a key, and a page of its versions at or below the timestamp newest.
 func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsResponse, error) {
 	if err := e.checkHolds(key); err != nil {
 		return nil, err

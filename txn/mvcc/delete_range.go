@@ -62,7 +62,7 @@ func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResp
 		}
 		last, err := e.lookup(key, 0)
 		if _, locked := errors.AsType[*LockedError](err); locked && visits > 0 {
-			break // the next command waits for the intent, and this one keeps its work
+			break // the next command waits for the intent; this one commits its tombstones
 		}
 		if err == nil && last.ts <= at && last.exists(e.Now.Physical()) {
 			resp.Deleted++

@@ -1,5 +1,5 @@
 // Package mvcc evaluates one command on one range: it reads a storage.Reader and returns the response and a
-// storage.Batch with the writes. It is PURE.
+// storage.Batch with the writes. It is PURE: it has no clock, goroutines or I/O of its own.
 //
 // Package txn calls it: that package orders the commands, takes latches and timestamps, and has the results
 // replicated. Env.Sealer encrypts the values.
@@ -37,7 +37,7 @@
 //	        16    flag 2: request id, a UUIDv7: its first 48 bits are the time of issue (proto/reqid)
 //	        4     flag 4: ahead (I6)
 //	        ...   put: envelope. tombstone: envelope if flag 2, else nothing. row: payload.
-//	              record: the fields of the next table. mark: those of a mark
+//	              record: the fields of the next table. mark: see "Transactions over several ranges"
 //
 // The fields of a record:
 //
@@ -65,7 +65,7 @@
 //	8     bytes of the open records, which follow saved
 //	8     bytes of all id blocks, engine keys and values
 //	8     milliseconds for which records are kept
-//	8     time of issue of the request that set them
+//	8     time of issue of the request that set this retention time
 //
 // The payload of an id block has for each record a hash of its id (8; 0 without an id), and the milliseconds since the
 // record before it as a uvarint.
@@ -98,15 +98,15 @@
 //	8     time until which only the coordinator may end the transaction, ms since 1970
 //	...   number of keys as a uvarint, and each with its length: all other keys of the transaction, or, if the key is
 //	      not the primary one, the primary one. Keys are without the tenant
-//	...   the stored version that a commit writes, without an ahead
+//	...   the stored version that a commit writes, without the field ahead
 //
 // The intent of an append lies on the stream's head row (append_txn.go). In the place of the version it has the first
 // sequence number (8), the stream's epoch (16), and the stored records as a list like that of the keys.
 //
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
 // and before all versions. It is stored like a version. The mark of a committed transaction continues with the
-// commit timestamp (8) and, while intents may be left, its other keys, as in an intent. Garbage collection leaves a
-// mark with keys, and intents, but has their transactions ended (Walk.Open).
+// commit timestamp (8) and, while intents may be left, its other keys, as in an intent. Garbage collection removes
+// neither intents nor marks that still list keys. It reports their transactions for recovery (Walk.Open).
 //
 // # Streams over several ranges
 //
@@ -149,11 +149,12 @@
 //	    that misses one of them in the range of the tail fails as corruption.
 //	I5. The place of the next record, the open records, and the whole tail block, are in one range.
 //	I6. A client's clock may be ahead, so the time in a request id may be later than the commit of its version. The
-//	    ahead of a key's newest version is the largest such difference among the ids that are still accepted, or more.
-//	    So the version with an id was committed at most ahead before the time in the id, and a search for the id ends at
-//	    the first older version. For the first attempt of a request, that is usually the newest version.
+//	    field ahead of a key's newest version is an upper bound of this difference for all ids that are still accepted.
+//	    So the version with an id was committed at most that long before the time in the id, and a search for the id
+//	    ends at the first older version. For the first attempt of a request, that is usually the newest version.
 //	I7. The effect of a request id or client id is remembered as long as the id is accepted. An id is forgotten when
-//	    the window and the clocks' allowance (RequestAheadMillis) have passed since the commit; older ids are refused.
+//	    RequestWindowMillis and the allowed clock skew (RequestAheadMillis) have passed since the commit; older ids
+//	    are refused.
 //	I8. Garbage collection (Walk) changes no read at or above the range's safe point: of each plain key the newest
 //	    version at or below it stays; a tombstone or an expired value goes only together with everything below it.
 //	    Reads below the safe point are refused, and so are request ids with a version that could lie there. The safe

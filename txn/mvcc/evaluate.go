@@ -47,7 +47,8 @@ type Env struct {
 	// Draw fills b with random bytes. Only an Append that creates a stream calls it.
 	Draw func(b []byte)
 	// Window is the leader's memory of the stream or key that a command writes (Command.Window); nil if there is none.
-	// Windows are the only parts of Env that an evaluation changes. It sets a nil Window if it finds the key busy.
+	// Windows are the only parts of Env that an evaluation changes. If Window is nil and the key is busy (it has
+	// versions recent enough to hold the request's id), the evaluation creates a Window.
 	Window *Window
 	// Streams has the windows of Command.Streams, by prefix. A missing one is read from the range.
 	Streams map[string]*Window
@@ -67,7 +68,7 @@ type Version struct {
 // Result is the outcome of an evaluation.
 type Result struct {
 	Response *Response
-	// Newest is a copy of the newest version of Command.Newest. It has no At if there is no version, or if the version
+	// Newest is a copy of the newest version of Command.Newest. Its At is 0 if there is no version, or if the version
 	// expires.
 	Newest Version
 	// Batch holds the writes; it is empty if there are none.
@@ -100,8 +101,8 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 // eval is the state of one evaluation.
 type eval struct {
 	*Env
-	batch   storage.Batch
-	delta   int64
+	batch   storage.Batch       // Result.Batch
+	delta   int64               // Result.DeltaBytes
 	own     proto.Timestamp     // start timestamp of the transaction that the command belongs to; 0: none
 	expires int64               // earliest expiry of the values that the command needs; 0: none
 	dropped map[string]struct{} // engine keys that the batch deletes

@@ -21,8 +21,8 @@ const (
 	stepVersions   = 10_000
 	stepReadBytes  = 4 << 20
 	stepWriteBytes = 512 << 10
-	// recordFrom is the number of versions from which a walk without garbage is recorded in the range's state. To scan
-	// fewer versions again is cheaper than a log entry.
+	// recordFrom is the minimum number of versions that a walk without garbage must visit for its progress to be
+	// recorded in the range's state. To scan fewer versions again is cheaper than a log entry.
 	recordFrom = 1000
 )
 
@@ -45,22 +45,22 @@ func belowSafePoint(at, safe proto.Timestamp) error {
 // Step returns one command. The first walk of a range, and a walk for expired values, visits all versions; other walks
 // visit only keys that were written after the previous walk.
 //
-// A Walk takes no latches. No other command's outcome depends on the versions that it removes, and a command that was
-// evaluated before another one removed versions is refused (Past.removals).
+// A Walk takes no latches. No other command's outcome depends on the versions that it removes. If two commands that
+// remove versions are evaluated on the same state, the second is refused when it is applied (Past.removals).
 type Walk struct {
-	safe     proto.Timestamp
-	versions int // limit of keys and versions in one step
+	safe     proto.Timestamp // the new safe point
+	versions int             // limit of keys and versions in one step
 
 	begun    bool
-	since    proto.Timestamp // whole of the previous walk; only keys written later have garbage
+	since    proto.Timestamp // the previous walk left no garbage up to this timestamp
 	next     []byte          // replicated key where the next step begins
 	expiring expiring        // see Past.expiring
 	looked   int             // versions visited, in all steps
 	removed  int64           // bytes removed, in all steps
 	changed  bool            // Past must be written at the end even if no more versions are removed
 	open     []*LockedError  // see Open
-	// whole is the timestamp up to which the walk leaves no garbage: the safe point, or less if it has met an open
-	// transaction. That may still write versions below the safe point.
+	// whole is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
+	// unfinished transaction, which may still write versions below the safe point.
 	whole proto.Timestamp
 }
 
@@ -71,7 +71,8 @@ func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, versions: st
 func (w *Walk) Removed() int64 { return w.removed }
 
 // Open returns the old transactions that the last step has met and that have not ended: their coordinators have failed,
-// and no other command has met their intents. The caller has them ended, since they would stay for ever otherwise.
+// and no other command has met their intents. The caller must start their recovery; otherwise their intents and marks
+// would stay for ever.
 func (w *Walk) Open() []*LockedError { return w.open }
 
 // Step scans the next part of the range. r must show the range as state describes it. The caller proposes cmd before
@@ -281,7 +282,7 @@ func (s *sweep) gather(key []byte) (p pile, whole bool, err error) {
 	return p, true, nil
 }
 
-// intent notes the transaction of an old intent.
+// intent adds the transaction of an intent to s.open if it started at or below the safe point.
 func (s *sweep) intent(key, stored []byte) error {
 	in, err := parseIntent(stored)
 	if err == nil && in.start <= s.safe {
@@ -290,8 +291,8 @@ func (s *sweep) intent(key, stored []byte) error {
 	return err
 }
 
-// mark adds the mark on which the iterator is, if it is old and its transaction has ended. If the transaction has not
-// ended, mark notes it. It moves the iterator on.
+// mark handles the mark under the iterator and advances the iterator. Marks above the safe point are skipped. If the
+// transaction may have intents left, it is added to s.open. Otherwise the mark is added to p for removal.
 func (s *sweep) mark(p *pile, k []byte, f *found) (ok bool) {
 	if keys.TimeOf(f.ts) > s.safe {
 		return s.all.SeekGE(keys.Mark(p.key, s.safe))

@@ -26,7 +26,7 @@ type intent struct {
 	// keys has the primary key; in the primary key's own intent, it has all other keys of the transaction. They are
 	// in routing form.
 	keys    [][]byte
-	version []byte // the stored version that a commit writes, except for ahead; on a head, a pending
+	version []byte // the version to commit, without header.ahead; for a stream, an encoded pending
 }
 
 const (
@@ -40,10 +40,10 @@ const (
 
 // LockedError is returned when a command meets the intent of a transaction that may have been committed.
 type LockedError struct {
-	Key         []byte // replicated
-	Primary     []byte // in routing form
-	Start       proto.Timestamp
-	UntilMillis int64
+	Key         []byte          // the locked key, as a replicated key
+	Primary     []byte          // the transaction's primary key, without the tenant prefix
+	Start       proto.Timestamp // the transaction's start timestamp
+	UntilMillis int64           // the transaction's time limit, in milliseconds since 1970
 }
 
 func (e *LockedError) Error() string {
@@ -114,8 +114,9 @@ func parseIntent(b []byte) (intent, error) {
 	return in, nil
 }
 
-// passIntent decides whether the command may ignore an intent on key: its own transaction's, or one that commits only
-// after the read timestamp at. at is 0 for the newest version. If not, passIntent returns a *LockedError.
+// passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The command ignores
+// the intents of its own transaction, and intents written after the read timestamp at or after Env.Began. at is 0 for a
+// read of the newest version.
 func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
@@ -159,11 +160,10 @@ func (e *eval) ownIntent(key []byte) (in intent, size int, ok bool, err error) {
 // outcome is the mark that a transaction leaves on its primary key (keys.Mark).
 type outcome struct {
 	size int // of the stored value
-	// committed is 0 if the transaction was aborted. Otherwise some of its intents may be left, and others has their
-	// keys, until ended is true.
+	// committed is the commit timestamp, or 0 if the transaction was aborted.
 	committed proto.Timestamp
-	ended     bool
-	others    [][]byte
+	ended     bool     // the transaction is committed and has no intents left
+	others    [][]byte // keys that may still have intents of the committed transaction
 }
 
 func (o *outcome) append(start proto.Timestamp) []byte {
@@ -328,7 +328,7 @@ func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, err
 	return in, err
 }
 
-// settle takes a step towards the end of a transaction. It is idempotent.
+// settle applies r.Step (check, commit, abort or forget) to a transaction's keys. It is idempotent.
 func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, error) {
 	e.own = proto.Timestamp(r.Start)
 	resp := &internalpb.SettleResponse{}
@@ -427,7 +427,7 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 	return nil
 }
 
-// forget turns the mark of a committed transaction into that of an ended one.
+// forget removes the list of keys from the mark of a committed transaction, once all its intents are gone.
 func (e *eval) forget(key []byte) error {
 	o, _, err := e.outcomeOf(key)
 	if err != nil || o.committed == 0 || o.ended {

@@ -64,8 +64,8 @@ func (c *Command) number(n *numberChange) error {
 	return nil
 }
 
-// number carries out a change. If an earlier attempt of the request did, it returns the result of that. If the number
-// stays the same, nothing is written.
+// number applies n to its key. If an earlier attempt of the request applied it, number returns that attempt's result.
+// If the number stays the same, nothing is written.
 func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	key := keys.Plain(e.Tenant, n.key)
 	w := change{mutations: []*vipkvpb.Mutation{{Key: n.key}}, id: *n.id}

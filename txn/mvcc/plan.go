@@ -40,8 +40,8 @@ const tokenFormat = 1
 type ScanPlan struct {
 	tenant     proto.TenantID
 	req        *vipkvpb.ScanRequest
-	start, end []byte
-	at         uint64
+	start, end []byte // the unread part of the span
+	at         uint64 // read timestamp; 0 until it is known
 	limit      int
 	bytesLeft  int
 	done       bool // the page is complete
@@ -357,7 +357,7 @@ type TruncatePlan struct {
 
 	tenant proto.TenantID
 	req    *vipkvpb.TruncateRequest
-	below  uint64
+	below  uint64 // the records below this sequence number remain to be deleted
 	done   bool
 	resp   *vipkvpb.TruncateResponse
 }

@@ -81,8 +81,8 @@ func parseStored(ts proto.Timestamp, v []byte) (f found, err error) {
 	return f, err
 }
 
-// newest finds the newest version of Command.Newest: in Env.Newest, or by lookup, which it lets the result of the
-// evaluation contain.
+// newest finds the newest version of Command.Newest. It uses Env.Newest if that is set. Otherwise it looks the version
+// up and, unless the version has an expiry, copies it for Result.Newest.
 func (e *eval) newest(key []byte) (found, error) {
 	if e.Newest.At != 0 {
 		return parseStored(e.Newest.At, e.Newest.Stored)

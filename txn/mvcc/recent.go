@@ -7,7 +7,8 @@ import (
 	"github.com/vipkv/vipkv/proto/reqid"
 )
 
-// recentMin is the smallest number of versions that are remembered. Fewer are read from the range again.
+// recentMin is the minimum number of versions worth caching. If a key has fewer recent versions, each write reads them
+// from the range.
 const recentMin = 8
 
 // recent is the part of a Window for a plain key: its newest versions with the ids of the requests that wrote them.
@@ -17,7 +18,7 @@ const recentMin = 8
 type recent struct {
 	versions []recentVersion // all versions of the key after the one at since, oldest first
 	since    proto.Timestamp // 0: the key has no older version
-	full     bool            // too many versions are after since to search those before it
+	full     bool            // the search limit is reached: older versions are not read
 }
 
 type recentVersion struct {
@@ -25,14 +26,14 @@ type recentVersion struct {
 	id reqid.ID // of the request, in the version of its first mutation; else zero
 }
 
-// knows reports whether recent belongs to the key's newest version.
+// knows reports whether r is up to date: its last entry is the key's newest version.
 func (r *recent) knows(newest proto.Timestamp) bool {
 	n := len(r.versions)
 	return n > 0 && r.versions[n-1].ts == newest
 }
 
-// find returns the timestamp of the version that a request wrote, or 0 if it is not among those from oldest
-// (milliseconds since 1970) on.
+// find returns the timestamp of the version that a request wrote, or 0 if there is none. It searches only versions
+// committed at or after oldest (milliseconds since 1970).
 func (r *recent) find(id reqid.ID, oldest int64) proto.Timestamp {
 	for _, v := range slices.Backward(r.versions) {
 		if v.ts.Physical() < oldest {

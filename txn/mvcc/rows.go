@@ -40,8 +40,8 @@ type headRow struct {
 	floor       uint64 // sequence number of the first readable record
 	epoch       [epochBytes]byte
 	lastVersion proto.Timestamp // version of the newest append
-	// saved: the ids of all records up to this sequence number are in id blocks or have expired. The records after it,
-	// the open ones, are in the range of the tail (I5) and above the floor.
+	// saved is the sequence number up to which the ids of all records are in id blocks or have expired. The records
+	// after it, the open ones, are in the range of the tail (I5) and above the floor.
 	saved uint64
 	// unsaved is the number of bytes that the open records took when they were appended.
 	unsaved uint64

@@ -29,8 +29,8 @@ type scanner struct {
 	it      storage.Iter
 	at      proto.Timestamp
 	reverse bool
-	ok      bool
-	visits  int
+	ok      bool   // the iterator is on an item
+	visits  int    // number of keys visited
 	read    int    // bytes of the values visited
 	tired   bool   // the command has reached maxScanVisits or maxScanBytes
 	key     []byte // replicated key visited last

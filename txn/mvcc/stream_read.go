@@ -101,7 +101,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 	return resp, resume, nil
 }
 
-// dense checks that a page begins at the near end of the span and has no gap.
+// dense checks that a page begins with the span's first record (its last one in a reverse read) and has no gap.
 func dense(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 	if n := uint64(len(resp.Records)); !resp.More && n != here.hi-here.lo {
 		return rpcerr.Integrity(fmt.Sprintf("a stream has %d of %d records", n, here.hi-here.lo))

@@ -38,11 +38,11 @@ const (
 // header is the part of a stored version that is not encrypted.
 type header struct {
 	kind    valueKind
-	start   proto.Timestamp
-	expiry  int64 // milliseconds since 1970; 0: never
-	request bool
-	id      reqid.ID
-	ahead   ahead // (I6)
+	start   proto.Timestamp // the transaction's start timestamp, or else the commit timestamp
+	expiry  int64           // milliseconds since 1970; 0: never
+	request bool            // id is set
+	id      reqid.ID        // id of the request that wrote the version
+	ahead   ahead           // (I6)
 }
 
 // ahead says how far in the future request ids of a key were issued: the largest difference between the time in an id

@@ -62,11 +62,11 @@ func (id recordID) hash(epoch [epochBytes]byte) idHash {
 // changes of the window or fills the window again. So a window is either correct or unused, even if commands that
 // changed it had no effect. The zero value is an empty window. Only one evaluation may use a window at a time.
 type Window struct {
-	version proto.Timestamp // version of the head; 0: the window is not filled
-	first   uint64          // sequence number of the record of ids[0]
-	ids     []windowID      // of consecutive records, up to the newest
-	seqs    map[idHash]uint64
-	blocks  []idBlock // stored id blocks, oldest first, without their ids
+	version proto.Timestamp   // version of the head; 0: the window is not filled
+	first   uint64            // sequence number of the record of ids[0]
+	ids     []windowID        // of consecutive records, up to the newest
+	seqs    map[idHash]uint64 // sequence number for each hash in ids
+	blocks  []idBlock         // stored id blocks, oldest first, without their ids
 	// steps are the versions of the head since an id block was last written or deleted; the present one is last.
 	steps []step
 

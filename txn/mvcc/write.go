@@ -191,8 +191,8 @@ func (e *eval) write(key []byte, last *found, h *header, digest, value []byte) e
 	return nil
 }
 
-// header returns the header of a mutation's new version, without its ahead. id is the request's id if the version
-// holds it, else nil.
+// header returns the header of a mutation's new version, with the field ahead unset. id is the request's id if the
+// version holds it, else nil.
 func (e *eval) header(
 	m *vipkvpb.Mutation, id *vipkvpb.RequestId, start proto.Timestamp,
 ) header {
@@ -220,8 +220,9 @@ func (e *eval) sealVersion(h *header, key, digest, value []byte) ([]byte, error)
 	return e.seal(b, h, key, digest, value)
 }
 
-// aheadAfter returns the ahead of a version that is committed after a key's newest one (I6). It covers the id of h
-// and what the newest version covers, unless that is so old that the ids of all versions are refused.
+// aheadAfter returns header.ahead for a new version h that follows last, the key's newest version (I6). The result
+// covers the request id in h. It also carries last.ahead forward, unless last is so old that the ids of all existing
+// versions are no longer accepted.
 func (e *eval) aheadAfter(last *found, h *header, commit proto.Timestamp) (a ahead) {
 	w := e.RequestWindow
 	if last.ts.Physical() >= commit.Physical()-w.AgeMillis-w.AheadMillis {
