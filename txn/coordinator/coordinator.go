@@ -17,9 +17,11 @@ import (
 )
 
 const (
-	// lockMillis is the time in which a coordinator must commit. After it, others may end the transaction.
+	// lockMillis is the time in which a coordinator must commit. After it, any node may commit or abort the
+	// transaction.
 	lockMillis = 3000
-	// The limits of a transaction of one round. To end it, others must check each of its keys.
+	// oneRoundKeys and oneRoundBytes limit the number and total size of the keys of a transaction that commits in one
+	// round. Recovery must check every key of such a transaction.
 	oneRoundKeys  = 256
 	oneRoundBytes = 16 << 10
 	// primaryBytesMax bounds the bytes of the primary key in all intents of a transaction: each intent has a copy.
@@ -28,11 +30,11 @@ const (
 	recordOverhead = 80
 	// drainMax is the time that Drain leaves to the transactions that are being settled.
 	drainMax = time.Second
-	// settlingMax is the number of transactions that are settled in the background. A tenant may have as many of them as
-	// it leaves to others. Further ones are settled before their callers get the answer.
+	// settlingMax bounds the transactions that are settled in the background. A tenant gets another slot only while it
+	// uses fewer slots than remain free. Transactions without a slot are settled before their callers get the answer.
 	settlingMax = 1000
-	// Each attempt writes all intents anew. When the attempts of a Commit have written attemptsBytes, it gives up after
-	// attemptsMin of them. Its caller may send it again, and pays for it again.
+	// Each attempt writes all intents anew. A Commit gives up once it has made at least attemptsMin attempts and they
+	// have written at least attemptsBytes. The caller may retry, and is then charged for a new request.
 	attemptsMin   = 4
 	attemptsBytes = 1 << 20
 )
@@ -60,13 +62,13 @@ func DefaultConfig() Config {
 // Coordinator commits transactions over several ranges.
 type Coordinator struct {
 	cfg      Config
-	settling sync.WaitGroup
-	life     context.Context // of the work in the background
-	end      context.CancelFunc
+	settling sync.WaitGroup     // the background goroutines
+	life     context.Context    // the context of the background work
+	end      context.CancelFunc // cancels life
 
 	mu struct {
 		sync.Mutex
-		recovering map[transactionID]bool
+		recovering map[transactionID]bool // transactions that Recover is working on
 		background map[proto.TenantID]int // transactions that are settled in the background
 		inAll      int                    // the sum of background
 		stopped    bool                   // Drain was called
@@ -85,8 +87,8 @@ func New(cfg Config) *Coordinator {
 	return c
 }
 
-// Drain returns when no transaction is being settled in the background. After drainMax it gives up those that are left,
-// and commands that meet their intents end them. The caller must not call Commit any more.
+// Drain returns when no transaction is being settled in the background. After drainMax it cancels the remaining work;
+// those transactions are recovered when commands meet their intents. The caller must not call Commit any more.
 func (c *Coordinator) Drain() {
 	c.mu.Lock()
 	c.mu.stopped = true
@@ -107,7 +109,7 @@ func (c *Coordinator) Begin(ctx context.Context) (proto.Timestamp, error) {
 	return c.cfg.Oracle.Timestamps(ctx, 1)
 }
 
-// Commit carries out a valid request with a request id whose keys may lie in any ranges.
+// Commit carries out a request whose keys may lie in any ranges. The request must be valid and have a request id.
 func (c *Coordinator) Commit(
 	ctx context.Context, tenant proto.TenantID, req *vipkvpb.CommitRequest,
 ) (*vipkvpb.CommitResponse, error) {
@@ -148,7 +150,7 @@ func (c *Coordinator) Commit(
 	}
 }
 
-// inBackground runs f in the background, or at once if the tenant has too much running there already.
+// inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax).
 func (c *Coordinator) inBackground(
 	ctx context.Context, tenant proto.TenantID, f func(context.Context),
 ) {
@@ -167,7 +169,8 @@ func (c *Coordinator) inBackground(
 	})
 }
 
-// takePlace reports whether one more transaction of the tenant may be settled in the background.
+// takePlace reserves a slot to settle one transaction of the tenant in the background, and reports whether it got one.
+// givePlace frees the slot.
 func (c *Coordinator) takePlace(tenant proto.TenantID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

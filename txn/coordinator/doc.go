@@ -9,20 +9,20 @@
 //  3. If all conditions are on keys that the transaction changes, it is now committed: the caller gets the answer after
 //     one round of log entries. Otherwise the other conditions are checked at the commit timestamp, without log
 //     entries. Then the transaction is committed when its primary key has its new version: a second round.
-//  4. In the background, the intents become versions: first that of the primary key, then all others. A mark on the
-//     primary key keeps the outcome until no intents are left.
+//  4. In the background, the transaction is settled. Its intents become versions: first that of the primary key, then
+//     all others. A mark on the primary key keeps the outcome until no intents are left.
 //
 // An append is a mutation of its stream's head. The primary key is that of the first mutation or, without mutations,
-// the head of the first stream. Its range alone says whether the request is a duplicate; then the streams are asked
-// for the numbers of the records (transaction.committedBefore).
+// the head of the first stream. Only the primary key's range decides whether the request is a duplicate. For a
+// duplicate, the coordinator reads the sequence numbers of the records from the streams (transaction.committedBefore).
 //
 // If a range refuses its part, the transaction is aborted, first on the primary key. If the cause is the intent of
-// another transaction, it starts again, this time range by range in the order of the keys, and waits for other
-// transactions. Only such transactions wait while they have intents, and they wait for intents on greater keys only. So
-// there is no deadlock.
+// another transaction, the coordinator starts again, this time range by range in the order of the keys, and waits for
+// other transactions. Only such transactions wait while they have intents, and they wait for intents on greater keys
+// only. So there is no deadlock.
 //
-// A command that meets an intent waits (package txn). When the coordinator has had its time (lockMillis), the command
-// ends the transaction in its place: Coordinator.Recover.
+// A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
+// node commits or aborts the transaction in place of the coordinator (Coordinator.Recover).
 //
 // Invariants:
 //
@@ -40,8 +40,9 @@
 //	    its late prewrite. A late prewrite of another key may leave an intent, which the next command that meets it
 //	    removes without effect.
 //
-// Goroutines: those of step 4 and of Recover, which Drain waits for. Coordinator.mu guards the lists of recoveries and
-// places, and the mutex of answers guards the fields of answers; no goroutine waits while it holds one of them.
+// Goroutines: those of step 4 and of Recover, which Drain waits for. Coordinator.mu guards the set of running
+// recoveries and the counts of background work, and the mutex of answers guards the fields of answers; no goroutine
+// waits while it holds one of them.
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //

@@ -31,7 +31,8 @@ func InParts[T any](
 	return err
 }
 
-// AtOnce is InParts, but all ranges get their items at the same time, also the halves of a range that was split.
+// AtOnce is like InParts, but calls send for all ranges concurrently, also when it retries after a split. It waits for
+// all calls and joins their errors.
 func AtOnce[T any](
 	ctx context.Context, c *Coordinator, items []T, key func(T) []byte, send func([]T) error,
 ) error {

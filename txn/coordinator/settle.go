@@ -14,13 +14,13 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// settler ends one transaction: its own coordinator does, or a command that met one of its intents.
+// settler commits or aborts the intents of one transaction. Both the transaction's own coordinator and Recover use it.
 type settler struct {
 	c       *Coordinator
 	tenant  proto.TenantID
-	start   proto.Timestamp
-	primary []byte // in routing form
-	bytes   int    // about the size of all keys and values; 0: unknown
+	start   proto.Timestamp // start timestamp, which identifies the transaction
+	primary []byte          // primary key, without the tenant prefix (keys.Routing)
+	bytes   int             // about the size of all keys and values; 0: unknown
 }
 
 func (s *settler) send(
@@ -34,7 +34,7 @@ func (s *settler) send(
 	return s.c.cfg.Ranges.Send(ctx, cmd)
 }
 
-// settle takes a step on keys in any ranges. It returns the answers of all ranges as one.
+// settle sends r.Step (check, commit, abort or forget) to all ranges that hold r.Keys, and merges their responses.
 func (s *settler) settle(
 	ctx context.Context, r *internalpb.SettleRequest,
 ) (*internalpb.SettleResponse, error) {
@@ -62,7 +62,8 @@ func (s *settler) settle(
 	return out, err
 }
 
-// settlePrimary takes a step on the primary key, which decides the outcome. commit is the commit timestamp, or 0.
+// settlePrimary sends a step to the range of the primary key, which decides the outcome. commit is the commit
+// timestamp, or 0.
 func (s *settler) settlePrimary(
 	ctx context.Context, step internalpb.SettleRequest_Step, commit proto.Timestamp,
 ) (*internalpb.SettleResponse, error) {
@@ -78,8 +79,8 @@ func (s *settler) settleOthers(
 	return s.settle(ctx, r)
 }
 
-// commitOthers turns all other intents into versions after the primary key has its own. Then it forgets the outcome.
-// If it fails, commands that meet the intents do the rest.
+// commitOthers turns all other intents into versions after the primary key is committed. Then it records in the primary
+// key's mark that no intents are left. If it fails, the remaining intents are recovered when commands meet them.
 func (s *settler) commitOthers(ctx context.Context, commit proto.Timestamp, others [][]byte) {
 	_, err := s.settleOthers(ctx, internalpb.SettleRequest_STEP_COMMIT, commit, others)
 	if err == nil {
@@ -93,8 +94,9 @@ type transactionID struct {
 	start  proto.Timestamp
 }
 
-// Recover ends the transaction of an intent that a command has met, if its coordinator has had its time. The work goes
-// on in the background, once for each transaction, because commands may give up sooner.
+// Recover commits or aborts the transaction of an intent that a command has met, if the transaction's time limit has
+// passed. The recovery runs in the background, because the command may give up before it is done. The Coordinator runs
+// at most one recovery of a transaction at a time.
 func (c *Coordinator) Recover(
 	ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError,
 ) {

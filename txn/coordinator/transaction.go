@@ -23,26 +23,26 @@ import (
 type transaction struct {
 	settler
 	req     *vipkvpb.CommitRequest
-	appends []*vipkvpb.AppendRequest // those of req, with its id
+	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
 	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams. The first
 	// is the primary key.
 	locks  [][]byte
 	others [][]byte // all locks but the first, in routing form
-	// conditions has the indexes of the conditions on each key that the transaction changes; elsewhere has those of
-	// the others.
+	// conditions and elsewhere hold indexes into req.Conditions. conditions maps each changed key to the conditions
+	// that its prewrite checks. elsewhere lists the remaining conditions, which are checked at the commit timestamp.
 	conditions map[string][]int
 	elsewhere  []int
-	oneRound   bool
+	oneRound   bool // the transaction is committed as soon as all its intents are written
 	late       bool // see newTransaction
 	answers    answers
 }
 
-// answers is what the ranges have said to the prewrites.
+// answers collects the responses of the ranges to the prewrites.
 type answers struct {
 	sync.Mutex
 	written      proto.Timestamp // newest timestamp of the intents
 	duplicate    uint64          // commit timestamp of an earlier attempt of the request, or 0
-	known        bool            // there are no mutations, and the first stream has its records
+	known        bool            // duplicate without mutations: the first stream has the records
 	noRecord     bool            // the range of the primary key knows no earlier attempt
 	refusal      error           // the request cannot succeed now or later
 	refusedFirst bool            // refusal is from the range of the primary key
@@ -65,8 +65,9 @@ func (c *Coordinator) conflict() *againError {
 	return &againError{rpcerr.Throttled(reason, c.cfg.BackoffMax)}
 }
 
-// newTransaction returns an attempt. late has all conditions, and the expiry of numbers, checked at the commit
-// timestamp, not at the prewrites.
+// newTransaction returns an attempt. If late is true, all conditions are checked at the commit timestamp instead of in
+// the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit sets late after an attempt
+// has failed because such a value might expire before the commit.
 func newTransaction(
 	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, start proto.Timestamp,
 	late bool,
@@ -109,8 +110,8 @@ func (t *transaction) add(key []byte) {
 	}
 }
 
-// commit makes the attempt. inOrder makes it wait for other transactions. It fails with an againError if another
-// attempt may succeed.
+// commit makes the attempt. If inOrder is true, it prewrites range by range in key order and waits for the intents of
+// other transactions. It fails with an againError if another attempt may succeed.
 func (t *transaction) commit(
 	ctx context.Context, inOrder bool,
 ) (*vipkvpb.CommitResponse, error) {
@@ -171,8 +172,9 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	return nil, err
 }
 
-// committedBefore returns the response of a request that this attempt did not see succeed. It asks the streams for the
-// numbers of the records. version is the commit timestamp, or 0 if only the first stream is known to have its records.
+// committedBefore returns the response of a request that turns out to be committed already, by an earlier attempt or
+// despite an error in this one. It asks the streams for the numbers of the records. version is the commit timestamp, or
+// 0 if only the first stream is known to have its records.
 func (t *transaction) committedBefore(
 	ctx context.Context, version uint64, duplicate bool,
 ) (*vipkvpb.CommitResponse, error) {
@@ -227,8 +229,9 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	return a.written, err
 }
 
-// prewritePart writes the intents of the locks with some indexes, which were in one range when it was called. It
-// adds the range's answer to t.answers. It returns an error if the other ranges need not be asked any more.
+// prewritePart writes the intents for the keys of t.locks whose indexes are in part. The keys are expected to lie in
+// one range. It adds the range's answer to t.answers. It returns an error if the other ranges need not be asked any
+// more.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary,
 		UntilMs: t.start.Physical() + lockMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
@@ -283,9 +286,10 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 
 var errStop = errors.New("the transaction cannot be committed")
 
-// refuse notes that a range refuses the request. The refusal of the primary key's range counts more than all others:
-// while that range refuses the request, an earlier attempt may still be committed and change the other keys, so that
-// their conditions fail for good. Of the others, the first failed condition counts.
+// refuse notes that a range refuses the request. The refusal of the primary key's range takes precedence. While that
+// range refuses the request, an earlier attempt may still commit and change the other keys, so a failed condition on
+// those keys does not prove that the request had no effect. Among failed conditions of other ranges, the lowest index
+// wins.
 func (a *answers) refuse(err error, primary bool) {
 	var was, now *rpcerr.ConditionFailedError
 	first := errors.As(a.refusal, &was) && errors.As(err, &now) && now.Index < was.Index
@@ -294,7 +298,7 @@ func (a *answers) refuse(err error, primary bool) {
 	}
 }
 
-// pick returns the conditions with some indexes.
+// pick returns the request's conditions at the given indexes.
 func (t *transaction) pick(indexes []int) (out []*vipkvpb.Condition) {
 	for _, i := range indexes {
 		out = append(out, t.req.Conditions[i])
@@ -312,7 +316,7 @@ func renumber(err error, conditions []int) error {
 	return err
 }
 
-// check checks the conditions on spans, and on keys that the transaction does not change, at a timestamp. noWait
+// check checks the request's unchanged spans and the conditions in t.elsewhere at a timestamp. noWait
 // makes it fail with an againError when it meets the intent of another transaction: the two could wait for each
 // other.
 func (t *transaction) check(ctx context.Context, at proto.Timestamp, noWait bool) error {
