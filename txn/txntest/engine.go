@@ -38,7 +38,7 @@ type Engine struct {
 	mu struct {
 		sync.Mutex
 		ranges map[ids.RangeID]*ledRange
-		next   ids.RangeID
+		next   ids.RangeID // id of the range that the next Split creates
 	}
 }
 
@@ -47,7 +47,7 @@ type ledRange struct {
 	term  uint64
 	bytes int64
 	past  *internalpb.Past // replaced, never changed
-	away  bool
+	away  bool             // the store does not lead the range; see SetAway
 }
 
 // save adds the range's state to a batch.
