@@ -18,13 +18,13 @@ import (
 const (
 	// advisoryHold is the time after which an owner loses its lock.
 	advisoryHold = time.Second
-	// advisoryWait bounds the wait of one call. It is shorter than an attempt of a router or a client, which would take a
-	// longer wait for a failure of this node.
+	// advisoryWait bounds the wait of one call. It is shorter than the timeout of one attempt in a router or a client,
+	// which would mistake a longer wait for a failure of this node.
 	advisoryWait = 250 * time.Millisecond
 )
 
 // advisory has the locks of KV.Lock. They only order the attempts of transactions: no promise about data depends on
-// them (ADR 0032). There is no goroutine: each call ends the locks whose time is over.
+// them (ADR 0032). There is no goroutine: each call releases the locks that have expired.
 type advisory struct {
 	wait       wait.Scheduler
 	waitersMax int // for one key; further calls get a ThrottledError
@@ -34,17 +34,18 @@ type advisory struct {
 	byAge list.List // of *advisoryLock, in the order in which their owners got them
 }
 
-// advisoryKey is the hash of a replicated key. A lock outlives the call that pays for it, so it must be small.
+// advisoryKey is the hash of a replicated key. A lock stays in memory after its call has returned, so it stores the
+// small hash instead of the key.
 type advisoryKey [sha256.Size]byte
 
 // advisoryLock exists while it has an owner.
 type advisoryLock struct {
 	key     advisoryKey
-	owner   string
-	expired func() error       // returns an error when the owner's time is over
+	owner   string             // the id in LockRequest.Owner, a UUIDv7
+	expired func() error       // returns an error once advisoryHold has passed
 	stop    context.CancelFunc // frees the timer of expired
 	place   *list.Element      // in advisory.byAge
-	waiters []*advisoryWaiter  // sorted by owner, and so by the time in its id
+	waiters []*advisoryWaiter  // oldest owner first: an id begins with its time
 }
 
 type advisoryWaiter struct {
@@ -67,7 +68,7 @@ func (c *command) lock(ctx context.Context) (*mvcc.Response, error) {
 	if w != nil {
 		short, cancel := a.wait.WithTimeout(ctx, advisoryWait)
 		defer cancel()
-		_ = a.wait.Await(short, w.granted) // leave has the result
+		_ = a.wait.Await(short, w.granted) // leave reports whether the lock was granted
 	}
 	return &mvcc.Response{Message: &vipkvpb.LockResponse{Held: w == nil || a.leave(key, w)}}, nil
 }

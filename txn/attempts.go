@@ -41,9 +41,9 @@ func (l *lane) addCaller(w *write) *write {
 	return w
 }
 
-// leave removes a caller that no longer waits for the outcome. A write without callers keeps its place for a retry, as
-// long as such writes have at most groupBytesMax in the lane. Otherwise leave drops the write, if no group has taken it
-// yet: dropped is true and the write is not carried out.
+// leave removes a caller that no longer waits for the outcome. A write without callers keeps its place for a retry, if
+// it has a request id and the lane's writes without callers total at most groupBytesMax (a single one may be larger).
+// Otherwise leave drops the write, if no group has taken it yet: dropped is true and the write is not carried out.
 func (l *lane) leave(w *write) (dropped bool) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()
@@ -61,7 +61,7 @@ func (l *lane) leave(w *write) (dropped bool) {
 
 // answer reports the outcomes of writes to their callers. err is the error of their whole group. It replaces every
 // response that rests on the state that the group read or wrote. Later attempts run as new writes and find the versions
-// that these wrote.
+// that the answered writes stored.
 func (l *lane) answer(err error, writes ...*write) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()

@@ -10,8 +10,9 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Collect carries out the next step of a walk over a range that this store leads. done is true after the last step.
-// After an error the caller must start a new walk, which finds the rest. A range may have only one walk at a time.
+// Collect carries out the next step of a garbage collection walk over a range that this store leads. done is true after
+// the last step. After an error the caller must start a new walk, which finds the remaining garbage. A range may have
+// only one walk at a time.
 func (e *Executor) Collect(
 	ctx context.Context, id proto.RangeID, w *mvcc.Walk,
 ) (done bool, err error) {

@@ -6,43 +6,47 @@
 //
 // The life of a write (Executor.Execute, command.write):
 //
-//  1. Engine.Begin: this store leads, and the caller's epoch is the range's; the tenant's sealer.
-//  2. lane.enter: the write latches the spans of its command, in order of arrival. Each tenant has its own lane on each
-//     range. When the write has all its latches, it is ready. If a caller times out and sends the same request again,
-//     the retry waits for the write in flight (attempts).
+//  1. command.execute checks that this store leads the range (Engine.Begin) and that the caller knows the range's
+//     current epoch. It fetches the tenant's sealer, which encrypts values.
+//  2. lane.enter: the write latches the spans of its command, in order of arrival. A lane is the queue of one tenant's
+//     writes on one range. When the write has all its latches, it is ready. If a caller times out and sends the same
+//     request again, the retry waits for the write in flight (attempts).
 //  3. lane.take makes a group of the ready writes, and of those that wait only for writes of the group.
-//  4. group.evaluate: Begin again, since the writes may have waited; one call to the oracle for all timestamps; a
-//     turn of the tenant; Engine.NewView; Begin again, in the same term, so that the view shows the span of this
-//     epoch. Then mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a chain:
-//     each write sees the effects of the earlier ones.
-//  5. One Engine.Propose for the group, with the epoch and the term of the evaluation. When it returns, the group
-//     releases its latches and each caller gets its response. If there is nothing to write (duplicate requests, failed
-//     conditions), Engine.Confirm takes the place of Propose. A caller that leaves before the end gets an
-//     AmbiguousError, unless its write is dropped (lane.leave).
+//  4. group.evaluate calls Begin again, since the writes may have waited, and takes all timestamps in one call to the
+//     oracle. It waits for a turn (one of the tenant's Config.EvaluationsMax slots) and takes a view, a snapshot of the
+//     applied state. One more Begin, in the same term, ensures that the view shows the span of this epoch. Then it
+//     calls mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a chain: each write
+//     sees the effects of the earlier ones.
+//  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When it
+//     returns, the group releases its latches and each caller gets its response. If there is nothing to write
+//     (duplicate requests, failed conditions), Engine.Confirm takes the place of Propose. A caller that leaves before
+//     the end gets an AmbiguousError, unless its write is dropped (lane.leave).
 //
 // While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. So groups grow with the
 // load, and a single write does not wait for others. A write that cannot share a log entry (write.alone) is a
 // group by itself.
 //
-// A read of the newest state (Get, Head, Read; command.readLatest): Begin, Confirm, view, Begin, Evaluate. For a Get of
-// a key that was read before, the version in memory (newest) takes the place of the view. If the read meets a value
-// with an expiry, it takes a timestamp and starts again. A read at a timestamp (Scan, BatchGet, Get at a
-// version; command.readAt): Begin, timestamp, Latches.Wait for the writers that hold latches in the span, Confirm,
-// view, Begin, Evaluate.
+// A read of the newest state (Get, Head, Read; command.readLatest) calls Begin and Confirm, takes a view, calls Begin
+// again, and is evaluated. For a Get of a key that was read before, the version in memory (newest) takes the place of
+// the view. If the read meets a value with an expiry, it takes a timestamp and starts again. A read at a timestamp
+// (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. Before Confirm, it chooses its timestamp and
+// waits for the writers that hold latches in its spans (Latches.Wait).
 //
-// A command may meet the intent of a transaction over several ranges that may have been committed (mvcc.LockedError).
-// It then gives up its latches, waits until the intent is gone, and starts again (locks.go). If the transaction's
-// coordinator seems to have failed, Config.Recover has the transaction ended.
+// A transaction over several ranges first writes intents: provisional versions that lock their keys. If a command meets
+// an intent whose transaction may have committed (mvcc.LockedError), the command releases its latches, waits until the
+// intent is gone, and starts again (locks.go). If the transaction's coordinator seems to have failed, Config.Recover
+// commits or aborts the transaction.
 //
 // The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
 // them.
 //
-// Garbage collection is a command without latches (Executor.Collect): Begin, view, mvcc.Walk.Step, Engine.Propose.
+// Garbage collection is a command without latches (Executor.Collect). It calls Begin, runs mvcc.Walk.Step on a view,
+// and proposes the deletions.
 //
 // Invariants:
 //
-//	I1. If one command writes a key of another, the two do not overlap between step 3 and the outcome in step 5. If
-//	    both are in one group, they take place one after the other.
+//	I1. If one command writes a key that another one uses, the two do not overlap between step 3 and the outcome in
+//	    step 5. If both are in one group, they take place one after the other.
 //	I2. A write's timestamp is taken under the latches of its group. So it is greater than that of every version of
 //	    its keys, and greater than every timestamp at which a command has read or reads them.
 //	I3. A read at a timestamp sees all writes at or below it. Writers that already had such a timestamp held latches,
@@ -52,7 +56,8 @@
 //	    call. A response that rests on a write of the same group waits for the group's log entry.
 //	I5. Latches are held until the proposal's outcome is known or settled (see Engine.Propose), even if the caller
 //	    leaves.
-//	I6. A guard waits only for guards that came before it. So there is no deadlock and no starvation.
+//	I6. A guard (a command's place in the queue for latches) waits only for guards that came before it. So there is no
+//	    deadlock and no starvation.
 //	I7. A read at a timestamp, and a write with a request id, are checked against the safe point that Engine.Begin
 //	    returns after their view was taken: replication raises that safe point before it removes versions.
 //	I8. A write takes effect only in the range's term in which it has entered its lane. In a later term, another

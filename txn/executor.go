@@ -39,7 +39,8 @@ type Engine interface {
 	Begin(ctx context.Context, id proto.RangeID) (Evaluation, error)
 	// NewView returns a view of the applied state.
 	NewView() storage.View
-	// StateIn returns the range's state in a view. Its Past belongs to the versions that the view shows.
+	// StateIn returns the range's state in a view. The state's Past (safe point and progress of garbage collection) is
+	// consistent with the versions in that view.
 	StateIn(view storage.Reader, id proto.RangeID) (*internalpb.RangeState, error)
 	// Confirm returns nil when this store is known to have led the range in this term at some moment after the call
 	// began, and has applied all writes that were answered before the call.
@@ -64,8 +65,8 @@ type Config struct {
 	Oracle Oracle
 	// SealerFor returns the sealer with the tenant's keys. The executor returns its errors unchanged.
 	SealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
-	// Recover has the transaction ended whose intent a command has met, if its coordinator has had its time. It does not
-	// wait for that.
+	// Recover starts to commit or abort the transaction whose intent a command has met, if the transaction's time limit
+	// has passed. It returns without waiting for the outcome.
 	Recover func(ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError)
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
@@ -117,7 +118,7 @@ type turnUser struct {
 // Executor carries out commands on the ranges that this store leads.
 type Executor struct {
 	cfg      Config
-	requests reqid.Window // the accepted request ids, by cfg.History
+	requests reqid.Window // accepted ages of request ids; derived from cfg.History
 
 	seen     atomic.Uint64  // the greatest timestamp that this executor got from the oracle
 	runners  sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
@@ -191,7 +192,8 @@ func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Res
 	}
 }
 
-// execute carries out the command, unless it meets the intent of a transaction. Then it has had no effect.
+// execute makes one attempt at the command. If the attempt meets an intent, it has no effect and fails with a
+// *mvcc.LockedError.
 func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 	if c.Newest != nil {
 		c.began = c.e.newest.now(c.Newest) // before begin: see newest
@@ -241,7 +243,8 @@ func (c *command) timestamps(ctx context.Context, count int) (first proto.Timest
 	}
 }
 
-// idleLanes is how many lanes are kept for their next commands, besides one for each lane in use.
+// idleLanes delays the removal of idle lanes. They are removed when the number of lanes reaches idleLanes plus twice
+// the number that remained after the previous removal.
 const idleLanes = 64
 
 // lane returns a tenant's lane on a range. The caller must call releaseLane afterwards.
@@ -272,21 +275,23 @@ type command struct {
 	*mvcc.Command
 	e      *Executor
 	sealer mvcc.Sealer
-	at     Evaluation
-	// began is the moment at which a Get of the newest version began, known that version if it was cached.
+	at     Evaluation // the range's state at the latest begin
+	// began and known are set only for a Get of the newest version. began holds the cache's change counters from the
+	// start of the Get. known is the cached version; its At is 0 after a cache miss.
 	began moment
 	known mvcc.Version
 	// moment is the timestamp of a read at a timestamp. It stays when the read starts again after it met an intent:
 	// otherwise it could meet new ones for ever.
 	moment proto.Timestamp
-	looks  int // how often the command has looked for a failed coordinator: see await
+	looks  int // number of waits for an intent that timed out, for the backoff in await
 	// firstWait is the timestamp at which a read of streams first met an intent (mvcc.Env.Began). Without it, a read of
 	// many busy streams could meet new intents for ever.
 	firstWait proto.Timestamp
 }
 
-// begin checks that this store leads the range, in the given term unless that is 0, and renews c.at. A command begins
-// again in the same term after it has taken a view or a cached version: then the span there belongs to c.at.
+// begin checks that this store leads the range, in the given term unless that is 0, and renews c.at. A command calls
+// begin again, with the same term, after it has taken a view or a cached version. This ensures that the data it reads
+// is valid for the span in c.at.
 func (c *command) begin(ctx context.Context, term uint64) error {
 	at, err := c.e.cfg.Engine.Begin(ctx, c.Range)
 	if err != nil {
@@ -368,8 +373,8 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 	return f(view)
 }
 
-// evaluate evaluates the command on r, which shows the range at c.at. A write borrows the windows of its streams or
-// its key meanwhile. After a panic they are dropped.
+// evaluate evaluates the command on r, which shows the range at c.at. A write takes the windows of its streams or its
+// key out of the cache, and puts them back afterwards. If the evaluation panics, the windows are dropped.
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,

@@ -60,7 +60,7 @@ type lane struct {
 
 	// Guarded by Latches.mu.
 	ready  []*write // writes with all their latches, in the order in which they got them
-	groups int      // groups in flight, without the writes that are alone
+	groups int      // groups in flight, not counting those with group.alone
 	bytes  int      // price of these groups
 
 	// evaluating is true from take until the group is evaluated. Meanwhile ready writes gather for the next group.
@@ -90,7 +90,7 @@ type group struct {
 	guards []*Guard // guards of the writes, and of abandoned writes between them
 	alone  bool     // it is one write that must be alone; other groups do not wait for it
 	chain  bool     // some of the writes touch the same keys
-	users  int      // users of the lane that end with the group
+	users  int      // subtracted from lane.users when the group ends
 	bytes  int      // price of the writes
 }
 
@@ -135,7 +135,7 @@ func (l *lane) take() *group {
 	return g
 }
 
-// checkLatches asserts that no write outside the group holds a latch on a single key of the group (I1).
+// checkLatches asserts that no write outside the group holds a latch on any of the group's one-key spans (I1).
 func (g *group) checkLatches() {
 	for _, guard := range g.guards {
 		for _, p := range guard.points {

@@ -26,7 +26,7 @@ type Latches struct {
 	mu struct { // never held while waiting
 		sync.Mutex
 		points  *btree.BTreeG[*point] // spans of one key, by key
-		spans   []*Guard              // guards with longer spans, in order of arrival
+		spans   []*Guard              // guards with multi-key spans, in order of arrival
 		holders []*Guard              // writing guards that hold their latches, in any order
 		waiters int                   // guards without their latches, and callers of Wait
 		waiting int                   // spans of the guards without their latches
@@ -48,7 +48,7 @@ type Guard struct {
 	spans  []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
 	writes int         // number of written spans
 	points []*point    // one for each span of one key; nil for a longer span
-	long   bool        // has longer spans
+	long   bool        // some of its spans cover more than one key
 	// turn is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a group or
 	// was abandoned.
 	turn     func()
@@ -101,7 +101,8 @@ func (l *Latches) Enter(g *Guard) error {
 	return nil
 }
 
-// fullLocked returns true if a guard with this many spans may not wait. A guard that waits alone may have any number.
+// fullLocked returns true if a guard with this many spans may not wait. If no other guard waits, the number of spans is
+// not limited.
 func (l *Latches) fullLocked(spans int) bool {
 	return l.mu.waiters >= l.waitersMax ||
 		l.mu.waiting > 0 && l.mu.waiting+spans > l.waitersMax*waiterSpans

@@ -10,8 +10,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// lockPatience is how long a command waits for the end of a transaction before it looks whether the transaction's
-// coordinator has failed. The time doubles with each look, up to lockPatienceMax: thousands of commands may wait.
+// lockPatience is how long a command waits for the end of a transaction before it checks whether the transaction's
+// coordinator has failed. The time doubles with each check, up to lockPatienceMax: thousands of commands may wait.
 const (
 	lockPatience    = 50 * time.Millisecond
 	lockPatienceMax = 400 * time.Millisecond
@@ -30,6 +30,7 @@ type lock struct {
 	users int           // number of waiting commands
 }
 
+// enter registers a command that waits for the intent on key. The caller must call leave afterwards.
 func (l *locks) enter(key []byte) *lock {
 	l.Lock()
 	defer l.Unlock()
@@ -66,10 +67,10 @@ func (l *locks) settled(c *mvcc.Command) {
 	}
 }
 
-// await waits until the intent that a command has met is gone, but at most for its patience. Then it has the
-// transaction ended if its coordinator has failed. In either case the caller tries the command again. l is the result
-// of the previous call for this command. When the command meets an intent for the first time, await does not wait:
-// the intent may have been removed before this command could be woken.
+// await waits until the intent that a command has met is gone, or until a timeout (see lockPatience). After a timeout
+// it calls Config.Recover. In either case the caller retries the command. l is the lock that the previous call returned
+// for this command, or nil. When the command meets an intent for the first time, await only registers the command and
+// returns: the intent may have been removed before the registration, and then no wakeup would come.
 func (c *command) await(ctx context.Context, l *lock, met *mvcc.LockedError) (*lock, error) {
 	all := &c.e.locks
 	if l == nil || !bytes.Equal(l.key, met.Key) {

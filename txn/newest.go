@@ -13,8 +13,8 @@ import (
 
 const (
 	newestShards = 16
-	// newestCounters is the number of counters of changes. Keys with the same counter only keep each other out of the
-	// cache for a moment.
+	// newestCounters is the length of newest.changes. Keys may share a counter: the only cost is that one key cannot be
+	// added to the cache while the other is being changed.
 	newestCounters = 1 << 14
 	// newestOverhead is the memory of an entry besides its key and its version.
 	newestOverhead = 128
@@ -23,11 +23,11 @@ const (
 // newest is a cache of the newest versions of plain keys, as they are stored: their values are sealed (I9).
 //
 // A Get uses an entry only in the term in which it was read. In that term, all changes of the key go through change,
-// which removes the entry before the proposal. A Get that began before the outcome of a change was known keeps nothing,
-// because its view may be older than the change.
+// which removes the entry before the proposal. A Get that began before the outcome of a change was known does not cache
+// its result, because its view may be older than the change.
 type newest struct {
-	// changes counts the changes of keys, by the hash of the key: finished ones in the upper half of each counter, and
-	// those in progress in the lower half. A counter never has a value twice.
+	// changes has the change counters, indexed by the hash of the key. The lower 32 bits of a counter are the number of
+	// changes in progress. The upper 32 bits grow whenever a change begins or ends, so values do not repeat.
 	changes [newestCounters]atomic.Uint64
 	// spans is such a counter for the deletions of spans, which concern all keys.
 	spans        atomic.Uint64
@@ -45,17 +45,18 @@ type newestShard struct {
 
 type newestEntry struct {
 	version mvcc.Version
-	id      proto.RangeID
-	term    uint64
-	spans   uint64 // newest.spans when the version was read
+	id      proto.RangeID // the range from which the version was read
+	term    uint64        // the range's term at that time
+	spans   uint64        // newest.spans when the version was read
 }
 
-// moment says which changes of a key had ended, and whether any was in progress.
+// moment is a snapshot of a key's counter in newest.changes and of newest.spans. If two snapshots are equal, no change
+// of the key began or ended between them.
 type moment struct{ key, spans uint64 }
 
 const (
-	changeBegins = 1<<32 + 1
-	changeEnds   = 1<<32 - 1
+	changeBegins = 1<<32 + 1 // adds 1 to both halves of a counter
+	changeEnds   = 1<<32 - 1 // adds 1 to the upper half, subtracts 1 from the lower
 )
 
 func newNewest(bytesMax int64) *newest {
@@ -78,8 +79,8 @@ func (n *newest) now(key []byte) moment {
 	return moment{changes.Load(), n.spans.Load()}
 }
 
-// find returns the newest version of the key that a Get reads, if it was read in this term of the range, and otherwise
-// one without At.
+// find returns the cached version of the key that a Get reads. If no version was cached in the range's current term, it
+// returns the zero Version.
 func (n *newest) find(c *command) mvcc.Version {
 	if c.Newest == nil {
 		return mvcc.Version{}
@@ -97,7 +98,7 @@ func (n *newest) find(c *command) mvcc.Version {
 }
 
 // keep adds the version that a Get has read, unless the key may have changed since the Get began. If the cache is full,
-// it evicts any other versions.
+// it evicts arbitrary entries until the version fits.
 func (n *newest) keep(c *command, v mvcc.Version) {
 	s, _ := n.place(c.Newest)
 	size := len(c.Newest) + len(v.Stored) + newestOverhead
@@ -140,7 +141,7 @@ func (n *newest) change(batch []byte) (ended func()) {
 		key, _, _ := keys.ParseData(op.Key)
 		_, space, _, _ := keys.ParseReplicated(key)
 		switch {
-		case space == keys.SpaceStreams: // also the end of a deleted span lies there
+		case space == keys.SpaceStreams: // not cached; a span deleted here covers no plain keys
 		case op.Kind == storage.OpDeleteRange:
 			begin(&n.spans)
 		default:

@@ -99,7 +99,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if len(g.writes) == 0 {
 		return nil, nil
 	}
-	c := g.writes[0].c // its state of the range (at) is used for the whole group
+	c := g.writes[0].c // c.at is used for the whole group
 	ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, evaluationMax)
 	defer cancel()
 	err := c.begin(ctx, c.Term)
