@@ -17,8 +17,8 @@ func (c *Client) Admin() *Admin { return &Admin{c} }
 
 // CreateTenant makes a tenant and returns its first credential, which cannot be shown again. name has 1 to 63 of the
 // characters a-z 0-9 . _ - and begins with a letter or digit. The call fails with the status code AlreadyExists if
-// the name is taken, and with *rpcerr.AmbiguousError if the tenant may have been made. Then CreateCredential makes a
-// new credential.
+// the name is taken, and with *rpcerr.AmbiguousError if the tenant may have been made. If the tenant exists after that
+// error, get a credential for it with CreateCredential.
 func (a *Admin) CreateTenant(ctx context.Context, name string) (tenant *vipkvpb.Tenant, credential string, err error) {
 	var res *vipkvpb.CreateTenantResponse
 	req := &vipkvpb.CreateTenantRequest{Name: name}
@@ -115,8 +115,8 @@ func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	return res.GetKey(), err
 }
 
-// CreateJoinToken makes a token with which nodes can join the cluster until it expires (valid 0: after an hour). If
-// node is not 0, the token is only for this member, which has lost its key.
+// CreateJoinToken makes a token with which nodes can join the cluster for the duration valid, or for an hour if valid
+// is 0. If node is not 0, only the member with that id can use the token, to join again after losing its key.
 func (a *Admin) CreateJoinToken(
 	ctx context.Context, node uint64, valid time.Duration,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
@@ -159,7 +159,8 @@ func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string
 }
 
 // DrainNode moves all leaders away from a node and places nothing on it until UndrainNode. ListNodes shows the
-// progress. downFor is how long the node may be silent before its replicas are replaced; 0: as long as other nodes.
+// progress. downFor is how long the node may be silent before its replicas are replaced. If downFor is 0, the same
+// limit applies as for other nodes.
 func (a *Admin) DrainNode(ctx context.Context, node uint64, downFor time.Duration) error {
 	return a.drain(ctx, &vipkvpb.DrainNodeRequest{NodeId: node, DownForMs: wholeMs(downFor)})
 }

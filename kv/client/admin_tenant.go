@@ -80,8 +80,8 @@ func (a *Admin) ResumeTenant(ctx context.Context, name string) (*vipkvpb.Tenant,
 	return res, err
 }
 
-// DeleteTenant destroys a tenant's keys, and with them its data, for good. The tenant's calls are refused as after
-// SuspendTenant. The stored bytes are deleted in the background. GetTenant shows the progress, and fails with the
+// DeleteTenant destroys a tenant's encryption keys, and with them its data, for good. The tenant's calls are refused as
+// after SuspendTenant. The stored bytes are deleted in the background. GetTenant shows the progress, and fails with the
 // status code NotFound when the deletion is complete. Calling DeleteTenant again before that is harmless.
 func (a *Admin) DeleteTenant(ctx context.Context, name string) (*vipkvpb.Tenant, error) {
 	var res *vipkvpb.Tenant

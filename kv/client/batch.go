@@ -18,7 +18,7 @@ type BatchAppendOptions struct {
 	RequestID RequestID // zero: a new one
 }
 
-// AppendOutcome is the result of one append of a BatchAppend: the results of Client.Append.
+// AppendOutcome is the result of one append of a BatchAppend: what Client.Append would return for it.
 type AppendOutcome struct {
 	Appended
 	Err error
@@ -28,7 +28,7 @@ type AppendOutcome struct {
 // or fails by itself; Commit appends to all streams or none. Only the appends that still may succeed are retried.
 //
 // There is always one outcome for each append, in their order. The error is nil if all have succeeded. Otherwise it
-// wraps the error of one append: of one with an unknown outcome, if there is any.
+// wraps the error of one failed append, preferring an append whose outcome is unknown.
 func (c *Client) BatchAppend(
 	ctx context.Context, appends []Append, o BatchAppendOptions,
 ) ([]AppendOutcome, error) {
@@ -67,6 +67,7 @@ type batch struct {
 	open []*batchItem // the appends for the next attempt
 }
 
+// batchItem is the state of one append. An append is open until it has a final outcome.
 type batchItem struct {
 	*AppendOutcome
 	request *vipkvpb.AppendRequest
@@ -108,7 +109,7 @@ func (b *batch) attempt(ctx context.Context, conn connection, opts ...grpc.CallO
 	return err
 }
 
-// answer takes the outcome of an attempt, and reports whether it is final.
+// answer records the outcome of an attempt, and reports whether it is final.
 func (i *batchItem) answer(o *vipkvpb.AppendOutcome) (final bool) {
 	if o.Appended != nil {
 		*i.AppendOutcome = AppendOutcome{Appended: appended(o.Appended)}
@@ -131,7 +132,8 @@ func (i *batchItem) fail(err error) {
 	}
 }
 
-// urgency orders the errors of appends. It is 0 if another attempt cannot help.
+// urgency ranks the error of an append. The error with the highest rank decides how Client.do retries the batch. The
+// rank is 0 if a retry cannot help.
 func urgency(err error) int {
 	var outside *rpcerr.RequestOutsideWindowError
 	var full *rpcerr.TailFullError
@@ -139,7 +141,7 @@ func urgency(err error) int {
 	case isAmbiguous(err):
 		return 4 // from now on, Client.do must not replace the request id (I1)
 	case errors.As(err, &full):
-		return 1 // its pause is long
+		return 1 // lowest: its long pause must not delay the other appends
 	case rpcerr.RetryOf(err) != rpcerr.Final:
 		return 3
 	case errors.As(err, &outside) && !outside.ClientId:

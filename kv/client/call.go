@@ -20,16 +20,16 @@ import (
 const (
 	backoffMin   = 10 * time.Millisecond
 	backoffMax   = 500 * time.Millisecond
-	reroutesMax  = 3 // in a row without a pause
-	brokenMax    = 3 // errors without a defined meaning
-	locateRanges = 100
+	reroutesMax  = 3   // consecutive retries at a better endpoint that need no pause
+	brokenMax    = 3   // a call gives up after this many errors with verdict.broken
+	locateRanges = 100 // the number of routes that one Locate asks for
 )
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
-	name   string // for errors
-	key    []byte // routing key; nil: any node
-	writes bool
+	name   string     // for errors
+	key    []byte     // routing key; nil: any node
+	writes bool       // an unanswered attempt may have changed something (I2)
 	once   bool       // must not be retried once it may have been executed
 	sent   identified // the message of a write with a request id; the client fills in an empty id
 	invoke invoke
@@ -42,6 +42,7 @@ type identified interface {
 
 type connection = grpc.ClientConnInterface
 
+// invoke sends the request of a call once on conn, and stores the answer for the caller.
 type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) error
 
 // progress is the state of one operation across its attempts.
@@ -51,10 +52,10 @@ type progress struct {
 	unknown  bool           // an attempt may have been executed (I2)
 	ownID    bool           // the client made the request id, not the caller
 	last     error          // error of the newest attempt
-	failures int            // in a row that were followed by a pause
-	reroutes int            // in a row without a pause
-	broken   int            // errors without a defined meaning
-	timeouts int            // lengthen the time of the next attempt
+	failures int            // pauses so far; each one doubles the backoff
+	reroutes int            // immediate retries since the last pause
+	broken   int            // errors with verdict.broken so far
+	timeouts int            // grows with each timeout; attemptTime derives its limit from it
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the time is over.
@@ -154,8 +155,8 @@ func (c *Client) preferred(ctx context.Context, op call, p *progress) []string {
 	return append([]string{r.leader}, r.replicas...)
 }
 
-// locate asks a node for the routes from key on, unless another call is asking or a request has just failed. Calls
-// succeed without it too, since any node accepts any call (I4).
+// locate asks a node for the routes from key on, unless another call is asking or a Locate has just failed. Calls also
+// succeed without routes, since any node accepts any call (I4).
 func (c *Client) locate(ctx context.Context, key []byte) {
 	if !c.routes.startLocate(c.opts.World.Now()) {
 		return
@@ -232,7 +233,7 @@ func (c *Client) judge(ctx context.Context, op call, addr string, err error, p *
 		}
 	}
 	if v.wait > 0 {
-		p.tried[addr]-- // the right one, but busy
+		p.tried[addr]-- // the right node, but busy
 	}
 	return v
 }
@@ -255,13 +256,13 @@ func (c *Client) pause(ctx context.Context, v verdict, p *progress) bool {
 	return c.opts.World.Wait.Sleep(ctx, d) == nil
 }
 
-// finish returns the error for the caller (I2).
+// finish returns the error for the caller (I2). settles is true if the last error proves that no attempt took effect.
 func (c *Client) finish(ctx context.Context, op call, p *progress, settles bool) error {
 	err := p.last
 	if e := ctx.Err(); e != nil && !errors.Is(err, e) && !settles {
 		switch status.Code(err) {
 		case codes.DeadlineExceeded, codes.Canceled:
-			err = e // the same error, as the context's
+			err = e // the status only repeats the context's error
 		default:
 			err = fmt.Errorf("%w: %w", e, err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// verdict is the consequence of an attempt's error.
+// verdict says what the error of an attempt means, and whether and how to retry.
 type verdict struct {
 	again     bool          // retry
 	reroute   bool          // retry at once if there is a better endpoint
@@ -21,8 +21,8 @@ type verdict struct {
 	unknown   bool          // the write may have been executed
 	settles   bool          // no earlier attempt took effect either: see rpcerr.Settles
 	silent    bool          // the endpoint did not answer
-	timeout   bool          // the attempt's time was over
-	broken    bool          // an error without a defined meaning
+	timeout   bool          // the attempt timed out
+	broken    bool          // an internal or unknown error, or an untrusted server
 }
 
 // classify implements the rules for errors in doc.go.

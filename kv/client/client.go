@@ -52,7 +52,7 @@ type World struct {
 	// Clock is the machine's clock, which may be wrong. It measures the time since the last answer with the cluster's
 	// time.
 	Clock func() time.Time
-	// Draw returns a number from [0, n).
+	// Draw returns a random number from [0, n).
 	Draw func(n int64) int64
 }
 
@@ -64,13 +64,15 @@ func realWorld() *World {
 // Client talks to a cluster as one tenant, or as its administrator. Safe for concurrent use.
 type Client struct {
 	// Immutable after Open.
-	opts     Options
-	pool     *pool
-	routes   *routeCache
-	clock    *clusterClock
-	gate     *gate
-	lockGate *gate // for the calls that wait for a lock: they must not keep its owner out of gate
-	shared   bool  // the pool belongs to the Client on which WithCredential was called
+	opts   Options
+	pool   *pool
+	routes *routeCache
+	clock  *clusterClock
+	gate   *gate
+	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
+	// the calls of the transaction that holds the lock.
+	lockGate *gate
+	shared   bool // the pool belongs to the Client on which WithCredential was called
 	// refused, if set, is the error of every call: the credential must not be sent over the pool's connections.
 	refused error
 }

@@ -53,8 +53,8 @@ type writeAnswer interface {
 	GetDuplicate() bool
 }
 
-// written takes the cluster's time from the answer to a write, unless it is a duplicate with the version of an older
-// write.
+// written converts the answer to a write into a Written, and learns the cluster's time from its version. It learns
+// nothing from a duplicate, whose version is that of the original write.
 func (c *clusterClock) written(a writeAnswer) Written {
 	if !a.GetDuplicate() {
 		c.answer(proto.Timestamp(a.GetVersion()).Physical())

@@ -10,7 +10,7 @@ import (
 )
 
 // Versions is for debugging. It returns the lock of a key, and a page of its stored versions that are older than
-// before; 0: the newest ones. It returns no values: GetAt reads them.
+// the timestamp before, or the newest versions if before is 0. It returns no values: GetAt reads them.
 func (c *Client) Versions(
 	ctx context.Context, key []byte, before uint64,
 ) (res *vipkvpb.VersionsResponse, err error) {

@@ -17,14 +17,16 @@ type DeleteRangeOptions struct {
 // Deleted says how far a DeleteRange has got.
 type Deleted struct {
 	Keys uint64 // number of deleted keys; too small if an answer was lost
-	// After an error, a DeleteRange from Next with the option At deletes the rest.
+	// Next is the key at which the deletion continues, and At is its timestamp. To delete the rest after an error, call
+	// DeleteRange again with Next as start and At as DeleteRangeOptions.At.
 	Next []byte
 	At   uint64
 }
 
 // DeleteRange deletes the keys in [start, end); an empty end is the end of all keys. Keys that are written meanwhile
-// stay. It takes steps of up to 10,000 keys, in their order, and Options.Timeout applies to each. Only a step is
-// atomic, so after an error some keys may have been deleted. Tx.DeleteRange deletes all or none.
+// stay. It deletes in key order, in steps of up to 10,000 keys, and Options.Timeout applies to each step. Each step is
+// atomic but the whole call is not, so after an error some keys may have been deleted. Tx.DeleteRange deletes all or
+// none.
 func (c *Client) DeleteRange(
 	ctx context.Context, start, end []byte, o DeleteRangeOptions,
 ) (d Deleted, err error) {
@@ -50,7 +52,7 @@ func (c *Client) DeleteRange(
 	}
 }
 
-// The limits of the keys that a transaction deletes: those of a Commit.
+// Tx.DeleteRange deletes at most this many keys and bytes of keys. These are the limits of a Commit.
 const (
 	txnDeletesMax  = 100_000
 	txnDeleteBytes = 4 << 20

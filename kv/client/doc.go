@@ -14,7 +14,7 @@
 // The life of one call:
 //
 //  1. A method makes the request and the routing key, and calls Client.do.
-//  2. While the cluster is overloaded, the call waits in the gate.
+//  2. While the cluster is overloaded, the call waits in the gate, which limits the attempts in flight.
 //  3. Client.preferred looks the key up in the route cache, or asks KV.Locate on a miss. pool.pick chooses the leader's
 //     endpoint, or another one if the leader is unknown or does not answer.
 //  4. The first attempt at a write makes its request id from the cluster's time.
@@ -31,12 +31,13 @@
 // Errors are those of package rpcerr, wrapped: use errors.As. Not retried: ConditionFailed, StreamConflict, TooLarge,
 // Integrity, RequestReused, InvalidArgument, BelowFloor, BelowSafePoint, DiskFull, TenantState,
 // RequestOutsideWindow for a request id or a client id that the caller gave, and the status codes Unauthenticated,
-// PermissionDenied, NotFound and AlreadyExists. After an unanswered attempt, most of them leave the outcome unknown,
-// and the call returns an AmbiguousError. rpcerr.Settles decides which do not.
+// PermissionDenied, NotFound and AlreadyExists. After an unanswered attempt, most of these errors leave the outcome of
+// a write unknown, and the call returns an AmbiguousError. rpcerr.Settles decides which errors prove that no attempt
+// took effect.
 //
 // Invariants.
 //   - I1. All attempts of one write that may have been executed carry the same request id. The client replaces an id
-//     only if it made the id itself, the cluster refused it for its time, and no attempt may have been executed.
+//     only if it made the id itself, the cluster refused the id's time, and no attempt may have been executed.
 //   - I2. After an attempt that may have been executed, the call returns success, an error that proves that no attempt
 //     took effect, or an AmbiguousError; never a plain failure.
 //   - I3. The credential is sent only over TLS, to a server with a certificate that is valid for the dialled host and

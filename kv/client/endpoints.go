@@ -31,9 +31,9 @@ var errClosed = errors.New("the client is closed")
 // pool holds one connection for each endpoint.
 type pool struct {
 	// Immutable.
-	seeds []string
-	trust *trust // nil: connections are not encrypted
-	plain bool   // connections may go to loopback addresses only
+	seeds []string // Options.Endpoints
+	trust *trust   // nil: connections are not encrypted
+	plain bool     // connections may go to loopback addresses only
 	world *World
 
 	mu struct { // never held across I/O
@@ -46,7 +46,7 @@ type pool struct {
 
 type endpoint struct {
 	conn  grpc.ClientConnInterface
-	used  time.Time
+	used  time.Time // time of the last use, for eviction
 	avoid time.Time // tried last until then
 	heard time.Time // time of the last answer
 	// untrusted, if set, is the reason why the newest TLS handshake did not trust the server.
@@ -175,7 +175,7 @@ func (p *pool) untrusted(addr string) error {
 	return nil
 }
 
-// closeConn closes a connection. Those of a simulation hold nothing.
+// closeConn closes a connection. Simulated connections need no closing.
 func closeConn(conn grpc.ClientConnInterface) error {
 	if c, ok := conn.(*pipe.Conn); ok {
 		return c.Close()
@@ -196,8 +196,9 @@ func (p *pool) evictLocked() {
 	delete(p.mu.endpoints, oldest)
 }
 
-// pick chooses the endpoint of the next attempt: the one tried least often by this call, then one that has not failed
-// recently, then the order of first, then that of the seeds. others reports whether there was a choice.
+// pick chooses the endpoint of the next attempt from first and the seeds. It prefers the endpoints that this call has
+// tried least often, and among them those that have not failed recently. In a tie, the earliest in first wins, and the
+// seeds come last. others reports whether there was a choice.
 func (p *pool) pick(first []string, tried map[string]int) (addr string, others bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -244,8 +245,8 @@ func (p *pool) answered(addr string, ok bool) {
 	}
 }
 
-// busy reports whether addr has answered another call within this time. If so, a call without an answer waits there
-// for its turn.
+// busy reports whether addr has answered another call within the given duration. If so, the node is alive, and a call
+// that timed out there was probably waiting in a queue.
 func (p *pool) busy(addr string, within time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	gateMin   = 64
-	gateStart = 1024
-	gateMax   = 16_384
-	gatePause = 250 * time.Millisecond
+	gateMin   = 64                     // the lowest limit on attempts in flight
+	gateStart = 1024                   // the initial limit
+	gateMax   = 16_384                 // the highest limit
+	gatePause = 250 * time.Millisecond // the shortest time between two halvings of the limit
 )
 
 // errNotSent is the error of a call that waited in the gate until its time was over.
@@ -27,11 +27,11 @@ type gate struct {
 	*wait.Turns[user]
 
 	mu    sync.Mutex
-	limit float64   // the maximum of the turns
+	limit float64   // how many attempts may be in flight
 	cut   time.Time // when the limit was last halved
 }
 
-// user is the only user of a gate's turns.
+// user is the key by which wait.Turns counts. It has a single value, so all attempts share one limit.
 type user struct{}
 
 func newGate(w wait.Scheduler) *gate {

@@ -30,14 +30,14 @@ type Written struct {
 // PutOptions of a Put.
 type PutOptions struct {
 	TTL       time.Duration // 0: for ever; in whole milliseconds
-	IfAbsent  bool
-	IfVersion uint64    // 0: no condition
-	RequestID RequestID // zero: a new one
+	IfAbsent  bool          // write only if the key does not exist
+	IfVersion uint64        // write only if the key has this version; 0: no condition
+	RequestID RequestID     // zero: a new one
 }
 
 // DeleteOptions of a Delete.
 type DeleteOptions struct {
-	IfVersion uint64    // 0: no condition
+	IfVersion uint64    // delete only if the key has this version; 0: no condition
 	RequestID RequestID // zero: a new one
 }
 
@@ -104,8 +104,8 @@ func (c *Client) GetAt(ctx context.Context, key []byte, at uint64) (Item, error)
 	return Item{Key: key, Value: res.Value, Version: res.Version, Expires: fromMillis(res.ExpiresMs)}, nil
 }
 
-// BatchGet returns the items of those keys that exist, in the order of keys. keys has at most 1,000. All are read at
-// one timestamp, which is returned: at, or the current one if at is 0.
+// BatchGet returns the items of those keys that exist, in the order of keys. It accepts at most 1,000 keys. All are
+// read at one timestamp, which is returned: at, or the current one if at is 0.
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]Item, uint64, error) {
 	if len(keys) == 0 {
 		return nil, at, nil
@@ -207,9 +207,10 @@ func (c *Client) number(
 
 // Commit executes t as a whole or not at all.
 //
-// If a stream has the client ids of its append already, nothing is written. The result is a duplicate if an earlier
-// attempt with the same request id was executed, or if t has no mutations and all its streams have their records.
-// Otherwise the error is a *rpcerr.StreamConflictError, whose DuplicateSeq is the number of the first known record.
+// If a stream already contains records with the client ids of t's append, nothing is written. Commit then succeeds with
+// Written.Duplicate set if an earlier attempt with the same request id was executed, or if t has no mutations and the
+// records of all its appends are already stored. Otherwise the error is a *rpcerr.StreamConflictError, whose
+// DuplicateSeq is the sequence number of the first of these stored records.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID)}
 	for _, x := range t.Conditions {
@@ -270,8 +271,8 @@ type ScanOptions struct {
 	End         []byte // exclusive; empty: to the last key
 	Reverse     bool
 	Limit       int    // items in all; 0: no limit
-	PageItems   int    // items a page; 0: 1,000; at most 10,000
-	PageBytes   int    // bytes a page; 0: 4 MiB, which is also the maximum
+	PageItems   int    // items per page; 0: 1,000; at most 10,000
+	PageBytes   int    // bytes per page; 0: 4 MiB, which is also the maximum
 	At          uint64 // timestamp of the read, for all pages; 0: now
 	KeysOnly    bool
 	ResumeToken []byte // from the previous page; it contains the read's timestamp
@@ -377,5 +378,6 @@ func millis(ttl time.Duration) (int64, error) {
 	return ttl.Milliseconds(), nil
 }
 
-// wholeMs rounds a duration up to milliseconds: 0 has a meaning of its own.
+// wholeMs rounds a duration up to milliseconds, so that a short one does not become 0, which has a special meaning in
+// requests.
 func wholeMs(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }

@@ -15,16 +15,16 @@ import (
 
 const (
 	locksMax = 100
-	// releaseTime bounds the release of locks. After it they have ended by themselves.
+	// releaseTime bounds the release of locks. After this time the locks have expired anyway.
 	releaseTime = time.Second
 )
 
 // locks are the advisory locks of one transaction.
 type locks struct {
 	c     *Client
-	owner RequestID // the same in all attempts, so that the transaction keeps its age
+	owner RequestID // the same in all attempts, because the oldest owner gets a lock first
 	keys  [][]byte  // sorted, so that transactions cannot wait for each other in a cycle
-	asked int       // the owner may have so many of the first keys
+	asked int       // the locks on keys[:asked] were requested and may be held
 }
 
 func (c *Client) newLocks(ctx context.Context, names [][]byte) (l *locks, err error) {

@@ -19,10 +19,10 @@ const (
 	routeAge = 10 * time.Second
 )
 
-// routeOfKey returns the routing form of a plain key.
+// routeOfKey returns the routing key of a plain key: the form in which routes give their bounds.
 func routeOfKey(key []byte) []byte { return append([]byte{byte(keys.SpacePlain)}, key...) }
 
-// routeOfStream returns the routing form of the key that routes a stream's calls.
+// routeOfStream returns the routing key for the calls on a stream, which go to the range with the stream's tail.
 func routeOfStream(name string) []byte {
 	return append(keys.AppendStream([]byte{byte(keys.SpaceStreams)}, name), keys.PartTail)
 }
@@ -31,10 +31,10 @@ func routeOfStream(name string) []byte {
 type route struct {
 	start, end []byte // an empty end: up to the end of the tenant
 	rangeID    uint64
-	version    uint64
+	version    uint64 // the version of the range's epoch
 	leader     string // empty: unknown
 	replicas   []string
-	since      time.Time // of the server's answer
+	since      time.Time // when the server's answer arrived
 }
 
 // fresh reports whether the route names a leader and was learned lately. A nil route is not fresh.
@@ -53,8 +53,8 @@ type routeCache struct {
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		routes []*route // I4: sorted by start, no overlaps
-		pause  time.Time
+		routes []*route  // I4: sorted by start, no overlaps
+		pause  time.Time // no Locate begins before this time
 	}
 }
 
@@ -132,7 +132,7 @@ func (c *routeCache) change(which func(*route) bool, leader string) {
 }
 
 // startLocate reports whether the caller should ask for routes now. If so, the caller must call endLocate. Only one
-// caller asks at a time; the others continue without.
+// caller asks at a time; the others continue without new routes.
 func (c *routeCache) startLocate(now time.Time) bool {
 	select {
 	case c.locating <- struct{}{}:

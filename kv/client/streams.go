@@ -93,8 +93,8 @@ type ReadOptions struct {
 	After    uint64 // records with a greater number
 	Before   uint64 // records with a smaller number; 0: no bound
 	Reverse  bool   // newest first
-	Limit    int    // records a page; 0: 100; at most 10,000
-	MaxBytes int    // bytes a page; 0: 4 MiB, which is also the maximum
+	Limit    int    // records per page; 0: 100; at most 10,000
+	MaxBytes int    // bytes per page; 0: 4 MiB, which is also the maximum
 }
 
 // Head is the state of a stream.

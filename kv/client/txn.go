@@ -19,7 +19,7 @@ import (
 const (
 	// txnAttempts bounds the attempts of Txn.
 	txnAttempts = 100
-	// The pause after a conflict doubles from txnPauseMin to txnPauseMax. A random part of it is left out.
+	// The pause after a conflict doubles from txnPauseMin to txnPauseMax. Each pause is shortened by a random amount.
 	txnPauseMin = 2 * time.Millisecond
 	txnPauseMax = 100 * time.Millisecond
 	// batchGetMax is the number of keys that a BatchGet may have.
@@ -53,7 +53,7 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // Txn runs a transaction. f reads and writes keys with tx. When f returns nil, Txn commits the writes. If another
 // client has changed a key that f has read, the commit fails, and Txn calls f again, up to 100 times in all. So the
 // result is as if transactions ran one after the other. f may run several times, so it should have no effects except
-// by tx. If f returns an error, Txn writes nothing and returns that error.
+// through tx. If f returns an error, Txn writes nothing and returns that error.
 //
 // After an AmbiguousError, the transaction may have been committed.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
@@ -66,8 +66,9 @@ type TxnOptions struct {
 	// writes. Keys that it only reads may have changed when it commits, so write skew is possible.
 	Snapshot bool
 	// Lock names up to 100 contended keys. Transactions that name the same key run one after the other, the oldest first,
-	// instead of all at once with one success. A lock holds up no other call, and ends after a second. It changes how
-	// often a transaction runs, never its result. If it is not free within Options.Timeout: *rpcerr.ThrottledError.
+	// instead of running concurrently and conflicting. The locks are advisory: they block no reads or writes, and
+	// expire after a second. They reduce retries and never change the result of a transaction. If the locks are not
+	// acquired within Options.Timeout, TxnWith fails with *rpcerr.ThrottledError.
 	Lock [][]byte
 }
 
@@ -110,7 +111,8 @@ func (c *Client) attemptTxn(
 	return w, conflict && !isAmbiguous(err), err
 }
 
-// commit returns at once if there is nothing to write: all reads show the same moment.
+// commit sends the writes, with the reads as conditions. A transaction without writes sends nothing, because all its
+// reads were made at one timestamp.
 func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
@@ -127,7 +129,8 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	return tx.c.Commit(ctx, tx.Transaction)
 }
 
-// watchOnlyWrites replaces the transaction's reads by the versions that its written keys had at its timestamp.
+// watchOnlyWrites prepares a commit under snapshot isolation, which checks only the written keys for conflicts. It
+// clears tx.scanned and sets tx.read to the versions that the written keys had at tx.at.
 func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
 	versions, unread := map[string]uint64{}, [][]byte(nil)
 	watch := func(key []byte) {
@@ -253,7 +256,7 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 // merged returns the stored items of a span together with the transaction's own writes.
 func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		var own []string // keys in the span that the transaction has written, from the next one on
+		var own []string // the transaction's written keys in the span that are not yielded yet
 		for key := range tx.writes {
 			if key >= string(o.Start) && (len(o.End) == 0 || key < string(o.End)) {
 				own = append(own, key)
@@ -283,7 +286,7 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 				if _, changed := tx.writes[string(item.Key)]; changed {
 					continue // yieldOwn yields the new value, if there is one
 				}
-				if !item.Expires.IsZero() { // its expiry is no change of the span
+				if !item.Expires.IsZero() { // an Unchanged condition does not detect expiry
 					tx.read[string(item.Key)] = item.Version
 				}
 				if !yield(item, nil) {
