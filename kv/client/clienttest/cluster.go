@@ -33,7 +33,7 @@ type Call struct {
 // call hang.
 type Fault func(ctx context.Context, c Call) error
 
-// Cluster is several nodes that share one memory.
+// Cluster is several nodes that share one in-memory store.
 type Cluster struct {
 	tb        testing.TB
 	plaintext bool

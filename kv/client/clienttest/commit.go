@@ -92,7 +92,8 @@ func (t *tenant) number(key []byte) (n int64, err error) {
 	return n, nil
 }
 
-// appendedBefore returns the answer to a Commit without mutations if all its streams have their records, else nil.
+// appendedBefore returns a duplicate answer if the Commit has no mutations and the records of all its appends are
+// already stored. Otherwise it returns nil.
 func (t *tenant) appendedBefore(r *vipkvpb.CommitRequest) *vipkvpb.CommitResponse {
 	if len(r.Mutations) > 0 || len(r.Appends) == 0 {
 		return nil
@@ -141,9 +142,9 @@ func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 		return &vipkvpb.AppendResponse{FirstSeq: first.Seq, LastSeq: first.Seq + uint64(len(r.Records)) - 1,
 			Epoch: h.Epoch, Version: first.Version, Duplicate: true}, nil
 	case r.ExpectLastSeq != nil && *r.ExpectLastSeq != h.LastSeq:
-		return nil, t.conflict(r, "the last sequence number is another")
+		return nil, t.conflict(r, "the last sequence number is not the expected one")
 	case len(r.ExpectEpoch) > 0 && !bytes.Equal(r.ExpectEpoch, h.Epoch):
-		return nil, t.conflict(r, "the epoch is another")
+		return nil, t.conflict(r, "the epoch is not the expected one")
 	}
 	return nil, nil
 }
@@ -171,7 +172,7 @@ func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.Appen
 	return &vipkvpb.AppendResponse{FirstSeq: first, LastSeq: uint64(len(st.records)), Epoch: st.epoch, Version: version}
 }
 
-// Lock answers without a wait, and its locks last until they are released.
+// Lock never waits for a held lock. Unlike in a real cluster, locks do not expire.
 func (n *kvServer) Lock(ctx context.Context, r *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
 	res, key, owner := &vipkvpb.LockResponse{}, string(r.Key), string(r.Owner.GetId())
 	return res, n.data(ctx, func(_ *store, t *tenant) error {

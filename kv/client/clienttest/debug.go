@@ -7,7 +7,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ShowLocks sets the locks that Versions and Locks report to a tenant. They hold up no call.
+// ShowLocks sets the locks that Versions and Locks report to a tenant. These locks block no calls.
 func (c *Cluster) ShowLocks(tenant string, locks ...*vipkvpb.Lock) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,7 +34,7 @@ func (n *kvServer) Versions(ctx context.Context, r *vipkvpb.VersionsRequest) (*v
 	})
 }
 
-// Locks returns one lock on each page. The length of the token is the number of locks before it.
+// Locks returns one lock on each page. The length of the resume token is the number of locks returned so far.
 func (n *kvServer) Locks(ctx context.Context, r *vipkvpb.LocksRequest) (*vipkvpb.LocksResponse, error) {
 	res := &vipkvpb.LocksResponse{}
 	return res, n.data(ctx, func(_ *store, t *tenant) error {

@@ -18,10 +18,10 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// store is the cluster's memory; guarded by Cluster.mu.
+// store holds the cluster's data; guarded by Cluster.mu.
 type store struct {
 	tenants map[string]*tenant
-	version uint64
+	version uint64        // the newest timestamp given out
 	ahead   time.Duration // how far the cluster's clock is ahead of the machine's
 	made    int           // number of credentials made
 	root    *x509.Certificate
@@ -33,7 +33,7 @@ type tenant struct {
 	keys        map[string]*vipkvpb.Item
 	deleted     map[string]uint64 // version of each key's last deletion
 	locks       []*vipkvpb.Lock   // see ShowLocks
-	owners      map[string]string // of the advisory locks, by key
+	owners      map[string]string // the owner of each advisory lock, by key
 	streams     map[string]*stream
 	requests    map[requestKey]request
 }
