@@ -12,7 +12,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Cluster is the placement driver and the timestamp oracle beside it.
+// Cluster gives Admin access to the placement driver and the timestamp oracle.
 type Cluster interface {
 	// View shows the cluster as the driver sees it.
 	View(ctx context.Context) (*internalpb.ClusterViewResponse, error)
@@ -40,7 +40,8 @@ type Admin struct {
 	ID       string // of the cluster
 	Node     uint64 // this node
 	Version  string
-	// JoinToken makes a token for joining the cluster. It is valid for the member node or, if node is 0, for new nodes.
+	// JoinToken makes a token for joining the cluster. It is valid for the member with the id node or, if node is 0,
+	// for new nodes.
 	JoinToken func(node proto.NodeID, valid time.Duration) (token string, expires time.Time)
 	// Authorities manages the certificate authority by which clients verify the cluster.
 	Authorities Authorities

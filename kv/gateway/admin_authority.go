@@ -14,7 +14,7 @@ import (
 type Authorities interface {
 	// Get describes the authority.
 	Get(ctx context.Context) (*vipkvpb.Authority, error)
-	// Replace makes a new authority, beside which the old one stays valid. End ends the old one.
+	// Replace makes a new authority. The old authority stays valid until End is called.
 	Replace(ctx context.Context) (*vipkvpb.Authority, error)
 	End(ctx context.Context) (*vipkvpb.Authority, error)
 }

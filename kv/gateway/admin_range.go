@@ -19,9 +19,9 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// RangeSteps lets Admin change single ranges.
+// RangeSteps lets Admin change single ranges. A step is one such change: a split or a transfer of leadership.
 type RangeSteps interface {
-	// Lookup is Ranges.Lookup.
+	// Lookup is route.Ranges.Lookup.
 	Lookup(ctx context.Context, key []byte, limit int) ([]*internalpb.RangeLocation, error)
 	// Step executes one step on the store's node, which must lead the range.
 	Step(ctx context.Context, store proto.StoreID, req *internalpb.AdminRangeRequest) (

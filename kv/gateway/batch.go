@@ -31,13 +31,14 @@ type batchItem struct {
 	outcome *vipkvpb.AppendOutcome // nil: not carried out
 }
 
-// BatchAppend implements vipkvpb.StreamsServer. All ranges work at the same time, each on one command of the batch at a
-// time. Once a command was sent, the only error of the whole call is an internal one, whose outcome is unknown.
+// BatchAppend implements vipkvpb.StreamsServer. It groups the appends by range. Different ranges are served in
+// parallel, and the commands for one range are sent one after the other. Once a command has been sent, failures are
+// reported for each append. The whole call then fails only with the code Internal, which leaves all outcomes unknown.
 func (g *Gateway) BatchAppend(
 	ctx context.Context, req *vipkvpb.BatchAppendRequest,
 ) (*vipkvpb.BatchAppendResponse, error) {
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
-		return nil, err // the parts for single ranges could be valid
+		return nil, err // checked as a whole: an invalid batch may split into valid parts
 	}
 	timeout := cmp.Or(time.Duration(req.TimeoutMs)*time.Millisecond, batchTimeout)
 	ctx, cancel := g.cfg.Wait.WithTimeout(ctx, timeout)
@@ -50,7 +51,7 @@ func (g *Gateway) BatchAppend(
 	err := coordinator.AtOnce(ctx, g.cfg.Commits, items, key, func(here []*batchItem) error {
 		return g.appendInRange(ctx, here, req.RequestId)
 	})
-	if errors.Is(err, errBatchFailed) { // other errors are those of the search for ranges
+	if errors.Is(err, errBatchFailed) { // other errors come from range lookups
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	later := &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
@@ -64,8 +65,8 @@ func (g *Gateway) BatchAppend(
 
 var errBatchFailed = errors.New("a command of a batch failed")
 
-// appendInRange carries out those of the items that have no outcome yet. Then it sends the appends to locked streams
-// one by one, so that they wait for the transactions.
+// appendInRange carries out those of the items that have no outcome yet. An append is refused if a transaction has
+// locked its stream. appendInRange then sends it again alone, because a single append waits for the lock.
 func (g *Gateway) appendInRange(
 	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
 ) error {
@@ -87,7 +88,8 @@ func (g *Gateway) appendInRange(
 }
 
 // appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart only if no attempt can take
-// effect: if the client has given no request id, the next command gets another one.
+// effect. This matters because the items are then regrouped and sent again, under a new request id if the client gave
+// none.
 func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: id}
 	for _, i := range part {
@@ -110,5 +112,5 @@ func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb
 	case rpcerr.RetryOf(err) == rpcerr.Final:
 		return fmt.Errorf("%w: %v", errBatchFailed, err)
 	}
-	return nil // after any other error, the router has given up without an effect
+	return nil // any other error means that the router gave up and nothing was written
 }

@@ -36,7 +36,7 @@ type Config struct {
 	Wait wait.Scheduler
 }
 
-// Gateway turns requests of tenants into commands on ranges. Admission comes before it.
+// Gateway turns requests of tenants into commands on ranges. Requests must have passed admission.
 type Gateway struct {
 	vipkvpb.UnimplementedKVServer
 	vipkvpb.UnimplementedStreamsServer
@@ -61,9 +61,9 @@ const idsMax = 3
 // execute carries out a client's request as one command, and returns its answer. If a write has no request id, execute
 // makes one, so that the router can retry the write.
 //
-// If this node's clock is wrong, the range may refuse such an id for its time. Then execute makes a new id from the
-// time in the error. This cannot execute the write twice: if an attempt under the old id may have been executed, the
-// router returns an AmbiguousError instead.
+// If this node's clock is wrong, the range may refuse such an id as too old or too new. Then execute makes a new id
+// from the time in the error. This cannot execute the write twice: if an attempt under the old id may have been
+// executed, the router returns an AmbiguousError instead.
 func execute[Answer gproto.Message](
 	ctx context.Context, g *Gateway, request gproto.Message,
 ) (none Answer, err error) {
@@ -100,7 +100,7 @@ func (g *Gateway) commitApart(
 	ctx context.Context, commit *vipkvpb.CommitRequest, apart error,
 ) (*mvcc.Response, error) {
 	answer, refusal := g.cfg.Commits.Commit(ctx, principal(ctx).Tenant(), commit)
-	var unknown *rpcerr.AmbiguousError // an attempt before the range was split
+	var unknown *rpcerr.AmbiguousError // set if an attempt before a split may have been executed
 	if refusal != nil && errors.As(apart, &unknown) && !rpcerr.Settles(refusal, commit) {
 		refusal = fmt.Errorf("%w: %v", unknown, refusal)
 	}
@@ -112,7 +112,7 @@ func allowed(ctx context.Context, cmd *mvcc.Command) error {
 	p := principal(ctx)
 	for _, s := range cmd.Spans {
 		if !p.Owns(s.Start, s.End) {
-			return status.Error(codes.PermissionDenied, "the command touches keys of others")
+			return status.Error(codes.PermissionDenied, "the command touches keys of another tenant")
 		}
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// shape says which fields of a message have parts, by field number. countParts needs it for each part of a request, and
-// descriptors are slow.
+// shape says which fields of a message have parts, by field number. A part is a nested message or an element of a list.
+// countParts uses shapes because looking up each part in the protobuf descriptors is slow.
 type shape []shapeField
 
 type shapeField struct {
@@ -16,7 +16,7 @@ type shapeField struct {
 	inner shape // the shape of a field with messages, which are parts themselves; nil for other fields
 }
 
-// shapes keeps the shapes of requests, by descriptor.
+// shapes caches the shapes of requests, by descriptor.
 type shapes struct{ sync.Map }
 
 func (k *shapes) of(m protoreflect.MessageDescriptor) shape {
@@ -28,7 +28,8 @@ func (k *shapes) of(m protoreflect.MessageDescriptor) shape {
 	return s
 }
 
-// newShape does not end for a message that contains itself. No request contains itself (TestPartsOfRequests).
+// newShape builds the shape of a message type. It would recurse for ever on a message that contains itself. No request
+// contains itself (TestPartsOfRequests).
 func newShape(of protoreflect.MessageDescriptor) shape {
 	s := shape{} // not nil, also without fields
 	for i := range of.Fields().Len() {

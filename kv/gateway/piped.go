@@ -10,9 +10,9 @@ import (
 	"github.com/vipkv/vipkv/proto/pipe"
 )
 
-// piped carries out a call that came on a pipe. It enters by Control.Do, like a unary one. Its request is in memory
-// already, charged to the pipe, until the call is charged for it. Its caller is that of the pipe; admission checks the
-// credential again.
+// piped carries out a call that came on a pipe. The call passes through Control.Do like a unary call, with the pipe's
+// credential, which admission checks again. The request is already in memory. Its bytes stay charged to the pipe until
+// they are charged to the call.
 func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Response, err error) {
 	method, err := r.methods.Find(q.Method)
 	if err != nil {

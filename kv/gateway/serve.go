@@ -16,7 +16,7 @@ import (
 )
 
 // windowBytes is the number of bytes that a client may send on a stream before the call is admitted. For a longer
-// message, wire.receive enlarges the window.
+// message, wire.arrive enlarges the window.
 const windowBytes = 64 << 10
 
 // ServerOptions returns the options that a gRPC server needs for Admitting. Its connections must come from
@@ -46,7 +46,7 @@ type Registrar struct {
 	methods pipe.Methods // of all services
 }
 
-// Drain asks clients to end their pipes. Call it before a server stops: it waits for open pipes.
+// Drain asks clients to end their pipes. Call it before a server stops, because the server waits for open pipes.
 func (r *Registrar) Drain() { r.pipes.Drain() }
 
 // RegisterService implements grpc.ServiceRegistrar. gRPC reads the whole message of a unary call before it calls the
@@ -129,7 +129,8 @@ func callOf(ctx context.Context, method string) (admission.Call, error) {
 	return call, nil
 }
 
-// caller is in the context of an admitted call, and of the calls that it carries.
+// caller identifies who made an admitted call. It is stored in the call's context. Calls on a pipe inherit the pipe's
+// caller.
 type caller struct {
 	admission.Call
 	principal authz.Principal

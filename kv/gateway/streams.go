@@ -84,13 +84,13 @@ type amendment interface {
 	GetSeq() uint64
 }
 
-// amend executes a Replace or Redact. The stream's head may lie in another range than the record, so amend reads it
-// first: a truncated record may still be stored, but must not be changed.
+// amend executes a Replace or Redact. The stream's head may lie in another range than the record, so amend reads the
+// head first: a truncated record may still be stored, but must not be changed.
 func amend[Answer gproto.Message](
 	ctx context.Context, g *Gateway, req amendment,
 ) (none Answer, err error) {
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
-		return none, err // before the head is read, which says nothing about an invalid request
+		return none, err // checked first, so that an error about the head does not hide it
 	}
 	h, err := g.Head(ctx, &vipkvpb.HeadRequest{Stream: req.GetStream()})
 	if err != nil {
@@ -116,7 +116,7 @@ func (g *Gateway) BatchHead(
 	ctx context.Context, req *vipkvpb.BatchHeadRequest,
 ) (*vipkvpb.BatchHeadResponse, error) {
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
-		return nil, err // the parts for single ranges could be valid
+		return nil, err // checked as a whole: an invalid batch may split into valid parts
 	}
 	found := map[string]*vipkvpb.HeadResponse{}
 	key := func(s []byte) []byte { return keys.StreamTail(principal(ctx).Tenant(), s) }

@@ -66,6 +66,7 @@ func (w *wire) receiveOnly(into any) error {
 	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
+// arriveOnly charges and reads the only message of a call, without decoding it.
 func (w *wire) arriveOnly() (encoded mem.Buffer, err error) {
 	defer w.endAfter(admission.ReceiveTimeout, "the request did not arrive").Stop()
 	var header [headerLength]byte
@@ -87,8 +88,9 @@ func (w *wire) arriveOnly() (encoded mem.Buffer, err error) {
 	return nil, err
 }
 
-// RecvMsg implements grpc.ServerStream. Only a message that has begun must arrive within the time limit, except that a
-// pipe must not be idle for ever. The handler is done with the last message when it asks for the next.
+// RecvMsg implements grpc.ServerStream. Once the header of a message has arrived, the rest must arrive within
+// admission.ReceiveTimeout. The wait for a header is limited only on a pipe, by admission.PipeIdleMax. RecvMsg first
+// releases the charge of the previous message, so the handler must be done with that message.
 func (w *wire) RecvMsg(into any) error {
 	w.share.Received()
 	if w.share.Rule.Carries {
@@ -137,7 +139,7 @@ func (w *wire) arrive(header [headerLength]byte) (mem.Buffer, error) {
 	return data.MaterializeToBuffer(mem.DefaultBufferPool()), nil
 }
 
-// decode decodes a message that is charged to s, when it is its turn.
+// decode decodes a message that is charged to s. A large message first waits for its turn (Share.Begin).
 func decode(
 	ctx context.Context, s *admission.Share, known *shapes, encoded []byte, into any,
 ) error {
@@ -175,7 +177,7 @@ func notReceived(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return status.Error(codes.InvalidArgument, "the request ended before its message")
 	}
-	return status.Error(codes.Canceled, "the connection ended before the request was there")
+	return status.Error(codes.Canceled, "the connection ended before the request arrived")
 }
 
 // pieceBytes is the size of the pieces in which an answer is sent. Each piece that leaves shows that the client still
@@ -212,11 +214,11 @@ func (w *wire) SendMsg(m any) error {
 // references to smaller buffers.
 const trackedBytes = 2 << 10
 
-// outgoing is an encoded answer in gRPC's hands. It implements mem.BufferPool, to which gRPC gives back each piece
-// that it has written to the connection.
+// outgoing is an encoded answer that was passed to gRPC for sending. It implements mem.BufferPool, to which gRPC gives
+// back each piece that it has written to the connection.
 type outgoing struct {
 	*admission.Answer
-	whole *[]byte      // of gRPC's pool
+	whole *[]byte      // the buffer that holds all pieces; it comes from gRPC's pool
 	left  atomic.Int32 // pieces that gRPC has not given back yet
 }
 
