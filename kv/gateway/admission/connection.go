@@ -40,7 +40,7 @@ type Connection struct {
 	address string    // see AddressOf
 	since   time.Time // when it was accepted
 
-	owner atomic.Pointer[owner] // nil until a call on it has authenticated; not nil after Close
+	owner atomic.Pointer[owner] // nil until a call on it has authenticated; Close sets an empty owner
 	// writing is the start of the write in progress, in nanoseconds since 1970, or 0.
 	writing atomic.Int64
 	closed  chan struct{} // closed by Close

@@ -23,8 +23,8 @@ const (
 	RequestBytesMax = 4 << 20
 	// partBytes is the approximate memory of a nested message, or of an element of a list, after decoding.
 	partBytes = 128
-	// partsMax is the number of parts of the largest request: a Commit may have 100,000. All of them and RequestBytesMax
-	// fit into the half of ReceivedBytesMax that one tenant gets.
+	// partsMax is the number of parts of the largest request: a Commit may have 100,000. The charges for that many
+	// parts and for RequestBytesMax together fit into the half of ReceivedBytesMax that one tenant gets.
 	partsMax = 1 << 17
 	// A party works on largeRequestsMax requests of at least largeBytes, encoded, at a time. Further ones wait for their
 	// turns, so that they leave processors, disks and connections to other parties.
@@ -38,7 +38,7 @@ const (
 	// pipesMax bounds the pipes of all tenants. A client may send 64 KiB on each before the node reads and charges them.
 	// Clients without a pipe make unary calls.
 	pipesMax = 2048
-	// PipeIdleMax is how long a pipe may stay open without a message. The node asks for its end earlier.
+	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close it before then.
 	PipeIdleMax = 5 * time.Minute
 	// stallTimeout is how long a client may read nothing of an answer before its connection is closed.
 	stallTimeout = 20 * time.Second
@@ -52,7 +52,8 @@ const (
 	// connection replaces the oldest one if that is older than strangerGrace, and is refused otherwise.
 	strangersMax  = 256
 	strangerGrace = 5 * time.Second
-	// Such a connection may send strangerBytes, and strangerRate more for each second since it was accepted.
+	// An unauthenticated connection may send strangerBytes, and strangerRate more for each second since it was
+	// accepted.
 	strangerBytes = 64 << 10
 	strangerRate  = 16 << 10
 	// publicBytesMax is the size of the largest request without a credential.
@@ -80,8 +81,8 @@ type Config struct {
 	// Registerer receives the metrics.
 	Registerer prometheus.Registerer
 	// RequestsMax, ReceivedBytesMax, UnsentBytesMax and ConnectionsMax bound the resources of all tenants together:
-	// calls in progress, bytes of requests, bytes of answers not yet sent, and connections. There may be as many
-	// pipes as connections. One tenant gets at most half. Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
+	// calls in progress, bytes of requests, bytes of answers not yet sent, and connections. ConnectionsMax also bounds
+	// the pipes, up to 2,048. One tenant gets at most half of each resource. Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
 	RequestsMax                      int
 	ReceivedBytesMax, UnsentBytesMax int64
 	ConnectionsMax                   int
@@ -104,7 +105,7 @@ type Control struct {
 	// Each call is charged to one pool: tenants for calls with a tenant's credential, operators for all other roles, and
 	// strangers for calls without a credential and for credentials that are being looked up.
 	tenants, operators, strangers *pool
-	turns                         *wait.Turns[party] // of large requests
+	turns                         *wait.Turns[party] // limits concurrent large requests
 	latency                       *prometheus.HistogramVec
 	refused                       *prometheus.CounterVec
 	usage                         *usage

@@ -42,8 +42,8 @@ func (r resource) String() string {
 // amounts holds a number for each resource.
 type amounts [resources]int64
 
-// pool divides resources among parties. After each request for more, a party may hold at most as much of a resource
-// as is still free. So n greedy parties hold 1/(n+1) of it each, and the same amount is free for the next party.
+// pool divides resources among parties. A party gets more of a resource only if it then holds no more than remains
+// free. So n greedy parties hold 1/(n+1) of it each, and the same amount is free for the next party.
 type pool struct {
 	total amounts // immutable
 
@@ -56,8 +56,8 @@ type pool struct {
 }
 
 const (
-	usualMin  = 32 << 10
-	usualsMax = 10_000 // the number of parties in answers at which all are removed
+	usualMin  = 32 << 10 // the smallest expected size of an answer, in bytes
+	usualsMax = 10_000   // pool.answers is cleared when it has this many parties
 )
 
 func newPool(total amounts) *pool {

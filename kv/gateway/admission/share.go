@@ -8,8 +8,8 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// Share is the account of the resources that one call holds. Only the goroutine that executes the call uses it; of a
-// stream, one goroutine may charge requests while another one charges answers.
+// Share is the account of the resources that one call holds. Only the goroutine that executes the call uses it, except
+// that in a streaming call, one goroutine may charge requests while another one charges answers.
 type Share struct {
 	control *Control
 	call    Call
@@ -17,16 +17,16 @@ type Share struct {
 	Principal authz.Principal
 	// Request is the newest message received. The audit log shows some of its fields.
 	Request any
-	// Rule is that of the method.
+	// Rule is the authorisation rule of the called method.
 	Rule authz.Rule
 
 	owner            // the party that pays for the call, and its pool
 	entered bool     // the call holds a place
-	place   resource // what the place is charged as
+	place   resource // the resource that the call counts as: places or pipes
 	message int64    // bytes charged for the newest message received
 	turn    bool     // the newest message is large, and the call has a turn for it
 
-	unsized  bool  // ExpectUsual made the charge
+	unsized  bool  // expected is an estimate made by ExpectUsual
 	expected int64 // bytes charged by Expect, until the answer is ready
 
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
@@ -84,7 +84,8 @@ func (c *Control) authenticate(ctx context.Context, call Call) (authz.Principal,
 	return c.cfg.Authenticator.Authenticate(ctx, call.Credential)
 }
 
-// takePlace charges a place. A pipe is charged as such, because it may stay open without a call in progress.
+// takePlace counts the call as in progress for the owner. A pipe counts towards pipes instead of places, because it may
+// stay open without a call in progress. takePlace also refuses the call if the party's unsent answers exceed its share.
 func (s *Share) takePlace(by owner) error {
 	if s.Rule.Carries {
 		s.place = pipes
@@ -109,7 +110,8 @@ func (s *Share) end() {
 	}
 }
 
-// Receive charges a message of n bytes before it is read. The charge ends with Received, the next message or the call.
+// Receive charges a message of n bytes before it is read. The charge is released by Received, by the next Receive, or
+// at the end of the call.
 func (s *Share) Receive(n int) error {
 	s.Received()
 	limit := RequestBytesMax
@@ -128,8 +130,9 @@ func (s *Share) Receive(n int) error {
 }
 
 // ReceiveCalls is Receive for a message that carries calls. A refusal ends the pipe. So ReceiveCalls waits while the
-// party's share does not allow the message, and refuses it only if the credential is not valid any more. It also makes
-// the charge of Unpack: with two waits, pipes could wait for each other.
+// party's share does not allow the message, and refuses it only if it is too large or the credential is no longer
+// valid. It also charges the memory for decoding, which Unpack charges for other messages. If pipes held one charge
+// while they waited for the other, they could deadlock.
 func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	s.Received()
 	if n > RequestBytesMax {
@@ -150,7 +153,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 }
 
 // Begin waits before the work on a large message, until the party works on fewer than largeRequestsMax of them. The
-// turn ends with the charge of the message. Messages that carry other calls need no turn.
+// turn ends when the message's charge is released. Messages that carry other calls need no turn.
 func (s *Share) Begin(ctx context.Context) error {
 	if s.message < largeBytes || s.Rule.Carries {
 		return nil
@@ -162,8 +165,9 @@ func (s *Share) Begin(ctx context.Context) error {
 	return nil
 }
 
-// Unpack charges the memory that a received message needs in addition when it is decoded: an empty part has only two
-// bytes on the wire. The charge ends with that of the message.
+// Unpack charges the extra memory for decoding a message with this many parts (nested messages and list elements). The
+// encoded size does not cover that memory: an empty part has only two bytes on the wire. The charge is released
+// together with the message's charge.
 func (s *Share) Unpack(parts int) error {
 	if s.Rule.Carries { // charged by ReceiveCalls
 		if parts > callsMax {

@@ -17,9 +17,9 @@ const (
 	usageShown = 20
 	// usageMax is the number of tenants that are counted. Beyond it, a new tenant replaces a small one.
 	usageMax = 1024
-	// usageSample is the number of tenants of which the smallest is evicted.
+	// usageSample is the number of tenants that an eviction compares. The one with the least recent traffic is evicted.
 	usageSample = 16
-	// usageRequestBytes is the weight of a request in addition to its bytes.
+	// Tenants are ranked by weight: the bytes of their requests and answers, plus usageRequestBytes for each request.
 	usageRequestBytes = 1 << 10
 	minuteMs          = 60_000
 )
