@@ -27,7 +27,7 @@ import (
 const (
 	restNormal = 19
 	restLow    = 1
-	// The pause before a round is a fifteenth of the history, at most roundMax.
+	// The pause before a round is collector.history / roundsInHistory, but at most roundMax.
 	roundsInHistory = 15
 	roundMax        = time.Minute
 )
@@ -38,16 +38,16 @@ type collector struct {
 	store    *raftstore.Calls
 	engine   engine.Engine
 	oracle   txn.Oracle
-	history  time.Duration // txn.Config.History
+	history  time.Duration // how long old versions stay readable (txn.Config.History)
 	wait     wait.Scheduler
-	evenMs   func() int64
+	evenMs   func() int64 // a monotonic clock, in milliseconds
 	log      *slog.Logger
 
 	largest map[proto.RangeID]uint64 // each range's largest size on this store, for reclaim
 	removed atomic.Int64             // total bytes of removed keys and values
 }
 
-// run walks over all led ranges, round after round, until ctx ends.
+// run collects the garbage of all ranges that this node leads, round after round, until ctx ends.
 func (c *collector) run(ctx context.Context) error {
 	for c.wait.Sleep(ctx, min(c.history/roundsInHistory, roundMax)) == nil {
 		c.round(ctx)
@@ -58,9 +58,9 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// reclaim compacts replicas while the disk is low, so that deleted data frees its space. It takes the replicas that
-// have lost an eighth of their largest size. The engine compacts by itself only when new data arrives, and a full
-// disk takes none.
+// reclaim compacts replicas while disk space is low, so that the space of deleted data becomes free. It chooses the
+// replicas that have shrunk by more than an eighth of their largest size. This is needed because the engine starts
+// compactions only when new data arrives, and a node with a full disk accepts no new data.
 func (c *collector) reclaim(ctx context.Context) error {
 	low, largest := c.low(), map[proto.RangeID]uint64{}
 	var shrunk []*replica.Status
@@ -92,7 +92,7 @@ func (c *collector) reclaim(ctx context.Context) error {
 	return c.engine.Compact(ctx, engine.Span{Start: lower, End: upper})
 }
 
-// low reports whether less than twice the disk's reserve is free.
+// low reports whether the free disk space is less than twice the reserve.
 func (c *collector) low() bool {
 	disk := c.store.Space()
 	return disk.FreeBytes < 2*disk.ReserveBytes
@@ -105,6 +105,7 @@ func transient(err error) bool {
 	return errors.As(err, &e) && !errors.As(err, &damaged)
 }
 
+// led returns the sorted ids of the ranges that this node leads.
 func (c *collector) led() (ids []proto.RangeID) {
 	c.store.Statuses(func(st *replica.Status) bool {
 		if st.Leads {
@@ -116,7 +117,8 @@ func (c *collector) led() (ids []proto.RangeID) {
 	return ids
 }
 
-// round walks once over all led ranges. They share one timestamp, so that an idle range costs no call to the oracle.
+// round walks once over all ranges that this node leads. The walks share one timestamp, so that an idle range costs no
+// call to the oracle.
 func (c *collector) round(ctx context.Context) {
 	now, err := c.oracle.Timestamps(ctx, 1)
 	if err != nil {
