@@ -78,9 +78,10 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 	return loc.desc, nil
 }
 
-// startLookup returns the lookup in progress for the route's gap in the cache. If there is none, it registers one,
-// which the caller must carry out and end with endLookup. So requests share lookups: when a leader was lost, all
-// requests of a node may need the same route, and one lookup each would overload a newly elected placement driver.
+// startLookup returns the lookup in progress for the route's gap: the uncached keys between two cached ranges. If there
+// is none, it registers one, which the caller must carry out and end with endLookup. So requests share lookups: when a
+// leader was lost, all requests of a node may need the same route, and one lookup each would overload a newly elected
+// placement driver.
 func (r *Router) startLookup(route mvcc.Route) (gap string, underWay <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,6 +135,7 @@ func lookupKey(route mvcc.Route) []byte {
 	return append(key, bytes.Repeat([]byte{0xFF}, 24)...)
 }
 
+// cached returns the cached location of the route's range and the store to try, or nil on a miss.
 func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -207,8 +209,8 @@ func (r *Router) learn(loc *location, store proto.StoreID) {
 	loc.leader, loc.heardMs = store, r.cfg.EvenMs()
 }
 
-// Heard records that this node's replica of a range has a new leader. It ends the attempts on other stores: the old
-// leader may be stopped or cut off, and its answer would be waited for in vain.
+// Heard records that this node's replica of a range has a new leader. It cancels the range's attempts in flight on
+// other remote stores, because the old leader may be stopped or cut off and never answer.
 func (r *Router) Heard(d *internalpb.Descriptor, leader proto.StoreID) {
 	r.mu.Lock()
 	if loc, ok := r.cache.Get(&location{desc: d}); ok && loc.desc.RangeId == d.RangeId {
@@ -255,7 +257,7 @@ func (r *Router) removeLocked(loc *location) {
 	}
 }
 
-// The number of ranges in an answer to Locate.
+// The default and the maximum number of ranges in an answer to Locate.
 const (
 	routesUsual = 100
 	routesMax   = 1000

@@ -68,10 +68,12 @@ func DefaultConfig() Config {
 type Router struct {
 	cfg Config
 
-	mu      sync.Mutex
-	cache   *btree.BTreeG[*location] // by start; spans do not overlap
-	lookups map[string]chan struct{} // by the start of the last location before the gap
-	remote  wait.Attempts[attemptOn]
+	mu    sync.Mutex
+	cache *btree.BTreeG[*location] // by start; spans do not overlap
+	// lookups has a channel for each lookup in progress, closed when the lookup ends. The key is the start of the last
+	// cached range before the key that is looked up.
+	lookups map[string]chan struct{}
+	remote  wait.Attempts[attemptOn] // attempts in flight on other nodes, which Heard may cancel
 }
 
 // attemptOn says where an attempt runs.
@@ -94,9 +96,9 @@ func New(cfg Config) *Router {
 	return &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
 }
 
-// Send runs a command on the range to which its route leads. If the range must have all keys of the command and has
-// not, Send returns mvcc.ErrApart, together with an AmbiguousError if an attempt may have been executed before the
-// range was split. Nothing is sent for a caller that has gone already.
+// Send runs a command on the range to which its route leads. If cmd.Together is set and some keys of the command lie
+// outside that range, Send returns mvcc.ErrApart. That error is joined with an AmbiguousError if an attempt may have
+// been executed before the range was split. If ctx has already ended, Send sends nothing.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.giveUp(ctx, errors.New("nothing was sent"), false)
@@ -191,7 +193,7 @@ func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) er
 	}
 }
 
-// Own allows all commands: the cluster's own work needs no permission.
+// Own allows all commands. Pass it to Run for the cluster's own work, which needs no permission.
 func Own(*mvcc.Command) error { return nil }
 
 // ambiguous returns the AmbiguousError of a write: an attempt got no answer, and the last error does not settle the
@@ -236,7 +238,7 @@ func (r *Router) judge(
 		}
 		return true, false
 	case rpcerr.Later:
-		var throttled *rpcerr.ThrottledError // the other causes outlast any request
+		var throttled *rpcerr.ThrottledError // other causes last too long to retry here
 		return errors.As(err, &throttled), false
 	case rpcerr.Unknown:
 		if !late || !r.busy(loc, store) {
