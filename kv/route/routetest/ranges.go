@@ -16,11 +16,11 @@ import (
 type Ranges struct {
 	sync.Mutex // guards all fields while commands run
 	Locations  []*internalpb.RangeLocation
-	Lookups    int
-	Run        func(store proto.StoreID, cmd *mvcc.Command) error
-	Answer     *mvcc.Response // when Run returns no error; nil: an empty one
-	Asked      []proto.StoreID
-	IDs        [][]byte // request ids of the Puts
+	Lookups    int                                                // the number of calls of Lookup
+	Run        func(store proto.StoreID, cmd *mvcc.Command) error // decides the error of each Execute
+	Answer     *mvcc.Response                                     // when Run returns no error; nil: an empty one
+	Asked      []proto.StoreID                                    // the store of each Execute, in order
+	IDs        [][]byte                                           // request ids of the Puts
 }
 
 // Lookup implements route.Ranges.
