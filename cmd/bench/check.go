@@ -26,14 +26,15 @@ import (
 const (
 	checkKey      = prefix + "check"
 	checkRounds   = 100
-	plaintextWait = time.Second     // for an answer to a client without TLS
-	leaseEnds     = 2 * time.Second // a leader that reached no quorum for so long answers no reads
+	plaintextWait = time.Second     // how long a client without TLS waits for an answer
+	leaseEnds     = 2 * time.Second // a leader that is cut off stops answering reads within this time
 	readWait      = 2 * time.Second
 	recoverWithin = time.Minute
 )
 
-// checkBoth fails unless a cluster encrypts its connections, requires credentials, syncs each write on a quorum, and
-// answers reads with the newest value. Otherwise the comparison would reward a weaker default.
+// checkBoth runs the checks that apply to both systems. It fails unless the cluster encrypts its connections, requires
+// credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise the comparison would
+// reward a weaker default.
 func (c *cluster) checkBoth(ctx context.Context) error {
 	for _, check := range []func(context.Context) error{
 		c.refusesPlaintext, c.refusesStrangers, c.syncsOnQuorum, c.readsNewest, c.readsNeedQuorum,
@@ -75,7 +76,7 @@ func plaintextAnswer(ctx context.Context, addr string) ([]byte, error) {
 		return nil, err
 	}
 	answer := make([]byte, 32)
-	n, _ := conn.Read(answer) // a refusal is an error here
+	n, _ := conn.Read(answer) // an error means that the server has not answered
 	return answer[:n], nil
 }
 
@@ -91,8 +92,8 @@ func (c *cluster) refusesStrangers(ctx context.Context) error {
 	return nil
 }
 
-// syncsOnQuorum writes one value after the other. Each must be in at least two logs before the next one begins, so
-// the nodes must sync their logs at least twice as often, and the device must flush at least as often.
+// syncsOnQuorum writes one value after the other. Each value must be durable in two logs before the next write begins.
+// So there must be at least two log syncs and one flush of the device for each write.
 func (c *cluster) syncsOnQuorum(ctx context.Context) error {
 	dir := filepath.Dir(c.data[0])
 	counts, err := countsFlushes(dir)
@@ -143,8 +144,7 @@ func countsFlushes(dir string) (bool, error) {
 	return after-before >= checkRounds, nil
 }
 
-// countSyncs returns how often the nodes have synced their logs.
-// sum adds up a metric of all nodes.
+// sum adds up a metric over all nodes.
 func (c *cluster) sum(ctx context.Context, metric string) (sum int, err error) {
 	for _, url := range c.metrics {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -166,7 +166,7 @@ func (c *cluster) sum(ctx context.Context, metric string) (sum int, err error) {
 	return sum, nil
 }
 
-// readsNewest reads each value by another client than the one that wrote it.
+// readsNewest reads each value through a client other than its writer, and fails if the value is stale.
 func (c *cluster) readsNewest(ctx context.Context) error {
 	for i := range checkRounds {
 		want := strconv.Itoa(i)
@@ -181,7 +181,8 @@ func (c *cluster) readsNewest(ctx context.Context) error {
 	return nil
 }
 
-// checkVIPKV checks what etcd does not have, or cannot lose by a default: encryption on the disk and three replicas.
+// checkVIPKV runs the checks that apply to VIPKV only: values are encrypted on the disk, and each range has three
+// replicas. other is the etcd cluster.
 func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) error {
 	ranges, err := nodes.Ranges(ctx)
 	if err != nil {
@@ -198,8 +199,8 @@ func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) err
 	return nodes.WaitHealthy(ctx, nodes.Len())
 }
 
-// checkEncryption writes a value to both systems and searches their files for it. other does not encrypt, which shows
-// that the search works.
+// checkEncryption writes a value to both systems and searches their files for it. The value must not be in the files of
+// c. It must be in those of other, which does not encrypt: that shows that the search works.
 func checkEncryption(ctx context.Context, c, other *cluster) error {
 	canary := make([]byte, 32)
 	_, _ = rand.Read(canary) // never fails
@@ -240,8 +241,8 @@ func find(dirs []string, text []byte) (where string, err error) {
 	return where, nil
 }
 
-// readsNeedQuorum pauses two of the three nodes at a time. The third one must not answer reads, because the others may
-// have newer values for all that it knows.
+// readsNeedQuorum pauses two of the three nodes at a time. The third one must not answer reads, because it cannot know
+// whether the others have newer values.
 func (c *cluster) readsNeedQuorum(ctx context.Context) error {
 	for i := range c.pids {
 		others := slices.Delete(slices.Clone(c.pids), i, i+1)
@@ -257,6 +258,7 @@ func (c *cluster) readsNeedQuorum(ctx context.Context) error {
 	return nil
 }
 
+// tell sends a signal to processes.
 func tell(pids []int, s syscall.Signal) (err error) {
 	for _, pid := range pids {
 		err = errors.Join(err, syscall.Kill(pid, s))
@@ -264,6 +266,7 @@ func tell(pids []int, s syscall.Signal) (err error) {
 	return err
 }
 
+// readsNothing waits until all leases have ended, and fails if a read then succeeds.
 func (c *cluster) readsNothing(ctx context.Context) error {
 	if err := (wait.Real{}).Sleep(ctx, leaseEnds); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"strconv"
 )
 
-// compare measures a cell on both systems by turns.
+// compare measures a cell on both systems, in alternating windows.
 func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	r := result{Cell: c.String(), cell: c}
 	for i := range b.windows {

@@ -85,7 +85,7 @@ func (c *cluster) dialEtcd(ctx context.Context, user, password string) (*etcd, e
 	cl, err := clientv3.New(clientv3.Config{
 		Context: ctx, Endpoints: c.clients, Username: user, Password: password,
 		DialTimeout: etcdWithin, Logger: zap.NewNop(),
-		// The certificates of --auto-tls have no authority.
+		// The certificates of --auto-tls are self-signed.
 		TLS: &tls.Config{InsecureSkipVerify: true},
 	})
 	return &etcd{cl}, err

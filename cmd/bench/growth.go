@@ -20,9 +20,11 @@ import (
 const (
 	withdrawals = "vipkv_raftstore_support_withdrawals_total"
 	awake       = "vipkv_raftstore_awake_replicas"
-	// idleFor covers a round of the nodes' garbage collection, and one of Go's.
+	// idleFor is how long an idle cluster is measured. It covers one collection of old versions and one run of Go's
+	// garbage collector.
 	idleFor = 2 * time.Minute
-	// lateMax is the delay of a sleeping process above which the machine, not VIPKV, is blamed for a withdrawal.
+	// lateMax is how late this process may wake from a sleep. A longer delay means that the machine has stalled, and
+	// then a withdrawal of support does not count against VIPKV.
 	lateMax = 300 * time.Millisecond
 )
 
@@ -147,7 +149,7 @@ func (b *bench) settle(ctx context.Context) error {
 }
 
 // saturate runs the first cell over many ranges for a long time, and fails if a store withdraws its support from
-// another although the machine has not stalled.
+// another (judges it as failed) although the machine has not stalled.
 func (b *bench) saturate(ctx context.Context, dir string) error {
 	if err := b.startFilled(ctx, dir, &b.vipkv); err != nil {
 		return err

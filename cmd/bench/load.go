@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	connections = 4   // clients that share the callers of one system
+	connections = 4   // clients of one system; the callers share them
 	openCallers = 256 // operations in flight in an open loop
 	openRate    = 1000
 	warmUp      = 500 * time.Millisecond
@@ -20,7 +20,7 @@ const (
 	hangsAfter = 30 * time.Second
 )
 
-// cell is one point of the comparison.
+// cell is one point of the comparison: a workload with a number of concurrent callers.
 type cell struct {
 	workload
 	callers int // 0: an open loop, in which openRate operations are due each second
@@ -45,10 +45,11 @@ type window struct {
 	cell
 	began time.Time
 	phase atomic.Int32
-	begun atomic.Int64 // operations
+	// begun counts the operations that an open loop has scheduled.
+	begun atomic.Int64
 }
 
-// measure repeats the cell's operation on s for warmUp and d, and returns the figures of d.
+// measure repeats the cell's operation on s for warmUp, and then for d. The figures cover only the time d.
 func (c cell) measure(ctx context.Context, s *cluster, m meter, d time.Duration) (figures, error) {
 	ctx, cancel := context.WithTimeout(ctx, warmUp+d+hangsAfter)
 	defer cancel()
@@ -101,7 +102,7 @@ func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 	}
 }
 
-// summary fails if no operation succeeded.
+// summary computes the figures of a window. It fails if no operation succeeded.
 func summary(callers []*caller, took time.Duration, used usage) (figures, error) {
 	var all []float64
 	var failed int

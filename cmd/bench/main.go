@@ -1,7 +1,8 @@
 // Command bench compares VIPKV with etcd. It runs three nodes of each on this machine and measures them by turns, so
 // that a change of the machine's speed affects both. It prints the ratios beside their targets.
 //
-// It is not for a running cluster: vipkv bench is.
+// A cell is a workload with a number of concurrent callers. A window is one measurement of a cell on one system. To
+// measure a cluster that is already running, use `vipkv bench` instead.
 //
 // How to run it: `make bench` in the root of the repository. How to test it: `go test .` here.
 package main
@@ -43,15 +44,15 @@ type options struct {
 }
 
 func parse() (o options, err error) {
-	flag.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`program`")
-	flag.StringVar(&o.etcdBinary, "etcd", "bin/etcd", "`program`")
+	flag.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")
+	flag.StringVar(&o.etcdBinary, "etcd", "bin/etcd", "`path` of the etcd binary")
 	flag.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
 	flag.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
-	flag.DurationVar(&o.window, "window", 3*time.Second, "length of a window")
-	flag.IntVar(&o.windows, "windows", 5, "windows of each system in each cell")
+	flag.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement)")
+	flag.IntVar(&o.windows, "windows", 5, "windows per system and cell (workload, callers)")
 	flag.IntVar(&o.ranges, "ranges", 0, "compare this many ranges with one, instead of with etcd")
 	flag.DurationVar(&o.saturateFor, "saturate", 0,
-		"with -ranges: run the first cell for this long, and count false alarms between stores")
+		"with -ranges: run the first cell for this long, and count stores wrongly judged as failed")
 	all := flag.Bool("all", false, "also measure cells without a target")
 	only := flag.String("only", "", "measure only cells that match, such as '^(put|get), 64$'")
 	flag.Parse()
@@ -80,7 +81,7 @@ type bench struct {
 	options
 	vipkv *cluster
 	peer  *cluster      // etcd, or with -ranges a VIPKV of one range
-	nodes *proc.Cluster // of vipkv
+	nodes *proc.Cluster // the processes of the cluster vipkv
 }
 
 func run(ctx context.Context) (err error) {

@@ -11,8 +11,11 @@ import (
 
 // usage is what processes and the machine have used since they started.
 type usage struct {
-	servers, all, client, machine time.Duration // of the processors
-	memory                        int64         // bytes of servers now, without files
+	// The processor time of the measured system's nodes, of both systems' nodes, of this process, and of the whole
+	// machine.
+	servers, all, client, machine time.Duration
+	// memory is the current resident memory of the measured system's nodes, in bytes, without mapped files.
+	memory int64
 	// written and flushes count what all processes did on the block device, in bytes and flushes.
 	written, flushes int64
 }
@@ -79,6 +82,7 @@ func memoryOf(pid int) int64 {
 	return number(rest) << 10
 }
 
+// deviceWrites returns the bytes written to dir's block device and the number of its flushes.
 func deviceWrites(dir string) (written, flushes int64) {
 	var at unix.Stat_t
 	if unix.Stat(dir, &at) != nil {

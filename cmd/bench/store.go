@@ -34,7 +34,7 @@ type cluster struct {
 	data    []string // directories
 	pids    []int
 	open    func(context.Context) (store, error)
-	// anonymous returns a client without credentials. Errors to it contain refusal.
+	// anonymous returns a client without credentials. Its calls must fail with an error that contains the text refusal.
 	anonymous func(context.Context) (store, error)
 	refusal   string
 	close     func() error
@@ -58,7 +58,7 @@ const (
 	keys       = 100_000
 	accounts   = 10_000
 	balance    = 1000
-	streams    = 200 // that Latest reads
+	streams    = 200 // the streams that the workload "latest" reads
 	valueBytes = 256
 	prefix     = "bench/" // of all keys and streams
 	fillers    = 256

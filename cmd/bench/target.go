@@ -20,7 +20,7 @@ const (
 	failures  = "errors"
 )
 
-// target is a ratio of VIPKV to etcd.
+// target is the ratio of VIPKV's figure to etcd's that a cell should reach.
 type target struct {
 	workload string
 	callers  int
@@ -43,7 +43,7 @@ func targets() []target {
 	}
 }
 
-// of returns the targets of a cell.
+// targets returns the targets of a cell.
 func (c cell) targets() []target {
 	return slices.DeleteFunc(targets(), func(t target) bool {
 		return t.workload != c.name || t.callers != c.callers
