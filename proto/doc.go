@@ -1,10 +1,10 @@
 // Package proto holds the small types that all layers share: ids, timestamps, epochs. Together with the packages in its
 // folder it is the lowest layer: keys (the layout of an engine's keys), storage (batches and readers), rpcerr (the
 // table of errors), reqid (request ids), credential (the text of API keys), authz (authorised spans of keys), wait
-// (pauses and timeouts), fault (probes and quirks), vipkv/v1 (the API) and vipkv/node/v1 (messages between
-// nodes, and records).
+// (pauses and timeouts), pipe (many calls on one gRPC stream), invariant (assertions), porttest (ports for tests),
+// fault (probes and quirks), vipkv/v1 (the API) and vipkv/node/v1 (messages between nodes, and records).
 //
-// It is not a place for behaviour. Nothing here does I/O, starts a goroutine or imports a higher layer.
+// Package proto itself does no I/O and starts no goroutine. No package in its folder imports a higher layer.
 //
 // The life of an id: the placement driver hands out range, node and store ids; a descriptor hands out replica ids; the
 // oracle hands out timestamps. None is ever used twice.
