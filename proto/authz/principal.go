@@ -64,7 +64,7 @@ func NewPrincipal(tenant proto.TenantID, role Role) (Principal, error) {
 	return Principal{tenant: tenant, role: role}, nil
 }
 
-// Tenant returns the tenant that the principal acts for; 0 for the roles of the cluster.
+// Tenant returns the tenant that the principal acts for; 0 for RoleAdmin.
 func (p Principal) Tenant() proto.TenantID { return p.tenant }
 
 // Role returns the principal's role.
