@@ -26,7 +26,7 @@ func Quirks() []QuirkRow {
 		{"drop-early", "a message for a right-hand side that is being made is dropped", 0.25},
 		{"forget-to-tell-gone", "a replica that was removed is not told", 0.25},
 		{"no-campaign", "the right-hand side of a split waits for an election timeout", 0.25},
-		{"coordinator-sleeps", "a coordinator lets its time pass before it commits", 0.02},
+		{"coordinator-sleeps", "a coordinator overruns its time limit before it commits", 0.02},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 	}
 }
