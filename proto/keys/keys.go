@@ -1,4 +1,4 @@
-// Package keys defines the layout and the order of keys in a store's engine. It is PURE. It is on the bottom floor
+// Package keys defines the layout and the order of keys in a store's engine. It is PURE. It is in the lowest layer
 // because the engine (its comparer), the replica (local keys) and mvcc (versions) must agree on it without importing
 // each other. docs/formats.md has the byte tables; TestFormat pins them.
 //
@@ -113,8 +113,8 @@ func ParseLocal(k []byte) (id proto.RangeID, kind byte, err error) {
 	return proto.RangeID(binary.BigEndian.Uint64(k[1:])), k[9], nil
 }
 
-// Data returns the engine key of a replicated key without a version. An intent has this key, and spans have such
-// bounds.
+// Data returns the engine key of a replicated key without a version. An intent (a transaction's provisional write) is
+// stored under this key. The bounds of spans have this form too.
 func Data(key []byte) []byte {
 	k := make([]byte, 0, len(key)+2)
 	k = append(k, dataByte)
