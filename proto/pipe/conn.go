@@ -39,7 +39,7 @@ type Conn struct {
 	}
 }
 
-// New returns a Conn on an existing connection, which it closes in the end.
+// New returns a Conn on an existing connection, which Conn.Close closes.
 func New(cc *grpc.ClientConn) *Conn {
 	c := &Conn{ClientConn: cc}
 	c.mu.lines = map[string]*line{}
@@ -83,8 +83,8 @@ func (c *Conn) Invoke(
 	return c.ClientConn.Invoke(ctx, method, request, response, opts...)
 }
 
-// line returns the pipe for a call, or nil if the call needs none or there is none yet. In that case it starts to open
-// one.
+// line returns the pipe for a call, or nil if the call's headers do not allow a pipe or its credential has no pipe yet.
+// In the second case, line starts to open a pipe for later calls.
 func (c *Conn) line(ctx context.Context) *line {
 	headers, _ := metadata.FromOutgoingContext(ctx)
 	credential := headers[credentialHeader]

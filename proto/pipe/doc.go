@@ -1,5 +1,6 @@
-// Package pipe carries many unary calls on one stream of gRPC, as many in one message as wait at that moment. That
-// costs client and server a fraction of what a stream for each call costs. Conn is the client's side, Server the other.
+// Package pipe carries many unary calls on one gRPC stream, called a pipe. All calls that are waiting to be sent share
+// one message. That costs client and server a fraction of what a stream for each call costs. Conn is the client's side,
+// Server the server's.
 //
 // It is not a protocol of its own: connections, TLS, keepalive and flow control are gRPC's, and the messages are those
 // of the service Pipe in proto/vipkv/v1/pipe.proto. It does not retry, and it decides nothing about a call: a Handler
@@ -11,7 +12,7 @@
 //     unary call, and a goroutine opens a pipe for the next ones. If the server has no pipes, all calls stay unary.
 //  2. line.write sends all calls that wait, in one message.
 //  3. served.start begins each call on a goroutine of its own. It waits a moment until the handlers have charged the
-//     requests.
+//     requests, that is, counted their bytes against the server's memory limits.
 //  4. served.write sends all answers that wait, in one message. Large answers go in parts, between other answers.
 //  5. line.receive wakes the callers.
 //
@@ -20,14 +21,14 @@
 // their answers.
 //
 // Invariants:
-//   - I1. The client never sends a call again that may have left. When the pipe breaks, the outcome of such a call is
-//     unknown, and its error has the code Unavailable.
+//   - I1. The client never resends a call that may have reached the server. When the pipe breaks, the outcome of such a
+//     call is unknown, and its error has the code Unavailable.
 //   - I2. Each call that the server has begun gets exactly one complete answer, unless the pipe breaks.
 //   - I3. A client counts a call as in progress at least as long as the server does. So a client that keeps to callsMax
 //     never exceeds the server's limit.
 //   - I4. All calls on a pipe have the same credential.
 //   - I5. The server reads no further calls while aheadMax answers wait to be sent. So a client that reads no answers
-//     cannot make it hold more and more refusals. The Handler limits the calls that it admits.
+//     cannot make the server queue refusals without bound. The Handler limits the calls that it admits.
 //   - I6. A call does not wait for others, except for a moment until their requests are charged.
 //
 // Goroutines and locks. Each pipe has two goroutines on each side; those of a Conn end with Close, those of a server

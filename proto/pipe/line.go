@@ -31,7 +31,7 @@ const responseBytesMax = 16 << 20
 
 // line is the client's end of a pipe. It is opened once, and never again after it has ended.
 type line struct {
-	wake chan struct{} // capacity 1: there is something to write, or closing has changed
+	wake chan struct{} // capacity 1: there is something to write, or the pipe is closing
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -144,8 +144,8 @@ func (l *line) end(err error) {
 	l.mu.calls, l.mu.queue = nil, nil
 }
 
-// invoke makes a call, and stores the server in to. sent is false if the pipe did not take the call, so that it must go
-// another way.
+// invoke makes a call, and stores the server's address in *to. sent is false if the pipe did not take the call, and the
+// caller must then make an ordinary gRPC call.
 func (l *line) invoke(
 	ctx context.Context, method string, request, response proto.Message, to *peer.Peer,
 ) (sent bool, err error) {
@@ -194,7 +194,8 @@ func (l *line) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
 	return true
 }
 
-// abandon gives up a call. It stays in progress until the server has answered it.
+// abandon gives up a call. If tell is true, it asks the server to cancel the call. A call that was sent stays in
+// progress until the server has answered it (I3).
 func (l *line) abandon(id uint64, tell bool) {
 	l.mu.Lock()
 	_, running := l.mu.calls[id]
@@ -288,7 +289,7 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 	return nil
 }
 
-// take adds a part of the answer. The error means that the server is broken.
+// take adds a part of the answer. An error means that the server has sent a malformed status.
 func (c *call) take(a *vipkvpb.Answer) error {
 	if len(c.response)+len(a.Response) > responseBytesMax {
 		c.err = status.Errorf(codes.ResourceExhausted, // as gRPC for a unary call

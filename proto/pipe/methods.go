@@ -38,7 +38,7 @@ func (m *Methods) Find(name string) (Method, error) {
 	return found, nil
 }
 
-// Handler returns a Handler that carries out the methods by way of i, without charges for memory.
+// Handler returns a Handler that calls the methods through the interceptor i. It does no accounting of memory.
 func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 	return func(ctx context.Context, r *Request) (Response, error) {
 		method, err := m.Find(r.Method)

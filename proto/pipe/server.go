@@ -22,12 +22,12 @@ const (
 	answersBytes = 64 << 10
 	// partBytes is the size of the parts of a large response. Other answers travel between them.
 	partBytes = 16 << 10
-	// aheadMax is how many calls the server begins at a time before it has charged their requests, and how many answers
-	// may wait to be sent while it begins more. It bounds the refusals for a client that does not read them.
+	// aheadMax is two limits. The server begins at most this many calls before it waits for their requests to be
+	// charged. And it begins no calls while this many answers wait to be sent (I5).
 	aheadMax = 64
-	// chargeTime is how long the server waits for the charges of the requests that it passed on last. A handler may need
-	// longer, when it has to look up the caller's rights. Then others do not wait for it, unless all requests without a
-	// charge have more than lateBytes.
+	// chargeTime is how long the server waits for handlers to charge their requests (Request.Taken). A handler may need
+	// longer when it has to look up the caller's rights. The server then begins further calls anyway, unless the
+	// uncharged requests add up to more than lateBytes.
 	chargeTime = 20 * time.Millisecond
 	lateBytes  = 64 << 10
 	// idleTime is the time without calls after which the server ends a pipe. Then gRPC can close an idle connection.
@@ -37,13 +37,15 @@ const (
 // Request is a call that came on a pipe.
 type Request struct {
 	*vipkvpb.Call
-	pipe      *served // nil after Taken
-	size      int     // of the request, which the handler may free
-	uncharged *int    // requests that began with this one and are not taken; guarded by pipe.mu
+	pipe *served // nil after Taken
+	// size is the length of the encoded request. It is kept here because the handler may free the request.
+	size int
+	// uncharged counts the requests of the same call of served.start that still await Taken. pipe.mu guards it.
+	uncharged *int
 }
 
-// Taken says that the handler has charged the request, or will not read it. The pipe reads no further calls before,
-// but does not wait for long: see chargeTime. Taken is idempotent, and called by the pipe when the handler returns.
+// Taken says that the handler has charged the request, or will not read it. Until then the pipe reads no further calls,
+// normally for at most chargeTime. Taken is idempotent, and called by the pipe when the handler returns.
 func (r *Request) Taken() {
 	p := r.pipe
 	if p == nil {
@@ -65,10 +67,10 @@ type Response struct {
 	Charge Charge // nil: none
 }
 
-// Charge accounts for a response until it is sent.
+// Charge accounts for the memory of a response until it is sent.
 type Charge interface {
 	Moved() // a part was sent
-	Gone()  // all was sent, or will never be; the last call
+	Gone()  // the response was sent completely or dropped; no further call follows
 }
 
 // Handler carries out a call. The context has the headers of the pipe, and ends at the call's deadline or when the
@@ -133,7 +135,7 @@ type served struct {
 		cancels map[uint64]context.CancelFunc // of the calls whose last answer is not written yet
 		queue   []*outgoing                   // not completely sent
 		late    int                           // bytes of the requests that are not charged yet
-		used    bool                          // a call has begun since idle looked
+		used    bool                          // a call has begun since the last check by idle
 		last    bool                          // no call is in progress, and none will begin
 		broken  bool                          // nothing can be sent
 	}
@@ -146,7 +148,7 @@ type outgoing struct {
 	status []byte
 }
 
-// moved tells the charge that a part was sent. gone: nothing more will be.
+// moved tells the charge that a part was sent. If gone is true, no further part follows, and moved releases the charge.
 func (o *outgoing) moved(gone bool) {
 	switch {
 	case o.Charge == nil:
@@ -176,8 +178,7 @@ func (p *served) read(ctx context.Context, cancel func()) error {
 	}
 }
 
-// start begins and cancels calls. It returns when the handlers have charged the requests or need long for that, and few
-// answers wait.
+// start begins and cancels calls. It returns when more calls may begin (hasRoom).
 func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	uncharged := new(int) // calls; guarded by p.mu
 	for _, c := range calls {
@@ -209,7 +210,9 @@ func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	return nil
 }
 
-// hasRoom reports whether more calls may begin. late means that they do not wait any more for uncharged ones.
+// hasRoom reports whether more calls may begin. Fewer than aheadMax answers must be queued, and the requests that
+// uncharged counts must be charged. If late is true, chargeTime has passed, and up to lateBytes of requests may remain
+// uncharged.
 func (p *served) hasRoom(uncharged *int, late bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -319,7 +322,7 @@ func (p *served) write(ctx context.Context) {
 	}
 }
 
-// idle reports whether no call was made for a while.
+// idle reports whether no call is in progress and none has begun since the previous check.
 func (p *served) idle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -328,7 +331,8 @@ func (p *served) idle() bool {
 	return !used
 }
 
-// take returns the next message, and the answers of which it has parts. They take turns: each gives one part.
+// take returns the next message, and the answers that have a part in it. The queued answers contribute one part each,
+// round robin. last is true if no further answer will be queued.
 func (p *served) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
 	batch = &vipkvpb.Answers{}
 	p.mu.Lock()

@@ -5,7 +5,7 @@ import "sync/atomic"
 // idleMax bounds the goroutines that wait for calls.
 const idleMax = 256
 
-// workers runs functions on goroutines that have run others before: a new one would grow its stack anew for each call.
+// workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack.
 type workers struct {
 	work chan func() // unbuffered
 	idle atomic.Int32
