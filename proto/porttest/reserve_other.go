@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Reserve returns a loopback address with a port that is free now. Outside of Linux it is not kept.
+// Reserve returns a loopback address with a port that is free now. Unlike on Linux, another program may take the port.
 func Reserve(tb testing.TB) string {
 	tb.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
