@@ -26,9 +26,9 @@ const (
 // Window is the time in which ids are accepted, in milliseconds before and after the present.
 type Window struct{ AgeMillis, AheadMillis int64 }
 
-// WindowWithin returns the window for a cluster that keeps versions for historyMillis: two thirds of that, and a
-// fifteenth for ids from the future, but no more than WindowMillis and AheadMillis. The rest covers commands in
-// flight.
+// WindowWithin returns the window for a cluster that keeps versions for historyMillis. An id may be two thirds of that
+// time old, at most WindowMillis, and a fifteenth of it ahead, at most AheadMillis. The remaining history is a margin
+// for commands in flight.
 func WindowWithin(historyMillis int64) Window {
 	return Window{min(WindowMillis, historyMillis*2/3), min(AheadMillis, historyMillis/15)}
 }
