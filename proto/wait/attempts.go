@@ -5,14 +5,15 @@ import (
 	"sync"
 )
 
-// Attempts lists the calls in progress on other machines, so that they can be given up when it is known that another
-// machine has to answer. The zero value is ready.
+// Attempts lists the calls in progress on other machines, so that they can be cancelled when their destination turns
+// out to be the wrong one, for example after a change of leader. To describes a destination. The zero value is ready.
 type Attempts[To any] struct {
 	mu   sync.Mutex
 	open map[*To]context.CancelFunc
 }
 
-// Begin adds a call that cancel ends. The caller must call done after it.
+// Begin registers a call with its destination and the function that cancels it. The caller must call done when the call
+// has ended.
 func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -27,7 +28,7 @@ func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 	}
 }
 
-// GiveUp ends the calls for which vain returns true.
+// GiveUp cancels the calls for whose destination vain returns true.
 func (a *Attempts[To]) GiveUp(vain func(To) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -12,7 +12,7 @@ type Turns[User comparable] struct {
 	wait Scheduler
 
 	mu   sync.Mutex
-	max  int             // of the tasks of one user that run
+	max  int             // the limit of running tasks for each user
 	used map[User]*queue // users with running tasks
 }
 

@@ -10,8 +10,8 @@ import (
 type Scheduler interface {
 	// Sleep returns nil after d, or the context's error as soon as it ends.
 	Sleep(ctx context.Context, d time.Duration) error
-	// Await returns nil once it has received from ready or ready is closed, or the context's error. If both are there,
-	// ready counts.
+	// Await returns nil once it has received from ready or ready is closed, or the context's error. If both have
+	// happened, it returns nil.
 	Await(ctx context.Context, ready <-chan struct{}) error
 	// WithTimeout is context.WithTimeout on the scheduler's clock.
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
