@@ -15,7 +15,7 @@ import (
 type budget struct {
 	max      int64
 	waiting  atomic.Int64 // bytes of messages with entries in the inboxes
-	unsynced atomic.Int64 // bytes of entries in the cores: replica.Effects.UnsyncedBytes of all
+	unsynced atomic.Int64 // bytes of entries in the cores: the sum of their Effects.UnsyncedBytes
 }
 
 // take reserves room for a message with entries. It returns false if there is none. A message always fits into an empty

@@ -74,7 +74,7 @@ type CallsConfig struct {
 	Send    func(*internalpb.RaftMessage)
 	// NoLeases makes every read ask a quorum. It is for systems on which Clock stops while the machine sleeps.
 	NoLeases bool
-	// Clock is a clock that never jumps and counts also while the machine sleeps.
+	// Clock is a monotonic clock that keeps running while the machine is suspended.
 	Clock  func() time.Duration
 	Wait   wait.Scheduler
 	Logger *slog.Logger

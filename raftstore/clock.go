@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// clockStep is the jump of the wall clock that makes a clock of newClock call slept again. A shorter sleep is missed,
-// which leases allow for: a promise lasts longer by much more.
+// clockStep is the smallest jump of the wall clock after which the clock from newClock calls slept again. A shorter
+// sleep of the machine goes unnoticed. That is safe, because a follower's promise outlasts its leader's lease by far
+// more than clockStep.
 const clockStep = time.Millisecond
 
 // goClocks returns a function that reads Go's monotonic clock, which stands still while the machine sleeps, and the
@@ -19,7 +20,8 @@ func goClocks() func() (awake, wall time.Duration) {
 	}
 }
 
-// newClock returns a clock that never jumps and counts also while the machine sleeps.
+// newClock returns a clock that never jumps and keeps running while the machine sleeps. read is a result of goClocks,
+// and slept returns the total time for which the machine has slept.
 //
 // Each read of a range asks for the time, and slept needs several system calls. So the clock keeps the result of slept
 // until the wall clock has jumped against the monotonic one: it jumps when the machine has slept, and when the wall

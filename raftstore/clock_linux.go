@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// countsSleep is true if slept knows how long the machine has slept. Leases need that.
+// countsSleep is true if the function slept can tell how long the machine has slept. Leases need that.
 const countsSleep = true
 
 // slept returns how long the machine has slept since its boot.

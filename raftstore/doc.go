@@ -5,7 +5,7 @@
 //
 // Package replica decides everything about Raft, membership, splits and truncation, in its type Core. The simulator
 // runs the same Core without this package. Package txn evaluates commands; here, a command is a batch of engine keys.
-// The placement driver decides where replicas are, and sends the steps.
+// The placement driver decides where replicas are, and requests the changes of membership.
 //
 // # The life of a write
 //
@@ -75,5 +75,5 @@
 // every operation on a file, break disks, tear logs, and split, move and replace ranges under load. They compare disks
 // and replicas with the acknowledged writes. `go test -race ./raftstore/...`; BenchmarkPropose measures.
 //
-// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0025 (leases).
+// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases).
 package raftstore

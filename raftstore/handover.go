@@ -34,7 +34,7 @@ func (s *Calls) HandOver(ctx context.Context) (kept int) {
 			switch {
 			case errors.Is(err, ErrStopped):
 				return len(s.transferable())
-			case err != nil: // the core is busy and may still do it, or ctx has ended
+			case err != nil: // the core's queue is full, or ctx has ended
 			case to == 0 && later: // a new leader has not heard from its followers yet
 				misses[id]++
 			case to == 0:
@@ -51,8 +51,8 @@ func (s *Calls) HandOver(ctx context.Context) (kept int) {
 // missesMax is the number of attempts after which HandOver gives a range up because no voter qualifies.
 const missesMax = 3
 
-// handOverLooks bounds the wait for the new leaders: 250 ms by default. A healthy voter takes over in a few
-// milliseconds.
+// handOverLooks is the number of times that awaitHandOver checks for the new leaders, which takes 250 ms by default. A
+// healthy voter takes over in a few milliseconds.
 const handOverLooks = transferLooks / 8
 
 // awaitHandOver waits until this store leads none of the ranges any more, for a bounded time.

@@ -15,7 +15,7 @@ type inbox[T any] struct {
 	items []T
 }
 
-// unlimited is the limit of put for items that other limits bound.
+// unlimited is the limit to pass to put for items whose number is bounded elsewhere.
 const unlimited = math.MaxInt
 
 func newInbox[T any]() *inbox[T] { return &inbox[T]{wake: make(chan struct{}, 1)} }

@@ -13,11 +13,11 @@ import (
 	"github.com/vipkv/vipkv/raftstore/support"
 )
 
-// liveness is the support between this store and others. It does not belong to a worker, so that heartbeats never wait
-// behind the work of ranges.
+// liveness holds the state of the heartbeats between this store and others (see package support). It does not belong to
+// a worker, so that heartbeats never wait behind the work of ranges.
 type liveness struct {
 	view        atomic.Pointer[support.View] // the newest view of table; nil after Stop
-	withdrawals atomic.Uint64                // the number of epochs that this store has ended
+	withdrawals atomic.Uint64                // how often this store has withdrawn its support
 
 	mu    sync.Mutex // guards table, and keeps messages and views in order
 	table *support.Table

@@ -172,7 +172,8 @@ func (s *Calls) visit(ctx context.Context, id proto.RangeID, f func(*replica.Cor
 
 // Report returns the part of a heartbeat to the placement driver that describes this store's replicas, in the order of
 // range ids. Orphans are the replicas without a leader for at least orphanTicks. With changesOnly, Report leaves out
-// the replicas that have slept since its previous call. After an error, the next report must be a complete one.
+// the replicas that have been asleep (idle) ever since its previous call. After an error, the next report must be a
+// complete one.
 func (s *Calls) Report(
 	ctx context.Context, orphanTicks int, changesOnly bool,
 ) (*internalpb.HeartbeatRequest, error) {

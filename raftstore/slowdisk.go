@@ -9,7 +9,8 @@ import (
 // slowDisk counts the ticks at which log writes were overdue on this store, but not on a quorum.
 type slowDisk struct {
 	times atomic.Uint64
-	armed atomic.Bool // the next increase signals wake
+	// armed is true from TellSlowDisk until the next increase of times, which signals wake.
+	armed atomic.Bool
 	wake  atomic.Pointer[chan<- struct{}]
 }
 

@@ -33,7 +33,7 @@ func (s *Calls) RunSplits(ctx context.Context) {
 			return
 		}
 		if len(ids) > 0 {
-			wait.Signal(s.large) // an idle range reports nothing, also if it is still too large
+			wait.Signal(s.large) // an idle range publishes no status, even if it is still too large
 		}
 	}
 }
@@ -158,7 +158,7 @@ type splitFinder struct {
 
 	key  []byte // the split key; nil: not found yet
 	left uint64 // the size of the entries before key, so far
-	next []byte // the last result of point: keys before it are no split keys
+	next []byte // the last result of point: the range cannot be split before it
 }
 
 func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
