@@ -25,8 +25,9 @@ const (
 	noSpacePause = time.Second
 )
 
-// ballast reserves space for an engine on a full disk, by a file. The engine deletes the file when it opens, so that
-// recovery has room, and when a write finds no space. It creates the file again when four times its size is free.
+// ballast is a file that holds space in reserve for the time when the disk is full. The engine deletes the file when it
+// opens, so that recovery has room, and when a write finds no space. It creates the file again when four times its size
+// is free.
 type ballast struct {
 	fs   FS
 	dir  string
@@ -170,7 +171,7 @@ func (b *ballast) retry(op func() error) error {
 }
 
 // release deletes the ballast. It returns true if there is new space: either it has deleted the ballast, or another
-// call has, since the count of releases was before.
+// call has done so since the caller read b.releases. before is the value that the caller read.
 func (b *ballast) release(before uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 // failure before the operation returns, and the engine checks for a failure before each answer.
 //
 // An operation other than a sync that fails for lack of space is tried once more without the ballast. A compaction that
-// checkSpace stops is no failure of the engine: it has changed nothing, and Pebble tries it again.
+// checkSpace stops is not a failure of the engine: it has changed nothing, and Pebble tries it again.
 type fence struct {
 	vfs.FS
 	fail    *failure

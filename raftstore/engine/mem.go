@@ -13,7 +13,8 @@ import (
 
 // MemDisk is the disk of an in-memory engine, and outlives the engine. It holds a checkpoint and a log as bytes with
 // checksums, and knows which part of the log is synced, so that a crash can lose or tear the rest. It can be full,
-// fail and rot. It has no goroutine and no randomness: the same calls give the same bytes.
+// fail, and corrupt stored bits (Rot). A step is one atomic write: a commit or an ingest. It has no goroutine and no
+// randomness: the same calls give the same bytes.
 type MemDisk struct {
 	mu      sync.RWMutex
 	bytes   memLog

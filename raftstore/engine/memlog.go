@@ -15,8 +15,8 @@ import (
 //
 //	batch length (4) | CRC-32C of the next two fields (4) | durable bytes of the log at the time of the write (8) | batch
 //
-// The third field distinguishes damage from a torn end: a bad frame below the durable bytes of a later frame is
-// damaged.
+// The third field distinguishes damage from a torn end: if a later frame records that a bad frame was already durable,
+// the bad frame was damaged afterwards.
 type frame []byte
 
 const frameHeader = 16

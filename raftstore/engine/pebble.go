@@ -55,8 +55,8 @@ type pebbleEngine struct {
 	swapped atomic.Pointer[chan struct{}]
 }
 
-// OpenPebble opens the store in dir, and creates it if dir is missing or empty. It returns ErrLocked, ErrForeignDir,
-// ErrNewerFormat, ErrCorrupt or ErrDiskFull in these cases. The engine holds all durable batches (I1).
+// OpenPebble opens the store in dir, and creates it if dir is missing or empty. Its error may match ErrLocked,
+// ErrForeignDir, ErrNewerFormat, ErrCorrupt or ErrDiskFull. The engine holds all durable batches (I1).
 func OpenPebble(dir string, o Options) (Engine, error) {
 	e := &pebbleEngine{dir: dir, opts: o.withDefaults(), closing: make(chan struct{})}
 	e.fail.notify, e.fail.failed = e.opts.OnFatal, make(chan struct{})
