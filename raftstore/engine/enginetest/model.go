@@ -111,8 +111,8 @@ func (h *History) Now() Model {
 	return h.States[len(h.States)-1]
 }
 
-// Survivor returns the newest state that equals the content of r. It returns an error if only states before the newest
-// durable one do.
+// Survivor returns the newest state that equals the content of r. It returns an error if r equals neither the newest
+// durable state nor a later one.
 func (h *History) Survivor(r storage.Reader) (Model, error) {
 	if len(h.States) == 0 {
 		h.States = []Model{nil}
@@ -128,6 +128,6 @@ func (h *History) Survivor(r storage.Reader) (Model, error) {
 		}
 		why = diff
 	}
-	return nil, fmt.Errorf("state after a crash is no prefix that holds all %d durable steps: against these: %s",
+	return nil, fmt.Errorf("state after a crash matches neither durable step %d nor a later one: %s",
 		h.Durable, why)
 }
