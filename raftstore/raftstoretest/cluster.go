@@ -183,7 +183,7 @@ func (n *Node) Start() {
 	}
 }
 
-// TryStart opens the store and runs it.
+// TryStart is Start, but returns an error instead of failing the test.
 func (n *Node) TryStart() error {
 	e, fs, err := n.openEngine()
 	if err != nil {
@@ -236,7 +236,7 @@ func (r *raftServer) Snapshot(stream internalpb.Raft_SnapshotServer) error {
 	return r.store.ReceiveSnapshot(stream)
 }
 
-// Stop ends the store in order and returns the error of Store.Run. It does nothing if the store does not run.
+// Stop shuts the store down cleanly and returns the error of Store.Run. It does nothing if the store does not run.
 func (n *Node) Stop() error {
 	n.mu.Lock()
 	if n.store == nil {
