@@ -89,7 +89,7 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	case *internalpb.Command_ChangeReplicas:
 		r.applyChange(e, cmd, kind.ChangeReplicas, cc, &outcome)
 	default:
-		if len(e.GetData()) > 0 { // only the empty entry of a new leader has none
+		if len(e.GetData()) > 0 { // only the empty entry of a new leader has no command
 			r.c.fail(fmt.Errorf("range %d: entry %d has a command of an unknown kind: %w",
 				r.id, e.GetIndex(), ErrNewer))
 			return false

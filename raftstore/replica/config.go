@@ -14,8 +14,8 @@ type Config struct {
 	Spans  Spans
 	Logger raft.Logger
 
-	// ElectionTicks is the time without a leader after which a follower without a promise starts an election. After a
-	// failed election, raft waits a random time between one and two times as long. Default 10.
+	// ElectionTicks is the time without a leader after which a follower that is not bound by a promise (I15) starts an
+	// election. After a failed election, raft waits a random time between one and two times as long. Default 10.
 	ElectionTicks int
 	// HeartbeatTicks is the time between the heartbeats of a leader that is not idle. Default 2.
 	HeartbeatTicks int
@@ -43,8 +43,8 @@ type Config struct {
 	// 512.
 	TruncateEntries uint64
 	// LogBytesMax and LogEntriesMax bound the log. Above them, a leader cuts off entries that a follower still needs. That
-	// follower then needs a range snapshot. The log of a larger range may have as many bytes as the range, unless a disk
-	// is nearly full. Default 64 MiB and 100,000.
+	// follower then needs a range snapshot. The log of a range that is larger than LogBytesMax may have as many bytes
+	// as the range, unless a disk is nearly full. Default 64 MiB and 100,000.
 	LogBytesMax   uint64
 	LogEntriesMax uint64
 }

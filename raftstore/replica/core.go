@@ -78,8 +78,8 @@ type Core struct {
 	queueBytes int
 	// cache limits the log entries of all replicas that stay in memory.
 	cache logCache
-	// unsynced is Effects.UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and drop those in
-	// replica.held.
+	// unsynced is Effects.UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and Core.drop
+	// subtracts those in replica.held.
 	unsynced int
 	// lowDisks holds the stores that have less free disk space than their reserve, this store included. noteDisk changes
 	// it. See space.go.

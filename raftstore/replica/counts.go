@@ -2,8 +2,8 @@ package replica
 
 import "github.com/vipkv/vipkv/proto/invariant"
 
-// checkCounts adds up anew the sums that limit the memory of a core. If one of them drifted, the store would refuse all
-// writes one day, or none.
+// checkCounts recomputes the byte counters that limit the memory of a core, and panics if one is wrong. A counter that
+// drifts would eventually make the store refuse all writes, or disable the limit.
 func (c *Core) checkCounts() {
 	var queued, cached, unsynced int
 	for _, r := range c.replicas {

@@ -2,6 +2,7 @@
 // returns Effects. Each replica is one raft.RawNode plus the parts that a range needs around it: proposals, applies,
 // splits, membership, log truncation, range snapshots. The package is PURE: time enters as Tick, the disk and the
 // network are effects, so the production shell (package raftstore) and the simulator (chaos/sim) run the same code.
+// Either of the two is called the driver.
 //
 // # What other packages do
 //
@@ -63,13 +64,13 @@
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
 //     is applied: the epoch against the RangeState, the term against the entry. So no other leader has written between
 //     evaluation and apply. A change of the descriptor checks version and conf, and only one is in flight.
-//   - I6. Only the left-hand side of a split creates the right-hand side. applySplit has the core that owns the right
-//     stop it (HandoffPrepare: frozen, log writes drained, dropped), writes the batch after the answer
-//     (HandoffPrepared), and has the right started when the batch is in the engine (HandoffInit). Messages for the
-//     right wait meanwhile (earlyMax). If there is a tombstone or a later incarnation of the right, the split skips
-//     it and removes its data.
-//   - I7. The spans of a store's replicas do not overlap. A range snapshot claims the hull of the old and the new span
-//     (Spans.Claim) before any data moves.
+//   - I6. Only the left-hand side of a split creates the right-hand side. First applySplit asks the core that owns the
+//     right-hand side to freeze that range, drain its log writes and drop its replica (HandoffPrepare). After the
+//     answer (HandoffPrepared) it writes the batch. When the batch is in the engine, the right-hand side starts
+//     (HandoffInit). Messages for it wait meanwhile (earlyMax). If this store has a tombstone or a later incarnation (a
+//     replica with a greater id) of the right-hand side, the split skips that side and removes its data.
+//   - I7. The spans of a store's replicas do not overlap. A range snapshot claims a span that covers the old and the
+//     new one (Spans.Claim) before any data moves.
 //   - I8. A replica id is used once. A tombstone keeps smaller ids from coming back. A replica is removed when it
 //     applies its removal, when a message names a later incarnation, or when a member answers Gone. That answer is
 //     final, because a member has applied committed entries only. A replica that has no leader asks (askWhetherGone).
@@ -89,12 +90,13 @@
 //     versions (applyCollect), so every view shows a safe point that matches its versions. The Effects with
 //     that batch also have a Status with the new safe point, which the driver publishes first.
 //   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that the lease rests on
-//     has made a promise to this leader in this term, for an epoch of support that has not ended (Status.Leased). It
-//     abstains from elections until then (replica.abstains), also after a restart (replica.promised). Transfers and
-//     splits end the lease (replica.mayLease). See ADR 0031.
-//   - I16. A follower sleeps only while it has a promise, so the failure of its leader's store wakes it. A leader
-//     sleeps only while all followers on stores that answer have its whole log (replica.idle), and a change of these
-//     stores wakes it. Safety never depends on a replica being awake.
+//     has made a promise to this leader in this term, for an epoch of support (see package support) that has not ended
+//     (Status.Leased). The voter abstains from elections until that epoch ends (replica.abstains), also after a restart
+//     (replica.promised). Transfers and splits end the lease (replica.mayLease). See ADR 0031.
+//   - I16. A replica that sleeps gets no ticks. A follower sleeps only while it is bound by a promise, so the failure
+//     of its leader's store wakes it. A leader sleeps only while all followers on responsive stores have its whole log
+//     (replica.idle). It wakes when a follower's store stops or resumes answering. Safety never depends on a replica
+//     being awake.
 //   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Raft alone
 //     would let it win by the votes of others, lose the term in a crash, and win the same term with another log.
 //
@@ -106,8 +108,9 @@
 //
 // # How to test it
 //
-// Stories in testdata, one claim a file, against the in-memory engine: go test ./raftstore/replica. Runs with faults,
-// from a seed: go test ./chaos/sim. The seeded bugs that those runs must find are in package chaos/mutants.
+// Scripted tests in testdata, one file for each claim, run against the in-memory engine: go test ./raftstore/replica.
+// Runs with faults, from a seed: go test ./chaos/sim. The seeded bugs that those runs must find are in package
+// chaos/mutants.
 //
-// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0025 (leases), 0028 (fast elections).
+// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections).
 package replica

@@ -131,7 +131,8 @@ type HandoffKind int
 // right-hand side to stop that replica and drain its writes (Prepare). The answer lets the left-hand side apply the
 // split (Prepared). When the batch is in the engine, the right-hand side can start (Init).
 //
-// Wake is not part of a split. It makes a replica that blocks a range snapshot check whether it was removed.
+// Wake is not part of a split. It goes to a replica whose span overlaps an offered range snapshot, which then checks
+// whether it was removed from its range.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared
@@ -176,7 +177,8 @@ type Status struct {
 	// it is published before the batch that removes versions is written (I14).
 	SafePoint proto.Timestamp
 
-	mayLease bool // see Leased
+	// mayLease and promises are the result of replica.mayLease and the field replica.promises. Leased reads them.
+	mayLease bool
 	promises promises
 }
 

@@ -31,9 +31,10 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 
 // mayLease reports whether the promises of a quorum give this replica a lease now.
 //
-// A transfer ends the lease for the rest of its term: promises do not hold against the chosen successor, and the
-// message to the successor may arrive after the transfer seems to have failed. A change of the descriptor ends the
-// lease until the change is in the engine: after a split, another store may lead the right-hand side before that.
+// A transfer ends the lease for the rest of its term: followers vote for the chosen successor despite their promises,
+// and the message to the successor may arrive after the transfer seems to have failed. A change of the descriptor ends
+// the lease until the change is in the engine: after a split, another store may lead the right-hand side before this
+// store has applied the split.
 func (r *replica) mayLease() bool {
 	term := r.soft.HardState.GetTerm()
 	return r.leads() && r.doomed == 0 && r.acked.AppliedTerm == term &&
@@ -60,7 +61,7 @@ func (r *replica) hasPromised(p *internalpb.Replica) bool {
 		epoch != 0 && epoch == r.c.pair(p.GetStoreId()).Received
 }
 
-// watchSupport has this leader's store ask for the support of the followers' stores, and renews cutOff.
+// watchSupport has this leader's store ask for the support of the followers' stores, and recomputes cutOff.
 func (r *replica) watchSupport() {
 	for _, p := range r.state.Desc.Replicas {
 		if p.ReplicaId != uint64(r.replicaID) && !r.c.pair(p.StoreId).Requested {
@@ -101,9 +102,9 @@ func (r *replica) regainLease() {
 	}
 }
 
-// answerInquiry answers a follower that misses its leader. r is the replica that the follower means, or nil if this
-// store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower, because it
-// will never lead in that term again (I17).
+// answerInquiry answers a follower that asks whether its leader still leads (inquire). r is the addressed replica, or
+// nil if this store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower from
+// its promise, because that replica will never lead in that term again (I17).
 func (c *Core) answerInquiry(r *replica, m *internalpb.RaftMessage) {
 	if r != nil {
 		c.mark(r)

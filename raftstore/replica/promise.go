@@ -14,16 +14,18 @@ import (
 )
 
 // promise is a follower's promise to its leader: it will neither vote nor campaign, except in a transfer of leadership.
-// The promise ends with the epoch of support, when the leader releases the follower, or with a newer leader.
+// The promise ends with the epoch of support, when the leader releases the follower, or when the follower hears from a
+// newer leader.
 type promise struct {
 	// term, leader and store describe the last leader from which the replica has heard. They stay when the promise ends.
-	// Before the first message, term is that of the replica's start, and the others are 0.
+	// Before the first message, term is the term with which the replica was loaded, and the others are 0.
 	term, leader, store uint64
-	// epoch is the support of this store for the leader's store. 0: there is no promise.
+	// epoch is the epoch in which this store supported the leader's store when the promise was made. 0: there is no
+	// promise.
 	epoch support.Epoch
-	// withdrawn is true if the promise has ended together with its epoch.
+	// withdrawn is true if the promise has ended because this store withdrew its support from the leader's store.
 	withdrawn bool
-	// yielded is true if the replica has left its turn in the following election to another candidate.
+	// yielded is true if the replica has given up its turn to campaign (opensElection) in favour of another candidate.
 	yielded bool
 }
 
@@ -84,8 +86,8 @@ func (r *replica) endPromise() {
 	r.c.mark(r)
 }
 
-// promised reports whether this replica may neither vote nor campaign. After a start that holds for all replicas,
-// because promises are not on the disk.
+// promised reports whether this replica may neither vote nor campaign. That is true of all replicas for a while after
+// the store starts, because promises of the previous process are not stored on disk.
 func (r *replica) promised() bool { return r.promise.epoch != 0 || r.c.support.Starting }
 
 // mayCampaign reports whether this replica may start an election. The only replica of a range always may.
@@ -113,7 +115,8 @@ func (r *replica) release(p *internalpb.Promise) {
 const campaignTransfer = "CampaignTransfer"
 
 // abstains reports whether a request for a vote has to wait for the end of a promise. The replica keeps the newest such
-// request and steps it then: the candidate would ask again only after another election timeout.
+// request and passes it to raft when the promise ends. Otherwise the candidate would ask again only after another
+// election timeout.
 func (r *replica) abstains(m *internalpb.RaftMessage, request *raftpb.Message) bool {
 	if !r.promised() || string(request.GetContext()) == campaignTransfer {
 		return false
@@ -134,8 +137,8 @@ func (r *replica) stepVoteRequest() {
 // turnTicks is the time that one follower has to win an election before the next one campaigns.
 const turnTicks = 3
 
-// yield gives up this replica's turn if it can vote for the sender of a request. Otherwise the two could split the
-// votes.
+// yield gives up this replica's turn to campaign if the candidate in request has a log at least as up to date as this
+// replica's. Otherwise the two could split the votes.
 func (r *replica) yield(request *raftpb.Message) {
 	logs := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
 		cmp.Compare(request.GetIndex(), r.log.last))

@@ -23,7 +23,7 @@ const trackerStateSnapshot = tracker.StateSnapshot
 func (c *Core) Propose(id proto.RangeID, proposal uint64, cmd *internalpb.Command) {
 	c.guard(func() {
 		switch r, ok := c.leader(id, proposal); {
-		case !ok: // leader has refused the proposal
+		case !ok: // c.leader has refused the proposal
 		case cmd.EvalTerm != r.soft.HardState.GetTerm():
 			r.refuse(proposal, NotLeader, "")
 		case cmd.EpochVersion != r.state.Desc.Epoch.Version:
@@ -235,8 +235,9 @@ func (c *Core) Progress(id proto.RangeID) []*internalpb.ReplicaProgress {
 	return nil
 }
 
-// Read asks for a moment from which on a view is linearizable. The answer is a ReadOutcome. All reads that arrive
-// before the next Ready share one quorum round. A read never uses a round that began before the read.
+// Read asks the core to report when a new view of the range is recent enough for a linearizable read. The answer is a
+// ReadOutcome. All reads that arrive before the next Ready share one quorum round. A read never uses a round that began
+// before the read.
 func (c *Core) Read(id proto.RangeID, read uint64) {
 	c.guard(func() {
 		r := c.replicas[id]
@@ -252,6 +253,7 @@ func (c *Core) Read(id proto.RangeID, read uint64) {
 	})
 }
 
+// issueReads starts one quorum round (ReadIndex) for the reads in readQueue.
 func (r *replica) issueReads() {
 	if len(r.readQueue) == 0 {
 		return
@@ -266,6 +268,7 @@ func (r *replica) issueReads() {
 	r.node.ReadIndex(ctx)
 }
 
+// readState moves the reads of a successful quorum round to readReady.
 func (r *replica) readState(rs raft.ReadState) {
 	round, ok := r.readWait[string(rs.RequestCtx)]
 	if !ok {

@@ -22,9 +22,9 @@ const (
 
 // replica is one replica of a range on this store: a raft.RawNode and the state around it. It belongs to its Core.
 //
-// Entries pass three marks, each at or behind the one before: the raft node has committed them, state has them applied
-// in a batch that was handed out, acked has them applied in the engine. All answers and statuses speak of acked,
-// except Status.SafePoint.
+// An entry passes three stages. First the raft node commits it. Then it is applied to a batch for the driver, and the
+// field state includes it. Then that batch is in the engine, and the field acked includes it. All answers and statuses
+// are based on acked, except Status.SafePoint.
 type replica struct {
 	c         *Core
 	id        proto.RangeID
@@ -49,16 +49,17 @@ type replica struct {
 	// Invariant: acked.AppliedIndex <= state.AppliedIndex.
 	acked *internalpb.RangeState
 
-	// soft is raft's status at the last ready. noteLeadership renews it, and fails all pending proposals and reads when
-	// the term has ended or leadership is lost. node may be ahead of it within a call.
+	// soft is raft's status at the last ready. noteLeadership updates it, and fails all pending proposals and reads
+	// when the term has ended or leadership is lost. node may be ahead of it within a call.
 	soft raft.BasicStatus
 	// ticks counts the ticks since load. It stands still while the replica sleeps.
 	ticks int
-	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise sets
-	// it to the end of an election timeout. See Status.LeaderlessTicks.
+	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise
+	// sets it to one tick before the election timeout. See Status.LeaderlessTicks.
 	leaderlessTicks int
 	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has accepted
-	// this. The next message of raft that a leader sends or a follower receives makes it false.
+	// this. The next message of raft that a leader sends or a follower receives makes it false. Only a resting replica
+	// can go to sleep (tick).
 	resting bool
 	// idleTicks counts the ticks at which this leader was idle, since it last sent a message.
 	idleTicks int
@@ -261,7 +262,8 @@ func (r *replica) ready() {
 	r.publish()
 }
 
-// noteLeadership renews soft. A change of leader or term ends everything that belonged to the old one.
+// noteLeadership updates soft. After a change of role, leader or term, it resets the state of the old leadership. If
+// the term has changed or the replica does not lead, it also fails pending proposals and reads.
 func (r *replica) noteLeadership() {
 	before := r.soft
 	r.soft = r.node.BasicStatus()

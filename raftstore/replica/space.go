@@ -20,8 +20,8 @@ import (
 //   - When the voters with disk space are too few for a quorum, the range takes no new data (Status.FullDisks). Other
 //     writes, such as deletions, go to all replicas.
 
-// lagTimeoutsMax is the number of election timeouts for which the voters with disk space may fail to keep up with the
-// log as a quorum, before the range takes no new data. It is long enough for a node to restart.
+// lagTimeoutsMax is the number of election timeouts for which a range still takes new data although fewer than a quorum
+// of its voters both have disk space and keep up with the log. It is long enough for a node to restart.
 const lagTimeoutsMax = 5
 
 // SetLowDisk tells the core whether this store has less free disk space than its reserve.
@@ -44,7 +44,7 @@ func (c *Core) noteDisk(store proto.StoreID, low bool) {
 	}
 }
 
-// space holds the leader's decisions about replicas with little disk space. judgeSpace renews it at each tick;
+// space holds the leader's decisions about replicas with little disk space. judgeSpace recomputes it at each tick;
 // noteLeadership resets it. On followers it decides nothing.
 type space struct {
 	// withhold is true while entries and range snapshots are not sent to stores that are low on space.
@@ -59,7 +59,7 @@ type space struct {
 	before, now uint64
 }
 
-// judgeSpace renews the decisions in space.
+// judgeSpace recomputes the decisions in space.
 func (r *replica) judgeSpace() {
 	s := &r.space
 	if r.ticks%r.c.cfg.ElectionTicks == 0 {

@@ -146,8 +146,8 @@ func (r *replica) tickLeader() {
 	}
 }
 
-// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and so has every
-// follower on a store that supports this one. These followers also have the whole log.
+// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and every follower whose
+// store is not Silent has promised and has the whole log.
 func (r *replica) idle() bool {
 	if r.acked.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
 		len(r.readQueue)+len(r.readWait) > 0 || r.space.full != nil || r.space.lagging > 0 {
@@ -163,8 +163,8 @@ func (r *replica) idle() bool {
 	return idle
 }
 
-// rest lets this follower sleep, if it has a promise to the sender and knows that its whole log is committed. Otherwise
-// it stays awake, and its inquiry makes the leader send a heartbeat.
+// rest lets this follower sleep, if it has made a promise to the sender and knows that its whole log is committed.
+// Otherwise it stays awake, and its inquiry makes the leader send a heartbeat.
 func (r *replica) rest(at *internalpb.Rest) {
 	hard := r.node.BasicStatus().HardState
 	if r.promise.epoch != 0 && r.promise.term == at.Term && hard.GetTerm() == at.Term &&

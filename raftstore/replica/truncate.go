@@ -50,10 +50,10 @@ func (r *replica) maybeTruncate() {
 		Truncate: &internalpb.TruncateCommand{Index: to}}})
 }
 
-// maxLogBytes returns the size above which the leader cuts off entries that a follower still needs. The follower then
-// needs a range snapshot, which costs as much as the range is large, so it is not worth that to cut a shorter log. And
-// while clients write, a new replica could never catch up with a shorter log: the entries that follow its range
-// snapshot would be gone before that is installed.
+// maxLogBytes returns the size above which the leader cuts off entries that a follower still needs. That follower then
+// needs a range snapshot. Unless a disk is nearly full, the limit is at least the size of the range, for two reasons. A
+// log below that size is cheaper to send than a range snapshot. And with a shorter log, a new replica might never catch
+// up while clients write: the entries after its range snapshot would be gone before the snapshot is installed.
 func (r *replica) maxLogBytes() uint64 {
 	if len(r.c.lowDisks) > 0 {
 		return r.c.cfg.LogBytesMax
