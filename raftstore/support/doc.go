@@ -6,11 +6,11 @@
 //
 // # The life of support
 //
-//  1. Store A needs the support of store B (Table.Request). Table.Advance now returns four heartbeats for B in the
-//     length of a promise.
+//  1. Store A needs the support of store B (Table.Request). Table.Advance now returns heartbeats for B, four in the
+//     duration of one promise (Config.Promise).
 //  2. B answers the first heartbeat without a promise, because it does not know yet whether its answers reach A.
 //  3. A's next heartbeat says that A gets answers. B begins an epoch, which is one uninterrupted period of support, and
-//     names it in its answer. Each further heartbeat extends the epoch by the length of a promise.
+//     names it in its answer. Each further heartbeat makes the epoch last for Config.Promise from its arrival.
 //  4. B withdraws its support when the promise runs out, or when a heartbeat says that A gets no answers. So a network
 //     cut in either direction ends the epoch.
 //
@@ -20,13 +20,13 @@
 //     it sent the heartbeat, and only for four fifths of the promise, because clocks differ in rate.
 //   - I2. An epoch that has ended never begins again, not even after a restart.
 //   - I3. Before A says that it gets no answers, it gives up the epoch and ignores answers to all earlier heartbeats.
-//   - I4. A heartbeat or an answer has no effect if it arrives after a newer one. An answer to another process of the
-//     store has no effect either.
+//   - I4. A heartbeat or an answer has no effect if it arrives after a newer one. An answer to a heartbeat from before
+//     the store's restart has no effect either.
 //   - I5. Nothing is written to disk. Instead, View.Starting is true until no other store can rely on a promise of an
 //     earlier process.
 //
 // # Ownership and tests
 //
-// A Table is not safe for concurrent use. A View is immutable. go test ./raftstore/support cuts and pauses two stores,
-// and checks I1 and I2 on a network that loses, repeats and reorders messages.
+// A Table is not safe for concurrent use. A View is immutable. go test ./raftstore/support disconnects and pauses two
+// stores, and checks I1 and I2 on a network that loses, repeats and reorders messages.
 package support

@@ -9,8 +9,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// reliableMax is the part of a promise on which other stores may rely at most, in nanoseconds. It is the same in every
-// configuration, so a new process knows how long to wait (I5).
+// reliableMax is an upper bound of the time for which another store may rely on a promise, in nanoseconds. It is the
+// same in every configuration, so a new process knows how long to wait (I5).
 const reliableMax = 800_000_000
 
 // Config configures a Table.
@@ -18,8 +18,9 @@ type Config struct {
 	Store proto.StoreID
 	// Boot is a random number that distinguishes this process from other processes of the store.
 	Boot uint64
-	// Promise is the time for which a heartbeat extends this store's support, in nanoseconds. With a shorter one, failed
-	// leaders are replaced sooner, and busy ones more often. Stores may differ in it.
+	// Promise is the time for which a heartbeat extends this store's support, in nanoseconds. With a shorter time,
+	// failed leaders are replaced sooner, but leaders that are merely busy are replaced more often. Stores may use
+	// different values.
 	Promise int64
 }
 
@@ -48,7 +49,7 @@ type peer struct {
 	Pair
 
 	// The support that this store gives.
-	boot    uint64 // the process that sent the newest heartbeat
+	boot    uint64 // Config.Boot of the process that sent the newest heartbeat
 	newest  int64  // SentAt of that heartbeat
 	expires int64  // the value of Table.running at which Given ends
 
@@ -78,8 +79,8 @@ func (t *Table) View() *View {
 	return v
 }
 
-// Request makes this store ask for the support of another from now on. It returns the first heartbeat, unless the
-// store asks already.
+// Request makes this store ask for the support of another from now on. It returns the first heartbeat, or nil if that
+// support was requested before.
 func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessage {
 	t.setTime(now)
 	p := t.peer(store)
@@ -170,7 +171,8 @@ func (t *Table) message(p *peer, s *internalpb.Support) *internalpb.RaftMessage 
 		FromStore: uint64(t.cfg.Store), ToStore: uint64(p.store), Support: s}
 }
 
-// setTime moves to the time of a call. A gap of more than an interval between two calls is a pause.
+// setTime advances now and running. A gap of more than one Interval between two calls means that this process was
+// paused, so running grows by at most one Interval.
 func (t *Table) setTime(now int64) {
 	if now > t.now {
 		t.running += min(now-t.now, t.cfg.Interval())
