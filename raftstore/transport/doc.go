@@ -12,7 +12,8 @@
 //
 //	I1. Send never blocks, so a slow peer never stalls a worker.
 //	I2. The queue of a peer is bounded in messages and in bytes.
-//	I3. Messages from one store to another arrive in the order of Send while their stream lives.
+//	I3. Messages from one store to another arrive in the order of Send while their stream lives. Only the
+//	    heartbeats between stores (package support) may overtake other messages.
 //
 // Goroutines and locks: each peer has one goroutine, which Run owns and waits for. Transport.mu guards the map of
 // peers.

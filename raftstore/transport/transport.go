@@ -20,7 +20,7 @@ type Config struct {
 	// QueueMessages and QueueBytes bound the queue of one peer. Default 32,768 and 64 MiB.
 	QueueMessages int
 	QueueBytes    int64
-	// BatchBytes is the size from which on a batch takes no more messages. Default 1 MiB.
+	// BatchBytes is the size at which a batch takes no more messages. Default 1 MiB.
 	BatchBytes int64
 	// RetryInterval is the pause before a broken stream is opened again. Default 100 ms.
 	RetryInterval time.Duration
@@ -48,7 +48,8 @@ type peer struct {
 	id    proto.StoreID
 	queue chan *internalpb.RaftMessage
 	bytes atomic.Int64 // the size of the messages in queue
-	// support holds the heartbeats between the stores, which overtake queue. If it is full, they are dropped.
+	// support holds the heartbeats between the stores, which may be sent ahead of the messages in queue. If support is
+	// full, they are dropped.
 	support chan *internalpb.RaftMessage
 }
 
@@ -70,7 +71,7 @@ func (t *Transport) Run(ctx context.Context) error {
 	t.mu.Unlock()
 	<-ctx.Done()
 	t.mu.Lock()
-	t.peers = nil // peer now starts no more goroutines, so wg may wait for those that run
+	t.peers = nil // t.peer starts no more goroutines from here on, so wg.Wait is safe
 	t.mu.Unlock()
 	t.wg.Wait()
 	return nil
