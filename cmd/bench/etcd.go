@@ -23,12 +23,12 @@ const (
 )
 
 // startEtcd starts a cluster with its defaults, TLS and authentication in dir, which must exist.
-func startEtcd(ctx context.Context, binary, dir string) (c *cluster, err error) {
+func startEtcd(ctx context.Context, binary, dir string) (_ *cluster, err error) {
 	addrs, err := proc.FreeAddresses(9)
 	if err != nil {
 		return nil, err
 	}
-	c = &cluster{
+	c := &cluster{
 		name: "etcd", clients: addrs[:3], peers: addrs[3:6],
 		syncs: "etcd_disk_wal_fsync_duration_seconds", refusal: "user name is empty",
 	}
