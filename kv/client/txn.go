@@ -87,7 +87,7 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
 		if attempt == txnAttempts || c.opts.World.Wait.Sleep(ctx, wait) != nil {
 			err = fmt.Errorf("others changed the keys during each of %d attempts: %w", attempt, err)
-			return Written{}, err
+			return Written{}, errors.Join(err, ctx.Err())
 		}
 		pause = min(2*pause, txnPauseMax)
 	}
