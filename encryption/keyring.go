@@ -25,8 +25,8 @@ const (
 
 // KeyringConfig configures a Keyring.
 type KeyringConfig struct {
-	// Load reads a tenant's wrapped keys. Callers get a *rpcerr.TenantStateError as it is; every other error means that
-	// the keys are unreachable for now. Required.
+	// Load reads a tenant's wrapped keys. If it returns a *rpcerr.TenantStateError, the Keyring passes that on to its
+	// callers; every other error means that the keys are unreachable for now. Required.
 	Load func(ctx context.Context, tenant proto.TenantID) (*internalpb.TenantKeys, error)
 	// Service unwraps the keys that Load returns. Required.
 	Service KeyService
@@ -207,7 +207,7 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, wait bool
 	}
 	switch pausing := now.Before(e.retry); {
 	case e.domain == nil:
-		// If no load has failed, the pause is for a load that is running: the caller waits for its result.
+		// A pause without an error means that another caller has started a load. Wait for that load.
 		return nil, e.err, !pausing || e.err == nil
 	case now.Sub(e.loaded) >= k.cfg.Soft && !pausing:
 		e.retry = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
@@ -263,7 +263,7 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 		if e := k.mu.entries[tenant]; e != nil {
 			e.queued = false
 		}
-		return d, nil // valid for the waiting callers, but the record may be older than the Forget
+		return d, nil // not cached: the keys may have been read before Forget was called
 	}
 	e := k.entryLocked(tenant)
 	if e.domain != nil && pb.Equal(e.keys, keys) {

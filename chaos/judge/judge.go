@@ -17,13 +17,13 @@ import (
 type Options struct {
 	// Level of isolation. Default cycle.StrictSerializable.
 	Level cycle.Level
-	// Guard has the minimum that must happen for the verdicts to count. Default: one acknowledged operation, and a
+	// Guard says how much activity a run needs for its verdicts to count. Default: one acknowledged operation, and a
 	// visible effect of each fault.
 	Guard *check.Guard
 	// Dump is the final state of the store. All compares the history with it and uses it to resolve unknown
 	// outcomes. nil: not known.
 	Dump *check.Dump
-	// RegisterLimit bounds the search for one register. Default 20 s.
+	// RegisterLimit is the time limit for checking that one register is linearizable. Default 20 s.
 	RegisterLimit time.Duration
 	// HTML is a directory for pictures of registers that do not pass. Empty: none.
 	HTML string

@@ -1,6 +1,6 @@
-// Package machine runs real processes of the product on machines of their own, built from parts of this machine, and
-// breaks those machines. Each node has a network namespace behind a router (package netns), a disk that can lose
-// power (package disk), and control groups (package limits).
+// Package machine runs each node as a real process on an emulated machine, all on one host, and injects faults into
+// those machines. Each node has a network namespace behind a router (package netns), a disk that can lose power
+// (package disk), and control groups (package limits).
 //
 // It needs neither virtual machines nor a container engine. All nodes share the host's clock, and not every host has
 // the device mapper, which could make single disk operations fail. So package proc tests wrong clocks and failing
@@ -12,7 +12,8 @@
 // restarts the nodes that it was allowed to end. A node that ended without that permission is an error. The caller
 // then waits until the cluster is healthy by itself.
 //
-// If a fault had no visible effect, Mend returns it with Bit unset, and the caller must not count the run.
+// If a fault had no visible effect, Mend returns a history.Fault whose field Bit (as in "the fault bit") is false, and
+// the caller must not count the run.
 //
 // All resources are released when the program ends: see packages sandbox and disk. A Cluster must be used by one
 // goroutine.

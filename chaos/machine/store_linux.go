@@ -124,8 +124,8 @@ func filled(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	return []int{n}, err
 }
 
-// full fills the disk with a file, and then writes values, because the store still has space in files that it has
-// allocated. The values are random, because the store compresses.
+// full fills the disk with a file. Then it writes values to use up the space that the store has preallocated in its own
+// files. The values are random, because the store compresses.
 func full(ctx context.Context, h *hurt) error {
 	d, p := h.box().disk, h.c.Process(h.node())
 	cl, err := h.c.Tenant(ctx, fillTenant)

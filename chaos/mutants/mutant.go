@@ -6,7 +6,7 @@ import "slices"
 type Mutant struct {
 	Name   string
 	Does   string // the wrong behaviour
-	Breaks string // the broken invariant, of raftstore/replica unless it names another package
+	Breaks string // the broken invariant; one without a package name belongs to raftstore/replica
 	// Killers lists the checkers of chaos/sim that can find the bug. If another checker fails first, the bug does not
 	// count as found. If only a rare sequence of events shows the bug, Killers holds only ownTest, and the package with
 	// the bug has a test for it.

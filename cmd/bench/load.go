@@ -95,7 +95,7 @@ func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 		case w.phase.Load() != measuring:
 		case err != nil:
 			c.failed++
-			c.first = err
+			c.lastErr = err
 		default:
 			c.latencies = append(c.latencies, time.Since(begin).Seconds()*1000)
 		}
@@ -106,16 +106,16 @@ func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 func summary(callers []*caller, took time.Duration, used usage) (figures, error) {
 	var all []float64
 	var failed int
-	var first error
+	var last error
 	for _, c := range callers {
 		all = append(all, c.latencies...)
 		failed += c.failed
-		if c.first != nil {
-			first = c.first
+		if c.lastErr != nil {
+			last = c.lastErr
 		}
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("no operation succeeded; an error: %w", first)
+		return nil, fmt.Errorf("no operation succeeded; an error: %w", last)
 	}
 	slices.Sort(all)
 	quantile := func(q float64) float64 { return all[int(q*float64(len(all)-1))] }

@@ -34,7 +34,8 @@ type cluster struct {
 	data    []string // directories
 	pids    []int
 	open    func(context.Context) (store, error)
-	// anonymous returns a client without credentials. Its calls must fail with an error that contains the text refusal.
+	// anonymous returns a client without credentials. Its calls must fail with an error that contains the string in the
+	// field refusal.
 	anonymous func(context.Context) (store, error)
 	refusal   string
 	close     func() error

@@ -108,7 +108,8 @@ func (s *vipkv) Transfer(ctx context.Context, from, to string) error {
 	}
 }
 
-// moved returns the first balance (i is 0) reduced by 1, or the second one increased by 1.
+// moved returns an account's balance after a transfer: 1 less for the sender (i == 0), 1 more for the receiver (i ==
+// 1).
 func moved(value []byte, i int) ([]byte, error) {
 	n, err := strconv.Atoi(string(value))
 	if err != nil {

@@ -19,7 +19,7 @@ type caller struct {
 
 	latencies []float64 // milliseconds
 	failed    int
-	first     error // the error of the most recent failed operation
+	lastErr   error // the error of the most recent failed operation
 }
 
 func newCaller(s store, seed int) *caller {
@@ -60,7 +60,7 @@ func get(ctx context.Context, c *caller) error {
 	return expect(err, len(value), valueBytes)
 }
 
-// mix returns an operation that is a get in gets percent of the calls, and otherwise a put.
+// mix returns an operation that randomly does a get or a put. gets is the percentage of gets.
 func mix(gets int) operation {
 	return func(ctx context.Context, c *caller) error {
 		if c.rand.IntN(100) < gets {

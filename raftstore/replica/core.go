@@ -21,8 +21,9 @@ import (
 //
 //   - live: in replicas. It may be uninitialised (replica.state) or about to be removed (replica.doomed).
 //   - leaving: its removal is in the ApplyStep that is being filled or in flight.
-//   - frozen: a split on this store is about to create it as its right-hand side. Until HandoffPrepare is answered, an
-//     uninitialised replica may still be live, and a later incarnation stays live.
+//   - frozen: a split on this store is about to create it as its right-hand side. A frozen range can also be live: its
+//     uninitialised replica stays until HandoffPrepare is answered, and longer if its id is greater than the one in the
+//     split.
 //   - absent: in none of the maps. A message creates an uninitialised replica, unless a tombstone forbids it.
 type Core struct {
 	cfg Config // immutable after NewCore

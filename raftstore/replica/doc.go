@@ -56,10 +56,10 @@
 //     command names. So after any crash the log begins at or before the applied index. Load refuses any other state.
 //   - I3. A split is one batch: both states and the start of the right-hand side's log (applySplit). The removal of a
 //     replica is one batch with its tombstone (maybeDestroy). A range snapshot is one Install with state, hard state
-//     and the reset of the log. The batch of a split leaves the right-hand side's hard state alone: it may hold an
-//     early vote.
-//   - I4. Load starts from commit = max(HardState.Commit, applied). A log write that follows a new commit index always
-//     contains it. A range snapshot waits until all applies of the range are in the engine, and later log writes of the
+//     and the reset of the log. The batch of a split leaves the right-hand side's hard state alone: that replica may
+//     have voted before this store applied the split.
+//   - I4. Load starts from commit = max(HardState.Commit, applied). When the commit index changes, the next log write
+//     stores it. A range snapshot waits until all applies of the range are in the engine, and later log writes of the
 //     range wait for the range snapshot (runHeld). Its hard state is the one that raft emitted together with it.
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
 //     is applied: the epoch against the RangeState, the term against the entry. So no other leader has written between

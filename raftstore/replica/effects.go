@@ -109,8 +109,8 @@ type Outcome struct {
 	Verdict  Verdict
 	Leader   proto.ReplicaID // a hint for NotLeader; 0: not known
 	Reason   string
-	// Descriptors are the current ones: with StaleEpoch that of the range, with an applied split those of both sides, with
-	// an applied step of membership the new one.
+	// Descriptors holds the range's current descriptor after StaleEpoch or an applied change of membership, and the
+	// descriptors of both sides after an applied split.
 	Descriptors []*internalpb.Descriptor
 }
 
@@ -166,9 +166,10 @@ type Status struct {
 	LastIndex   uint64
 	Bytes       uint64
 	Removed     bool // this store has no replica of the range any more; all fields but Range are empty
-	// LeaderlessTicks counts the ticks since the replica led the range or heard from a leader. A new Status is published
-	// for it every five election timeouts only. A replica that was removed while its store was down stays leaderless,
-	// because the members do not write to it. The driver tells it of its removal, by a message with Gone.
+	// LeaderlessTicks counts the ticks since the replica led the range or heard from a leader. A change of this field
+	// alone triggers a new Status only every five election timeouts. A replica that was removed while its store was
+	// down stays leaderless, because the members do not write to it. The driver tells it of its removal, by a message
+	// with Gone.
 	LeaderlessTicks int
 	// FullDisks lists the voters' stores that have less free disk space than their reserve, if there are so many that the
 	// range takes no new data. nil: the range takes new data, or this replica does not lead it.

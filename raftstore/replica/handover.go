@@ -83,8 +83,8 @@ func (r *replica) tryNextSuccessor(minMatch uint64) bool {
 }
 
 // handOver transfers leadership to the recently active voter with the longest log that holds index minMatch and is
-// not in exclude. It returns that voter, or 0 and whether another voter may qualify later. It does not wait for the
-// transfer: the next Status shows the result.
+// not in exclude. It returns that voter. If there is none, it returns 0, and later reports whether a retry may find
+// one. It does not wait for the transfer: the next Status shows the result.
 func (r *replica) handOver(
 	minMatch uint64, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, later bool) {
@@ -130,8 +130,8 @@ func Voters(d *internalpb.Descriptor) (n int) {
 }
 
 // HandOver transfers the range's leadership to the recently active voter with the longest log that is not in exclude.
-// It returns that voter, or 0 and whether another voter may qualify later. It does not wait for the transfer: the
-// next Status shows the result.
+// It returns that voter. If there is none, it returns 0, and later reports whether a retry may find one. It does not
+// wait for the transfer: the next Status shows the result.
 func (c *Core) HandOver(
 	id proto.RangeID, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, later bool) {

@@ -47,7 +47,7 @@ type raftLog struct {
 	cache []*raftpb.Entry
 	// applied is the last entry known to be applied in the engine. logCache.applied changes it.
 	applied uint64
-	// appliedAt is the tick of shared at which applied was last set.
+	// appliedAt is the value of shared.ticks when applied was last set.
 	appliedAt int
 	// shared is the core's logCache, to which cache belongs.
 	shared *logCache

@@ -29,8 +29,8 @@ type promise struct {
 	yielded bool
 }
 
-// SetSupport tells the core about a change of Starting or Pairs in its store's support. Views must arrive in order.
-// They may arrive late: promises then last longer.
+// SetSupport gives the core its store's new support.View. Call it whenever View.Starting or View.Pairs changes. Views
+// must arrive in order. They may arrive late: promises then last longer.
 func (c *Core) SetSupport(v *support.View) {
 	c.guard(func() {
 		before := c.support

@@ -178,7 +178,7 @@ func (r *replica) initialised() bool { return r.state.Desc != nil }
 func (r *replica) leads() bool { return r.soft.RaftState == raft.StateLeader }
 
 func (r *replica) snapshotMeta() (*raftpb.Snapshot, error) {
-	if !r.initialised() || r.acked.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf { // the receiver may not be in it yet
+	if !r.initialised() || r.acked.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf { // acked may not list the receiver
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	if fault.Buggify("snapshot-unavailable") {
@@ -276,7 +276,7 @@ func (r *replica) noteLeadership() {
 	if r.leads() {
 		r.promise, r.voteRequest, r.leaderlessTicks = promise{}, nil, 0
 	}
-	r.space = space{before: r.log.last, now: r.log.last}
+	r.space = space{previousEnd: r.log.last, latestEnd: r.log.last}
 	if !r.leads() || before.HardState.GetTerm() != r.soft.HardState.GetTerm() {
 		r.failProposals()
 		r.failReads() // raft drops the quorum rounds of a term even if the leader stays the same

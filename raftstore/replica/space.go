@@ -51,19 +51,19 @@ type space struct {
 	withhold bool
 	// full is Status.FullDisks. It is nil while withhold is true.
 	full []proto.StoreID
-	// lagging counts the ticks during which the voters with disk space were a quorum, but those of them that keep up with
-	// the log were not. It starts over when they are a quorum again.
+	// lagging counts the ticks during which a quorum has disk space, but too few of those voters keep up with the log.
+	// It is reset when enough of them have caught up.
 	lagging int
-	// before and now are the ends of the log at the last two samples, which are one election timeout apart. A replica
-	// keeps up with the log if it has acknowledged all entries up to before.
-	before, now uint64
+	// previousEnd and latestEnd are the ends of the log at the last two samples, which are one election timeout apart. A
+	// replica keeps up with the log if it has acknowledged all entries up to previousEnd.
+	previousEnd, latestEnd uint64
 }
 
 // judgeSpace recomputes the decisions in space.
 func (r *replica) judgeSpace() {
 	s := &r.space
 	if r.ticks%r.c.cfg.ElectionTicks == 0 {
-		s.before, s.now = s.now, r.log.last
+		s.previousEnd, s.latestEnd = s.latestEnd, r.log.last
 	}
 	was := s.full
 	s.withhold, s.full = false, nil
@@ -100,7 +100,7 @@ func (r *replica) hasSpace(p *internalpb.Replica) bool {
 func (r *replica) keepingUp() func(*internalpb.Replica) bool {
 	var able []uint64
 	for _, p := range r.progress() {
-		if p.Match >= r.space.before {
+		if p.Match >= r.space.previousEnd {
 			able = append(able, p.ReplicaId)
 		}
 	}

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// A leader cuts the log when all replicas have about cutBytes of entries. So most entries are deleted before the
-	// engine writes them into a table. While the disk space of any store is low, the limit is lowDiskCutBytes.
+	// A leader truncates the log once the entries that every replica has add up to about cutBytes. So most entries are
+	// deleted before the engine writes them into a table. While the disk space of any store is low, the limit is
+	// lowDiskCutBytes.
 	cutBytes        = 4 << 20
 	lowDiskCutBytes = 1 << 20
 )

@@ -24,7 +24,7 @@ const (
 	// round. Recovery must check every key of such a transaction.
 	oneRoundKeys  = 256
 	oneRoundBytes = 16 << 10
-	// primaryBytesMax bounds the bytes of the primary key in all intents of a transaction: each intent has a copy.
+	// Each intent stores a copy of the primary key. primaryBytesMax bounds the total size of a transaction's copies.
 	primaryBytesMax = 12 << 20
 	// recordOverhead is the approximate size of a stored record without its key, client id and body.
 	recordOverhead = 80

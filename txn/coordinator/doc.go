@@ -18,8 +18,8 @@
 //
 // If a range refuses its part, the transaction is aborted, first on the primary key. If the cause is the intent of
 // another transaction, the coordinator starts again, this time range by range in the order of the keys, and waits for
-// other transactions. Only such transactions wait while they have intents, and they wait for intents on greater keys
-// only. So there is no deadlock.
+// other transactions. A first attempt never waits while it holds intents, and a retry waits only for keys greater than
+// those it has locked. So there is no deadlock.
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
 // node commits or aborts the transaction in place of the coordinator (Coordinator.Recover).

@@ -27,7 +27,7 @@ type transaction struct {
 	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams. The first
 	// is the primary key.
 	locks  [][]byte
-	others [][]byte // all locks but the first, in routing form
+	others [][]byte // locks[1:], without the tenant prefix (keys.Routing)
 	// conditions and elsewhere hold indexes into req.Conditions. conditions maps each changed key to the conditions
 	// that its prewrite checks. elsewhere lists the remaining conditions, which are checked at the commit timestamp.
 	conditions map[string][]int
@@ -40,15 +40,15 @@ type transaction struct {
 // answers collects the responses of the ranges to the prewrites.
 type answers struct {
 	sync.Mutex
-	written      proto.Timestamp // newest timestamp of the intents
-	duplicate    uint64          // commit timestamp of an earlier attempt of the request, or 0
-	known        bool            // duplicate without mutations: the first stream has the records
-	noRecord     bool            // the range of the primary key knows no earlier attempt
-	refusal      error           // the request cannot succeed now or later
-	refusedFirst bool            // refusal is from the range of the primary key
-	again        *againError     // another attempt may succeed
-	expiring     bool            // a value that the transaction needs may expire too early
-	expires      int64           // earliest expiry of such values; 0: none expires
+	written          proto.Timestamp // newest timestamp of the intents
+	duplicate        uint64          // commit timestamp of an earlier attempt of the request, or 0
+	known            bool            // the request only appends, and its first stream already has the records
+	notDuplicate     bool            // the range of the primary key knows no earlier attempt
+	refusal          error           // the request cannot succeed now or later
+	refusedByPrimary bool            // refusal is from the range of the primary key
+	again            *againError     // another attempt may succeed
+	expiring         bool            // a value that the transaction needs may expire too early
+	expires          int64           // earliest expiry of such values; 0: none expires
 
 	appended []*vipkvpb.AppendResponse // for each append, without a version
 }
@@ -197,7 +197,7 @@ func (t *transaction) committedBefore(
 	switch {
 	case version == 0 && (errors.As(err, &conflict) || errors.As(err, &reused)):
 		return nil, err // another request has appended to the first stream
-	case err != nil: // any other error would tell the caller that nothing was written
+	case err != nil: // returning err itself would tell the caller that nothing was written
 		return nil, rpcerr.Ambiguous("the numbers of the appended records could not be read")
 	case version == 0:
 		version = appended[0].Version
@@ -219,7 +219,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	switch {
 	case a.duplicate != 0 || a.known:
 		return 0, errors.New("an earlier attempt was committed")
-	case a.refusal != nil && a.noRecord:
+	case a.refusal != nil && a.notDuplicate:
 		return 0, a.refusal
 	case a.again != nil:
 		return 0, a.again
@@ -262,7 +262,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	switch retry := rpcerr.RetryOf(err); {
 	case err != nil && retry == rpcerr.Final:
 		a.refuse(renumber(err, conditions), primary)
-		a.noRecord = a.noRecord || primary
+		a.notDuplicate = a.notDuplicate || primary
 		return nil
 	case err != nil && retry == rpcerr.Later:
 		a.again = &againError{err}
@@ -278,7 +278,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 			a.expires = p.ExpiresMs
 		}
 		a.written = max(a.written, proto.Timestamp(p.Written))
-		a.noRecord = a.noRecord || primary
+		a.notDuplicate = a.notDuplicate || primary
 		return nil
 	}
 	return errStop
@@ -293,8 +293,8 @@ var errStop = errors.New("the transaction cannot be committed")
 func (a *answers) refuse(err error, primary bool) {
 	var was, now *rpcerr.ConditionFailedError
 	first := errors.As(a.refusal, &was) && errors.As(err, &now) && now.Index < was.Index
-	if primary || !a.refusedFirst && (a.refusal == nil || first) {
-		a.refusal, a.refusedFirst = err, primary
+	if primary || !a.refusedByPrimary && (a.refusal == nil || first) {
+		a.refusal, a.refusedByPrimary = err, primary
 	}
 }
 
@@ -332,7 +332,7 @@ func (t *transaction) check(ctx context.Context, at proto.Timestamp, noWait bool
 	})
 }
 
-// checkSpan checks, range by range, that a span has not changed. index is that of the condition.
+// checkSpan checks, range by range, that a span has not changed. If it has, the ConditionFailedError reports index.
 func (t *transaction) checkSpan(
 	ctx context.Context, at proto.Timestamp, noWait bool, index int, u *vipkvpb.Unchanged,
 ) error {

@@ -56,8 +56,8 @@ func (n *adminServer) ListTenants(ctx context.Context, _ *vipkvpb.ListTenantsReq
 	return res, err
 }
 
-// owned calls f with the tenant of this name. The administrators' credentials, which have no tenant, are not listed or
-// changed here.
+// owned calls f like admin, and passes it the named tenant. It returns NotFound if there is no such tenant, so this
+// fake cannot list or change the administrators' credentials, which have no tenant.
 func (n *adminServer) owned(
 	ctx context.Context, name string, f func(s *store, t *tenant) error,
 ) error {
