@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/tenant"
@@ -84,6 +85,9 @@ func (a *Admin) ListRanges(
 	if req.Limit > 0 {
 		limit = min(int(req.Limit), listRangesMax)
 	}
+	slices.SortFunc(v.Ranges, func(a, b *internalpb.RangeStatus) int {
+		return bytes.Compare(a.Range.GetDesc().GetStart(), b.Range.GetDesc().GetStart())
+	})
 	out := &vipkvpb.ListRangesResponse{}
 	for _, r := range v.Ranges {
 		d := r.Range.GetDesc()
@@ -91,7 +95,9 @@ func (a *Admin) ListRanges(
 			continue
 		}
 		if len(out.Ranges) == limit {
-			out.Next = out.Ranges[limit-1].Start
+			if out.Next = out.Ranges[limit-1].Start; len(out.Next) == 0 {
+				out.Next = []byte{0} // a key inside the system range, since an empty one ends the list
+			}
 			break
 		}
 		out.Ranges = append(out.Ranges, rangeOf(r))

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -163,5 +164,32 @@ func TestTransferLeaderChecksTheStore(t *testing.T) {
 		if status.Code(err) != bad.want {
 			t.Errorf("range %d to store %d: %v", bad.rng, bad.store, err)
 		}
+	}
+}
+
+// splitTwice is a cluster in which the order of the ranges' ids differs from that of their keys.
+type splitTwice struct{ Cluster }
+
+func (splitTwice) View(context.Context) (*internalpb.ClusterViewResponse, error) {
+	v := &internalpb.ClusterViewResponse{}
+	for i, start := range []string{"", "a", "t", "m"} {
+		d := &internalpb.Descriptor{RangeId: uint64(i + 1), Start: []byte(start), Epoch: &internalpb.Epoch{}}
+		v.Ranges = append(v.Ranges, &internalpb.RangeStatus{Range: &internalpb.RangeHeartbeat{Desc: d}})
+	}
+	return v, nil
+}
+
+func TestPagesOfRangesMissNone(t *testing.T) {
+	a, req := &Admin{Cluster: splitTwice{}}, &vipkvpb.ListRangesRequest{Limit: 1}
+	var ids []uint64
+	for more := true; more; more = len(req.After) > 0 {
+		page, err := a.ListRanges(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids, req.After = append(ids, page.Ranges[0].Id), page.Next
+	}
+	if !slices.Equal(ids, []uint64{1, 2, 4, 3}) {
+		t.Errorf("got the ranges %v", ids)
 	}
 }
