@@ -35,7 +35,7 @@ const (
 
 func diskFaults() []Fault {
 	return []Fault{
-		// Minority is unset: the node stays leader, and its ranges wait (docs/recovery.md).
+		// Minority is unset: the gap of this fault is judged by package failover.
 		{Name: "disk-stall", Text: "all writes of the node that leads most ranges block",
 			aim: leader, hurt: stall},
 		{Name: "disk-slow", Text: "the node that leads most ranges can make few writes a second",
