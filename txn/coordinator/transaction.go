@@ -42,7 +42,7 @@ type answers struct {
 	sync.Mutex
 	written          proto.Timestamp // newest timestamp of the intents
 	duplicate        uint64          // commit timestamp of an earlier attempt of the request, or 0
-	known            bool            // the request only appends, and its first stream already has the records
+	known            bool            // the request only appends, and its first stream has the records
 	notDuplicate     bool            // the range of the primary key knows no earlier attempt
 	refusal          error           // the request cannot succeed now or later
 	refusedByPrimary bool            // refusal is from the range of the primary key
