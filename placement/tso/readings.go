@@ -97,8 +97,11 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	}
 	slices.Sort(clocks)
 	middle := (n - 1) / 2
+	// A jump forward cannot be undone, so low also holds if exactly half of the clocks are ahead. A minority becomes a
+	// half when a member is lost.
+	ahead := len(members) / 2
 	return estimate{
-		low: clocks[min(middle, n-wrong-1)], high: clocks[max(n/2, wrong)],
+		low: clocks[min(middle, n-ahead-1)], high: clocks[max(n/2, wrong)],
 		median: clocks[middle], all: n == len(members),
 	}, true
 }

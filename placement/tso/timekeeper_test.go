@@ -25,3 +25,16 @@ func TestOneMemoryDoesNotMoveTheTime(t *testing.T) {
 		}
 	}
 }
+
+// Two of five clocks are ahead, and a node with a correct clock was declared lost. After a full stop, the two must not
+// outvote the one correct clock that has reported so far.
+func TestHalfOfTheClocksCannotSetTheTimeForward(t *testing.T) {
+	const trueMs = 1_000_000
+	k := timekeeper{readings: newReadings(agreeUs)}
+	k.readings.put(Reading{Node: 2, WallMs: 5 * trueMs}, 0)
+	k.readings.put(Reading{Node: 3, WallMs: 9 * trueMs}, 0)
+	k.begin(0, 0, Reading{Node: 4, WallMs: trueMs}, []proto.NodeID{2, 3, 4, 5})
+	if got := k.clock.At(0) / usPerMs; got != trueMs {
+		t.Errorf("the time is %d, want %d", got, trueMs)
+	}
+}
