@@ -17,7 +17,7 @@ func TestClearTextIsFound(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 5)
 	o := DrawOptions(5)
 	o.Upper.Workloads, o.Upper.InClear = []string{"streams"}, true
-	if r := Run(o, nil); r.Err == nil || !strings.Contains(r.Err.Error(), "in clear") {
+	if r := Run(o, nil); r.Err == nil || !strings.Contains(r.Err.Error(), "is unencrypted") {
 		t.Errorf("values in clear were not seen: %v", r.Err)
 	}
 }
