@@ -39,6 +39,8 @@ type (
 	AmbiguousError struct{ *vipkvpb.Ambiguous }
 	// NotNumberError: an Add or SetMax cannot be carried out on the key's value. Nothing was written.
 	NotNumberError struct{ *vipkvpb.NotNumber }
+	// DeadlockError: transactions wait for each other's advisory locks. The caller must release its locks.
+	DeadlockError struct{ *vipkvpb.Deadlock }
 	// ConditionFailedError: a condition did not hold. Nothing was written.
 	ConditionFailedError struct{ *vipkvpb.ConditionFailed }
 	// TooLargeError: the request exceeds a limit. Nothing was done.
@@ -90,6 +92,17 @@ func (e *AmbiguousError) Error() string {
 }
 
 func (e *NotNumberError) Error() string { return e.Reason }
+
+func (e *DeadlockError) Error() string {
+	text := "deadlock: this transaction"
+	for i, w := range e.Cycle {
+		if i > 0 {
+			text += fmt.Sprintf(" transaction %x, which", w.GetOwner())
+		}
+		text += fmt.Sprintf(" waits for %.32q, locked by", w.GetKey())
+	}
+	return text + " this transaction; release its locks and start again"
+}
 
 func (e *ConditionFailedError) Error() string {
 	if e.ActualVersion == 0 {

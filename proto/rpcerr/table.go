@@ -19,6 +19,9 @@ func (e *ThrottledError) Code() codes.Code { return codes.ResourceExhausted }
 func (e *AmbiguousError) Code() codes.Code { return codes.Unknown }
 
 // Code implements Error.
+func (e *DeadlockError) Code() codes.Code { return codes.FailedPrecondition }
+
+// Code implements Error.
 func (e *NotNumberError) Code() codes.Code { return codes.FailedPrecondition }
 
 // Code implements Error.
@@ -78,6 +81,11 @@ func (e *ThrottledError) Detail() *vipkvpb.ErrorDetail {
 // Detail implements Error.
 func (e *AmbiguousError) Detail() *vipkvpb.ErrorDetail {
 	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_Ambiguous{Ambiguous: e.Ambiguous}}
+}
+
+// Detail implements Error.
+func (e *DeadlockError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_Deadlock{Deadlock: e.Deadlock}}
 }
 
 // Detail implements Error.
@@ -162,6 +170,8 @@ func FromDetail(d *vipkvpb.ErrorDetail) Error {
 		return &ThrottledError{k.Throttled}
 	case *vipkvpb.ErrorDetail_Ambiguous:
 		return &AmbiguousError{k.Ambiguous}
+	case *vipkvpb.ErrorDetail_Deadlock:
+		return &DeadlockError{k.Deadlock}
 	case *vipkvpb.ErrorDetail_NotNumber:
 		return &NotNumberError{k.NotNumber}
 	case *vipkvpb.ErrorDetail_ConditionFailed:

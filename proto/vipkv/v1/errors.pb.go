@@ -99,6 +99,7 @@ type ErrorDetail struct {
 	//	*ErrorDetail_InvalidArgument
 	//	*ErrorDetail_BelowSafePoint
 	//	*ErrorDetail_NotNumber
+	//	*ErrorDetail_Deadlock
 	Kind          isErrorDetail_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -303,6 +304,15 @@ func (x *ErrorDetail) GetNotNumber() *NotNumber {
 	return nil
 }
 
+func (x *ErrorDetail) GetDeadlock() *Deadlock {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_Deadlock); ok {
+			return x.Deadlock
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Kind interface {
 	isErrorDetail_Kind()
 }
@@ -379,6 +389,10 @@ type ErrorDetail_NotNumber struct {
 	NotNumber *NotNumber `protobuf:"bytes,19,opt,name=not_number,json=notNumber,proto3,oneof"`
 }
 
+type ErrorDetail_Deadlock struct {
+	Deadlock *Deadlock `protobuf:"bytes,20,opt,name=deadlock,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_StaleEpoch) isErrorDetail_Kind() {}
@@ -414,6 +428,8 @@ func (*ErrorDetail_InvalidArgument) isErrorDetail_Kind() {}
 func (*ErrorDetail_BelowSafePoint) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_NotNumber) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_Deadlock) isErrorDetail_Kind() {}
 
 // NotLeader: the node does not lead the range. Retry at the leader if it is known, or ask for the routes again.
 type NotLeader struct {
@@ -804,6 +820,106 @@ func (x *NotNumber) GetReason() string {
 	return ""
 }
 
+// Deadlock: transactions wait for each other's advisory locks, and the caller's is the youngest of them. It must release
+// its locks, and may then start again.
+type Deadlock struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first wait is the caller's. Each key is locked by the owner of the next wait, and the last key by the caller.
+	Cycle         []*LockWait `protobuf:"bytes,1,rep,name=cycle,proto3" json:"cycle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deadlock) Reset() {
+	*x = Deadlock{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deadlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deadlock) ProtoMessage() {}
+
+func (x *Deadlock) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
+func (*Deadlock) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Deadlock) GetCycle() []*LockWait {
+	if x != nil {
+		return x.Cycle
+	}
+	return nil
+}
+
+// LockWait says that a transaction waits for the advisory lock on a key.
+type LockWait struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         []byte                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"` // the id in LockRequest.owner
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockWait) Reset() {
+	*x = LockWait{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockWait) ProtoMessage() {}
+
+func (x *LockWait) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockWait.ProtoReflect.Descriptor instead.
+func (*LockWait) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LockWait) GetOwner() []byte {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *LockWait) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 type TooLarge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	What          string                 `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"` // key, value, request, scan limit, ...
@@ -815,7 +931,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +943,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +956,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -874,7 +990,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +1002,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +1015,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Integrity) GetReason() string {
@@ -925,7 +1041,7 @@ type StreamConflict struct {
 
 func (x *StreamConflict) Reset() {
 	*x = StreamConflict{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1053,7 @@ func (x *StreamConflict) String() string {
 func (*StreamConflict) ProtoMessage() {}
 
 func (x *StreamConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1066,7 @@ func (x *StreamConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamConflict.ProtoReflect.Descriptor instead.
 func (*StreamConflict) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StreamConflict) GetLastSeq() uint64 {
@@ -1005,7 +1121,7 @@ type RequestOutsideWindow struct {
 
 func (x *RequestOutsideWindow) Reset() {
 	*x = RequestOutsideWindow{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1133,7 @@ func (x *RequestOutsideWindow) String() string {
 func (*RequestOutsideWindow) ProtoMessage() {}
 
 func (x *RequestOutsideWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1146,7 @@ func (x *RequestOutsideWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestOutsideWindow.ProtoReflect.Descriptor instead.
 func (*RequestOutsideWindow) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RequestOutsideWindow) GetNowMs() int64 {
@@ -1077,7 +1193,7 @@ type RequestReused struct {
 
 func (x *RequestReused) Reset() {
 	*x = RequestReused{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1205,7 @@ func (x *RequestReused) String() string {
 func (*RequestReused) ProtoMessage() {}
 
 func (x *RequestReused) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1218,7 @@ func (x *RequestReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReused.ProtoReflect.Descriptor instead.
 func (*RequestReused) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{14}
 }
 
 // KeyUnavailable: the tenant's data key is unavailable (key service unreachable, or key revoked).
@@ -1116,7 +1232,7 @@ type KeyUnavailable struct {
 
 func (x *KeyUnavailable) Reset() {
 	*x = KeyUnavailable{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1244,7 @@ func (x *KeyUnavailable) String() string {
 func (*KeyUnavailable) ProtoMessage() {}
 
 func (x *KeyUnavailable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1257,7 @@ func (x *KeyUnavailable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUnavailable.ProtoReflect.Descriptor instead.
 func (*KeyUnavailable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeyUnavailable) GetReason() string {
@@ -1168,7 +1284,7 @@ type BelowFloor struct {
 
 func (x *BelowFloor) Reset() {
 	*x = BelowFloor{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1296,7 @@ func (x *BelowFloor) String() string {
 func (*BelowFloor) ProtoMessage() {}
 
 func (x *BelowFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1309,7 @@ func (x *BelowFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelowFloor.ProtoReflect.Descriptor instead.
 func (*BelowFloor) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BelowFloor) GetFloorSeq() uint64 {
@@ -1215,7 +1331,7 @@ type BelowSafePoint struct {
 
 func (x *BelowSafePoint) Reset() {
 	*x = BelowSafePoint{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1343,7 @@ func (x *BelowSafePoint) String() string {
 func (*BelowSafePoint) ProtoMessage() {}
 
 func (x *BelowSafePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1356,7 @@ func (x *BelowSafePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelowSafePoint.ProtoReflect.Descriptor instead.
 func (*BelowSafePoint) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BelowSafePoint) GetAt() uint64 {
@@ -1269,7 +1385,7 @@ type TailFull struct {
 
 func (x *TailFull) Reset() {
 	*x = TailFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1397,7 @@ func (x *TailFull) String() string {
 func (*TailFull) ProtoMessage() {}
 
 func (x *TailFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1410,7 @@ func (x *TailFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailFull.ProtoReflect.Descriptor instead.
 func (*TailFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TailFull) GetBytes() uint64 {
@@ -1327,7 +1443,7 @@ type TenantState struct {
 
 func (x *TenantState) Reset() {
 	*x = TenantState{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1455,7 @@ func (x *TenantState) String() string {
 func (*TenantState) ProtoMessage() {}
 
 func (x *TenantState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1468,7 @@ func (x *TenantState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantState.ProtoReflect.Descriptor instead.
 func (*TenantState) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TenantState) GetPhase() TenantPhase {
@@ -1373,7 +1489,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1501,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1398,7 +1514,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiskFull) GetStoreIds() []uint64 {
@@ -1418,7 +1534,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1546,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1559,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -1464,7 +1580,7 @@ var File_vipkv_v1_errors_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xf4\b\n" +
+	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xa6\t\n" +
 	"\vErrorDetail\x124\n" +
 	"\n" +
 	"not_leader\x18\x01 \x01(\v2\x13.vipkv.v1.NotLeaderH\x00R\tnotLeader\x127\n" +
@@ -1488,7 +1604,8 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x10invalid_argument\x18\x11 \x01(\v2\x19.vipkv.v1.InvalidArgumentH\x00R\x0finvalidArgument\x12D\n" +
 	"\x10below_safe_point\x18\x12 \x01(\v2\x18.vipkv.v1.BelowSafePointH\x00R\x0ebelowSafePoint\x124\n" +
 	"\n" +
-	"not_number\x18\x13 \x01(\v2\x13.vipkv.v1.NotNumberH\x00R\tnotNumberB\x06\n" +
+	"not_number\x18\x13 \x01(\v2\x13.vipkv.v1.NotNumberH\x00R\tnotNumber\x120\n" +
+	"\bdeadlock\x18\x14 \x01(\v2\x12.vipkv.v1.DeadlockH\x00R\bdeadlockB\x06\n" +
 	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"r\n" +
 	"\tNotLeader\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12'\n" +
@@ -1514,7 +1631,12 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12%\n" +
 	"\x0eactual_version\x18\x02 \x01(\x04R\ractualVersion\"#\n" +
 	"\tNotNumber\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"H\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"4\n" +
+	"\bDeadlock\x12(\n" +
+	"\x05cycle\x18\x01 \x03(\v2\x12.vipkv.v1.LockWaitR\x05cycle\"2\n" +
+	"\bLockWait\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\fR\x05owner\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"H\n" +
 	"\bTooLarge\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x14\n" +
@@ -1577,7 +1699,7 @@ func file_vipkv_v1_errors_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_errors_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_vipkv_v1_errors_proto_goTypes = []any{
 	(TenantPhase)(0),             // 0: vipkv.v1.TenantPhase
 	(*ErrorDetail)(nil),          // 1: vipkv.v1.ErrorDetail
@@ -1588,18 +1710,20 @@ var file_vipkv_v1_errors_proto_goTypes = []any{
 	(*Ambiguous)(nil),            // 6: vipkv.v1.Ambiguous
 	(*ConditionFailed)(nil),      // 7: vipkv.v1.ConditionFailed
 	(*NotNumber)(nil),            // 8: vipkv.v1.NotNumber
-	(*TooLarge)(nil),             // 9: vipkv.v1.TooLarge
-	(*Integrity)(nil),            // 10: vipkv.v1.Integrity
-	(*StreamConflict)(nil),       // 11: vipkv.v1.StreamConflict
-	(*RequestOutsideWindow)(nil), // 12: vipkv.v1.RequestOutsideWindow
-	(*RequestReused)(nil),        // 13: vipkv.v1.RequestReused
-	(*KeyUnavailable)(nil),       // 14: vipkv.v1.KeyUnavailable
-	(*BelowFloor)(nil),           // 15: vipkv.v1.BelowFloor
-	(*BelowSafePoint)(nil),       // 16: vipkv.v1.BelowSafePoint
-	(*TailFull)(nil),             // 17: vipkv.v1.TailFull
-	(*TenantState)(nil),          // 18: vipkv.v1.TenantState
-	(*DiskFull)(nil),             // 19: vipkv.v1.DiskFull
-	(*InvalidArgument)(nil),      // 20: vipkv.v1.InvalidArgument
+	(*Deadlock)(nil),             // 9: vipkv.v1.Deadlock
+	(*LockWait)(nil),             // 10: vipkv.v1.LockWait
+	(*TooLarge)(nil),             // 11: vipkv.v1.TooLarge
+	(*Integrity)(nil),            // 12: vipkv.v1.Integrity
+	(*StreamConflict)(nil),       // 13: vipkv.v1.StreamConflict
+	(*RequestOutsideWindow)(nil), // 14: vipkv.v1.RequestOutsideWindow
+	(*RequestReused)(nil),        // 15: vipkv.v1.RequestReused
+	(*KeyUnavailable)(nil),       // 16: vipkv.v1.KeyUnavailable
+	(*BelowFloor)(nil),           // 17: vipkv.v1.BelowFloor
+	(*BelowSafePoint)(nil),       // 18: vipkv.v1.BelowSafePoint
+	(*TailFull)(nil),             // 19: vipkv.v1.TailFull
+	(*TenantState)(nil),          // 20: vipkv.v1.TenantState
+	(*DiskFull)(nil),             // 21: vipkv.v1.DiskFull
+	(*InvalidArgument)(nil),      // 22: vipkv.v1.InvalidArgument
 }
 var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	2,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
@@ -1607,26 +1731,28 @@ var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	5,  // 2: vipkv.v1.ErrorDetail.throttled:type_name -> vipkv.v1.Throttled
 	6,  // 3: vipkv.v1.ErrorDetail.ambiguous:type_name -> vipkv.v1.Ambiguous
 	7,  // 4: vipkv.v1.ErrorDetail.condition_failed:type_name -> vipkv.v1.ConditionFailed
-	9,  // 5: vipkv.v1.ErrorDetail.too_large:type_name -> vipkv.v1.TooLarge
-	10, // 6: vipkv.v1.ErrorDetail.integrity:type_name -> vipkv.v1.Integrity
-	11, // 7: vipkv.v1.ErrorDetail.stream_conflict:type_name -> vipkv.v1.StreamConflict
-	12, // 8: vipkv.v1.ErrorDetail.request_outside_window:type_name -> vipkv.v1.RequestOutsideWindow
-	13, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
-	14, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
-	15, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
-	17, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
-	18, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
-	19, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
-	20, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
-	16, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
+	11, // 5: vipkv.v1.ErrorDetail.too_large:type_name -> vipkv.v1.TooLarge
+	12, // 6: vipkv.v1.ErrorDetail.integrity:type_name -> vipkv.v1.Integrity
+	13, // 7: vipkv.v1.ErrorDetail.stream_conflict:type_name -> vipkv.v1.StreamConflict
+	14, // 8: vipkv.v1.ErrorDetail.request_outside_window:type_name -> vipkv.v1.RequestOutsideWindow
+	15, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
+	16, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
+	17, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
+	19, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
+	20, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
+	21, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
+	22, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
+	18, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
 	8,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
-	4,  // 18: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
-	0,  // 19: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	9,  // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
+	4,  // 19: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
+	10, // 20: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
+	0,  // 21: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_errors_proto_init() }
@@ -1653,6 +1779,7 @@ func file_vipkv_v1_errors_proto_init() {
 		(*ErrorDetail_InvalidArgument)(nil),
 		(*ErrorDetail_BelowSafePoint)(nil),
 		(*ErrorDetail_NotNumber)(nil),
+		(*ErrorDetail_Deadlock)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1660,7 +1787,7 @@ func file_vipkv_v1_errors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_errors_proto_rawDesc), len(file_vipkv_v1_errors_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

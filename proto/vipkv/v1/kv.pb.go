@@ -914,10 +914,13 @@ func (x *BeginResponse) GetAt() uint64 {
 }
 
 type LockRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Owner         *RequestId             `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`      // required, and the same for all calls of a transaction. The oldest waiting owner is next
-	Release       bool                   `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"` // has no effect unless the owner has the lock
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Key     []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Owner   *RequestId             `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`      // required, and the same for all calls of a transaction. The oldest waiting owner is next
+	Release bool                   `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"` // has no effect unless the owner has the lock
+	// The keys whose locks the owner has already, at most 100. With them, a cycle of waits ends with the error Deadlock.
+	// Without them, it ends when a lock expires.
+	Holds         [][]byte `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -973,9 +976,16 @@ func (x *LockRequest) GetRelease() bool {
 	return false
 }
 
+func (x *LockRequest) GetHolds() [][]byte {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
+}
+
 type LockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"` // false: the call has waited for a quarter of a second; call again
+	Held          bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"` // false: the call has waited for up to a quarter of a second; call again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1431,11 +1441,11 @@ func (*Mutation_SetMax) isMutation_Number() {}
 type CommitRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Conditions []*Condition           `protobuf:"bytes,1,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	Mutations  []*Mutation            `protobuf:"bytes,2,rep,name=mutations,proto3" json:"mutations,omitempty"` // at most one per key; at most 100,000 and 4 MiB in total
+	Mutations  []*Mutation            `protobuf:"bytes,2,rep,name=mutations,proto3" json:"mutations,omitempty"` // at most one per key; at most 100,000 and 16 MiB in total, of which 4 MiB may be keys
 	RequestId  *RequestId             `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Unchanged  []*Unchanged           `protobuf:"bytes,4,rep,name=unchanged,proto3" json:"unchanged,omitempty"` // at most 1,000. In ConditionFailed, their indexes follow those of the conditions
 	// At most one per stream, without a request id of its own; at most 128, with 10,000 records in total. Their bytes count
-	// towards the 4 MiB.
+	// towards the 4 MiB for keys.
 	//
 	// If a stream has the client ids of its append already, the Commit writes nothing. It succeeds as a duplicate if an
 	// earlier attempt with its request id was carried out, or if it has no mutations and all its streams have their records.
@@ -2168,11 +2178,12 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\"\x0e\n" +
 	"\fBeginRequest\"\x1f\n" +
 	"\rBeginResponse\x12\x0e\n" +
-	"\x02at\x18\x01 \x01(\x04R\x02at\"d\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\"z\n" +
 	"\vLockRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05owner\x18\x02 \x01(\v2\x13.vipkv.v1.RequestIdR\x05owner\x12\x18\n" +
-	"\arelease\x18\x03 \x01(\bR\arelease\"\"\n" +
+	"\arelease\x18\x03 \x01(\bR\arelease\x12\x14\n" +
+	"\x05holds\x18\x04 \x03(\fR\x05holds\"\"\n" +
 	"\fLockResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\"b\n" +
 	"\n" +

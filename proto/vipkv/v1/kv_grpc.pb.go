@@ -40,7 +40,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // KV reads and writes the plain keys of the credential's tenant. Every node accepts every call.
-// A version is a commit timestamp. Limits: key 4 KiB, value 1 MiB, request 4 MiB, scan page 4 MiB.
+// A version is a commit timestamp. Limits: key 4 KiB, value 1 MiB, request 4 MiB (Commit 16 MiB), scan page 4 MiB.
 type KVClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
@@ -229,7 +229,7 @@ func (c *kVClient) Locate(ctx context.Context, in *LocateRequest, opts ...grpc.C
 // for forward compatibility.
 //
 // KV reads and writes the plain keys of the credential's tenant. Every node accepts every call.
-// A version is a commit timestamp. Limits: key 4 KiB, value 1 MiB, request 4 MiB, scan page 4 MiB.
+// A version is a commit timestamp. Limits: key 4 KiB, value 1 MiB, request 4 MiB (Commit 16 MiB), scan page 4 MiB.
 type KVServer interface {
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	BatchGet(context.Context, *BatchGetRequest) (*BatchGetResponse, error)

@@ -340,6 +340,9 @@ type PrewriteRequest struct {
 	// itself has it only with the primary key.
 	Part          *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
 	ChecksExpiry  bool              `protobuf:"varint,8,opt,name=checks_expiry,json=checksExpiry,proto3" json:"checks_expiry,omitempty"` // the coordinator compares expires_ms with the commit timestamp before it commits
+	IssuedMs      int64             `protobuf:"varint,9,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`             // the time in the request id: older requests come first in the queue for a key
+	Heartbeats    bool              `protobuf:"varint,10,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`                        // the coordinator sends KeepAliveRequests, and the intents may be written after until_ms
+	Large         bool              `protobuf:"varint,11,opt,name=large,proto3" json:"large,omitempty"`                                  // the transaction writes its intents in several batches
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -426,6 +429,27 @@ func (x *PrewriteRequest) GetPart() *v1.CommitRequest {
 func (x *PrewriteRequest) GetChecksExpiry() bool {
 	if x != nil {
 		return x.ChecksExpiry
+	}
+	return false
+}
+
+func (x *PrewriteRequest) GetIssuedMs() int64 {
+	if x != nil {
+		return x.IssuedMs
+	}
+	return 0
+}
+
+func (x *PrewriteRequest) GetHeartbeats() bool {
+	if x != nil {
+		return x.Heartbeats
+	}
+	return false
+}
+
+func (x *PrewriteRequest) GetLarge() bool {
+	if x != nil {
+		return x.Large
 	}
 	return false
 }
@@ -706,6 +730,7 @@ type SettleResponse struct {
 	// With primary: as in PrewriteRequest, unless the transaction has ended.
 	Others        [][]byte `protobuf:"bytes,4,rep,name=others,proto3" json:"others,omitempty"`
 	OneRound      bool     `protobuf:"varint,5,opt,name=one_round,json=oneRound,proto3" json:"one_round,omitempty"`
+	Left          uint32   `protobuf:"varint,6,opt,name=left,proto3" json:"left,omitempty"` // the log entry was full: this many keys at the end of the request must be sent again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +800,321 @@ func (x *SettleResponse) GetOneRound() bool {
 	return false
 }
 
+func (x *SettleResponse) GetLeft() uint32 {
+	if x != nil {
+		return x.Left
+	}
+	return 0
+}
+
+// KeepAliveRequest is the heartbeat of a transaction. The leader of the primary key keeps it in memory.
+type KeepAliveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Primary       []byte                 `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"` // in routing form
+	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // the transaction's new time limit; 0: only ask for it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAliveRequest) Reset() {
+	*x = KeepAliveRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAliveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAliveRequest) ProtoMessage() {}
+
+func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
+func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *KeepAliveRequest) GetPrimary() []byte {
+	if x != nil {
+		return x.Primary
+	}
+	return nil
+}
+
+func (x *KeepAliveRequest) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *KeepAliveRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+type KeepAliveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UntilMs       int64                  `protobuf:"varint,1,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // 0: this leader knows of no heartbeat
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAliveResponse) Reset() {
+	*x = KeepAliveResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAliveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAliveResponse) ProtoMessage() {}
+
+func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
+func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *KeepAliveResponse) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+// PushRequest reads the primary key of a transaction at a timestamp. If the key has no intent yet, the read ensures that
+// the intent, and so the commit, gets a later timestamp.
+type PushRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Primary       []byte                 `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"` // in routing form
+	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushRequest) Reset() {
+	*x = PushRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushRequest) ProtoMessage() {}
+
+func (x *PushRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushRequest.ProtoReflect.Descriptor instead.
+func (*PushRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *PushRequest) GetPrimary() []byte {
+	if x != nil {
+		return x.Primary
+	}
+	return nil
+}
+
+func (x *PushRequest) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *PushRequest) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+type PushResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pushed        bool                   `protobuf:"varint,1,opt,name=pushed,proto3" json:"pushed,omitempty"` // a read at the timestamp may ignore the transaction's intents
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushResponse) Reset() {
+	*x = PushResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushResponse) ProtoMessage() {}
+
+func (x *PushResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushResponse.ProtoReflect.Descriptor instead.
+func (*PushResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PushResponse) GetPushed() bool {
+	if x != nil {
+		return x.Pushed
+	}
+	return false
+}
+
+// LockOwnerRequest asks who has an advisory lock, and which lock that owner waits for.
+type LockOwnerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Note          *v1.LockWait           `protobuf:"bytes,2,opt,name=note,proto3" json:"note,omitempty"` // if this owner has the lock, the leader first notes the wait
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockOwnerRequest) Reset() {
+	*x = LockOwnerRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockOwnerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockOwnerRequest) ProtoMessage() {}
+
+func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockOwnerRequest.ProtoReflect.Descriptor instead.
+func (*LockOwnerRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *LockOwnerRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *LockOwnerRequest) GetNote() *v1.LockWait {
+	if x != nil {
+		return x.Note
+	}
+	return nil
+}
+
+type LockOwnerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wait          *v1.LockWait           `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"` // absent: the lock is free, or no wait of its owner is noted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockOwnerResponse) Reset() {
+	*x = LockOwnerResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockOwnerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockOwnerResponse) ProtoMessage() {}
+
+func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockOwnerResponse.ProtoReflect.Descriptor instead.
+func (*LockOwnerResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *LockOwnerResponse) GetWait() *v1.LockWait {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
 // EraseTenantRequest deletes data of a deleted tenant, all versions. One command deletes some megabytes.
 type EraseTenantRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -785,7 +1125,7 @@ type EraseTenantRequest struct {
 
 func (x *EraseTenantRequest) Reset() {
 	*x = EraseTenantRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +1137,7 @@ func (x *EraseTenantRequest) String() string {
 func (*EraseTenantRequest) ProtoMessage() {}
 
 func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +1150,7 @@ func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
 func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EraseTenantRequest) GetFrom() []byte {
@@ -831,7 +1171,7 @@ type EraseHistoryRequest struct {
 
 func (x *EraseHistoryRequest) Reset() {
 	*x = EraseHistoryRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +1183,7 @@ func (x *EraseHistoryRequest) String() string {
 func (*EraseHistoryRequest) ProtoMessage() {}
 
 func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +1196,7 @@ func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseHistoryRequest.ProtoReflect.Descriptor instead.
 func (*EraseHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EraseHistoryRequest) GetKey() []byte {
@@ -875,7 +1215,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1227,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1240,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EraseResponse) GetBytes() uint64 {
@@ -923,7 +1263,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1275,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1288,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CheckRequest) GetConditions() []*v1.Condition {
@@ -987,7 +1327,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1339,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1352,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 type AdminRangeRequest struct {
@@ -1031,7 +1371,7 @@ type AdminRangeRequest struct {
 
 func (x *AdminRangeRequest) Reset() {
 	*x = AdminRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1383,7 @@ func (x *AdminRangeRequest) String() string {
 func (*AdminRangeRequest) ProtoMessage() {}
 
 func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1396,7 @@ func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeRequest.ProtoReflect.Descriptor instead.
 func (*AdminRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AdminRangeRequest) GetRangeId() uint64 {
@@ -1142,7 +1482,7 @@ type ChangeReplicasStep struct {
 
 func (x *ChangeReplicasStep) Reset() {
 	*x = ChangeReplicasStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1494,7 @@ func (x *ChangeReplicasStep) String() string {
 func (*ChangeReplicasStep) ProtoMessage() {}
 
 func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1507,7 @@ func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasStep.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangeReplicasStep) GetAddLearnerStore() uint64 {
@@ -1209,7 +1549,7 @@ type JointStep struct {
 
 func (x *JointStep) Reset() {
 	*x = JointStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1561,7 @@ func (x *JointStep) String() string {
 func (*JointStep) ProtoMessage() {}
 
 func (x *JointStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1574,7 @@ func (x *JointStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JointStep.ProtoReflect.Descriptor instead.
 func (*JointStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JointStep) GetPromoteReplicas() []uint64 {
@@ -1260,7 +1600,7 @@ type TransferLeaderStep struct {
 
 func (x *TransferLeaderStep) Reset() {
 	*x = TransferLeaderStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1612,7 @@ func (x *TransferLeaderStep) String() string {
 func (*TransferLeaderStep) ProtoMessage() {}
 
 func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1285,7 +1625,7 @@ func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderStep.ProtoReflect.Descriptor instead.
 func (*TransferLeaderStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TransferLeaderStep) GetToReplica() uint64 {
@@ -1304,7 +1644,7 @@ type SplitStep struct {
 
 func (x *SplitStep) Reset() {
 	*x = SplitStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1656,7 @@ func (x *SplitStep) String() string {
 func (*SplitStep) ProtoMessage() {}
 
 func (x *SplitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1669,7 @@ func (x *SplitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStep.ProtoReflect.Descriptor instead.
 func (*SplitStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SplitStep) GetKey() []byte {
@@ -1348,7 +1688,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1700,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1713,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -1399,7 +1739,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1751,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1764,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -1493,7 +1833,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1845,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1858,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RootKey) GetId() string {
@@ -1549,7 +1889,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1901,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1914,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -1629,7 +1969,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1981,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1994,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -1687,7 +2027,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +2039,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +2052,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -1785,7 +2125,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +2137,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +2150,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -1860,7 +2200,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +2212,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +2225,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -1944,7 +2284,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2296,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2309,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -2108,7 +2448,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2460,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2473,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -2170,7 +2510,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2522,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2535,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -2276,7 +2616,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2628,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2641,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -2360,7 +2700,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2712,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2725,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -2432,7 +2772,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2784,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2797,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -2476,7 +2816,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2488,7 +2828,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2501,7 +2841,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -2521,7 +2861,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2533,7 +2873,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2886,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -2574,7 +2914,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2926,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2939,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -2634,7 +2974,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2986,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2999,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -2692,7 +3032,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +3044,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +3057,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -2736,7 +3076,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2748,7 +3088,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2761,7 +3101,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -2779,7 +3119,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +3131,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +3144,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 type StoreStatus struct {
@@ -2831,7 +3171,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +3183,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3196,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -2982,7 +3322,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2994,7 +3334,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3007,7 +3347,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -3045,7 +3385,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3397,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3410,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -3125,7 +3465,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3477,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3490,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -3176,7 +3516,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3188,7 +3528,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3201,7 +3541,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -3215,7 +3555,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x14vipkv/v1/admin.proto\x1a\x11vipkv/v1/kv.proto\x1a\x16vipkv/v1/streams.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x16vipkv/v1/streams.proto\"\a\n" +
 	"\x05Empty\"\xe6\x01\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -3232,7 +3572,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12\x14\n" +
 	"\x05tired\x18\x04 \x01(\bR\x05tired\"\b\n" +
-	"\x06Locked\"\xfb\x01\n" +
+	"\x06Locked\"\xce\x02\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\fR\aprimary\x12\x16\n" +
@@ -3241,7 +3581,13 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12+\n" +
 	"\x04part\x18\a \x01(\v2\x17.vipkv.v1.CommitRequestR\x04part\x12#\n" +
-	"\rchecks_expiry\x18\b \x01(\bR\fchecksExpiry\"\xeb\x01\n" +
+	"\rchecks_expiry\x18\b \x01(\bR\fchecksExpiry\x12\x1b\n" +
+	"\tissued_ms\x18\t \x01(\x03R\bissuedMs\x12\x1e\n" +
+	"\n" +
+	"heartbeats\x18\n" +
+	" \x01(\bR\n" +
+	"heartbeats\x12\x14\n" +
+	"\x05large\x18\v \x01(\bR\x05large\"\xeb\x01\n" +
 	"\x10PrewriteResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\x04R\awritten\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\x04R\tduplicate\x12\x18\n" +
@@ -3269,13 +3615,31 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"STEP_ABORT\x10\x02\x12\x0f\n" +
 	"\vSTEP_COMMIT\x10\x03\x12\x0f\n" +
-	"\vSTEP_FORGET\x10\x04\"\x97\x01\n" +
+	"\vSTEP_FORGET\x10\x04\"\xab\x01\n" +
 	"\x0eSettleResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\x04R\tcommitted\x12\x18\n" +
 	"\aaborted\x18\x02 \x01(\bR\aaborted\x12\x18\n" +
 	"\awritten\x18\x03 \x01(\x04R\awritten\x12\x16\n" +
 	"\x06others\x18\x04 \x03(\fR\x06others\x12\x1b\n" +
-	"\tone_round\x18\x05 \x01(\bR\boneRound\"(\n" +
+	"\tone_round\x18\x05 \x01(\bR\boneRound\x12\x12\n" +
+	"\x04left\x18\x06 \x01(\rR\x04left\"]\n" +
+	"\x10KeepAliveRequest\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\fR\aprimary\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\".\n" +
+	"\x11KeepAliveResponse\x12\x19\n" +
+	"\buntil_ms\x18\x01 \x01(\x03R\auntilMs\"M\n" +
+	"\vPushRequest\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\fR\aprimary\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\"&\n" +
+	"\fPushResponse\x12\x16\n" +
+	"\x06pushed\x18\x01 \x01(\bR\x06pushed\"L\n" +
+	"\x10LockOwnerRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12&\n" +
+	"\x04note\x18\x02 \x01(\v2\x12.vipkv.v1.LockWaitR\x04note\";\n" +
+	"\x11LockOwnerResponse\x12&\n" +
+	"\x04wait\x18\x01 \x01(\v2\x12.vipkv.v1.LockWaitR\x04wait\"(\n" +
 	"\x12EraseTenantRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\"'\n" +
 	"\x13EraseHistoryRequest\x12\x10\n" +
@@ -3512,7 +3876,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),           // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                     // 1: vipkv.node.v1.Empty
@@ -3525,133 +3889,142 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*FindAppendsResponse)(nil),       // 8: vipkv.node.v1.FindAppendsResponse
 	(*SettleRequest)(nil),             // 9: vipkv.node.v1.SettleRequest
 	(*SettleResponse)(nil),            // 10: vipkv.node.v1.SettleResponse
-	(*EraseTenantRequest)(nil),        // 11: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),       // 12: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),             // 13: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),              // 14: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),             // 15: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),         // 16: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),        // 17: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                 // 18: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),        // 19: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                 // 20: vipkv.node.v1.SplitStep
-	(*AdminRangeResponse)(nil),        // 21: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                  // 22: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                   // 23: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                 // 24: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),               // 25: vipkv.node.v1.JoinRequest
-	(*JoinResponse)(nil),              // 26: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),            // 27: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),           // 28: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),          // 29: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),             // 30: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),         // 31: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),             // 32: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),               // 33: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),         // 34: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),        // 35: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),             // 36: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),             // 37: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),            // 38: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),        // 39: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),       // 40: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),        // 41: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),               // 42: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),               // 43: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),       // 44: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),  // 45: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil), // 46: vipkv.node.v1.ServerCertificateResponse
-	nil,                               // 47: vipkv.node.v1.NodeInfo.LocalityEntry
-	(*v1.CommitRequest)(nil),          // 48: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),         // 49: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),          // 50: vipkv.v1.AppendRequest
-	(*v1.Condition)(nil),              // 51: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),              // 52: vipkv.v1.Unchanged
-	(*Epoch)(nil),                     // 53: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                // 54: vipkv.node.v1.Descriptor
-	(v1.NodeState)(0),                 // 55: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 56: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 57: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 58: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 59: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 60: vipkv.v1.DrainNodeRequest
-	(*SnapshotResponse)(nil),          // 61: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 62: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 63: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 64: vipkv.v1.DrainNodeResponse
+	(*KeepAliveRequest)(nil),          // 11: vipkv.node.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),         // 12: vipkv.node.v1.KeepAliveResponse
+	(*PushRequest)(nil),               // 13: vipkv.node.v1.PushRequest
+	(*PushResponse)(nil),              // 14: vipkv.node.v1.PushResponse
+	(*LockOwnerRequest)(nil),          // 15: vipkv.node.v1.LockOwnerRequest
+	(*LockOwnerResponse)(nil),         // 16: vipkv.node.v1.LockOwnerResponse
+	(*EraseTenantRequest)(nil),        // 17: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),       // 18: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),             // 19: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),              // 20: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),             // 21: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),         // 22: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),        // 23: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                 // 24: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),        // 25: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                 // 26: vipkv.node.v1.SplitStep
+	(*AdminRangeResponse)(nil),        // 27: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                  // 28: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                   // 29: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                 // 30: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),               // 31: vipkv.node.v1.JoinRequest
+	(*JoinResponse)(nil),              // 32: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),            // 33: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),           // 34: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),          // 35: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),             // 36: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),         // 37: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),             // 38: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),               // 39: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),         // 40: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),        // 41: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),             // 42: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),             // 43: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),            // 44: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),        // 45: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),       // 46: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),        // 47: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),               // 48: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),               // 49: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),       // 50: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),  // 51: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil), // 52: vipkv.node.v1.ServerCertificateResponse
+	nil,                               // 53: vipkv.node.v1.NodeInfo.LocalityEntry
+	(*v1.CommitRequest)(nil),          // 54: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),         // 55: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),          // 56: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),               // 57: vipkv.v1.LockWait
+	(*v1.Condition)(nil),              // 58: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),              // 59: vipkv.v1.Unchanged
+	(*Epoch)(nil),                     // 60: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),                // 61: vipkv.node.v1.Descriptor
+	(v1.NodeState)(0),                 // 62: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                 // 63: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),             // 64: vipkv.node.v1.SnapshotChunk
+	(*v1.CorrectClockRequest)(nil),    // 65: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),      // 66: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),       // 67: vipkv.v1.DrainNodeRequest
+	(*SnapshotResponse)(nil),          // 68: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 69: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 70: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 71: vipkv.v1.DrainNodeResponse
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	48, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	49, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	50, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	49, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	54, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	55, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	56, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	55, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,  // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	51, // 5: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	52, // 6: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	53, // 7: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	17, // 8: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	19, // 9: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	20, // 10: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	18, // 11: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	54, // 12: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	47, // 13: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	23, // 14: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	22, // 15: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	22, // 16: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	54, // 17: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	28, // 18: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	22, // 19: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	24, // 20: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	27, // 21: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	30, // 22: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	22, // 23: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	30, // 24: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	16, // 25: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	33, // 26: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	32, // 27: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	54, // 28: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	37, // 29: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	22, // 30: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	24, // 31: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	22, // 32: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	55, // 33: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	27, // 34: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	42, // 35: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	43, // 36: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	32, // 37: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	56, // 38: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	57, // 39: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,  // 40: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	16, // 41: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	25, // 42: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	29, // 43: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	34, // 44: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	36, // 45: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	39, // 46: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	41, // 47: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	45, // 48: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	58, // 49: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	59, // 50: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	60, // 51: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	1,  // 52: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	61, // 53: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 54: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	21, // 55: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	26, // 56: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	31, // 57: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	35, // 58: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	38, // 59: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	40, // 60: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	44, // 61: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	46, // 62: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	62, // 63: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	63, // 64: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	64, // 65: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	52, // [52:66] is the sub-list for method output_type
-	38, // [38:52] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	57, // 5: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	57, // 6: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	58, // 7: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	59, // 8: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	60, // 9: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	23, // 10: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	25, // 11: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	26, // 12: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	24, // 13: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	61, // 14: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	53, // 15: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	29, // 16: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	28, // 17: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	28, // 18: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	61, // 19: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	34, // 20: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	28, // 21: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	30, // 22: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	33, // 23: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	36, // 24: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	28, // 25: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	36, // 26: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	22, // 27: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	39, // 28: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	38, // 29: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	61, // 30: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	43, // 31: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	28, // 32: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	30, // 33: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	28, // 34: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	62, // 35: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	33, // 36: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	48, // 37: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	49, // 38: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	38, // 39: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	63, // 40: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	64, // 41: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,  // 42: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	22, // 43: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	31, // 44: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	35, // 45: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	40, // 46: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	42, // 47: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	45, // 48: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	47, // 49: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	51, // 50: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	65, // 51: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	66, // 52: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	67, // 53: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	1,  // 54: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	68, // 55: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 56: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	27, // 57: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	32, // 58: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	37, // 59: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	41, // 60: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	44, // 61: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	46, // 62: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	50, // 63: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	52, // 64: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	69, // 65: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	70, // 66: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	71, // 67: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	54, // [54:68] is the sub-list for method output_type
+	40, // [40:54] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -3660,7 +4033,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_raftstore_proto_init()
-	file_vipkv_node_v1_node_proto_msgTypes[15].OneofWrappers = []any{
+	file_vipkv_node_v1_node_proto_msgTypes[21].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
@@ -3671,7 +4044,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   47,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
