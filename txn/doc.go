@@ -33,8 +33,8 @@
 // waits for the writers that hold latches in its spans (Latches.Wait).
 //
 // A transaction over several ranges first writes intents: provisional versions that lock their keys. If a command meets
-// an intent whose transaction may have committed (mvcc.LockedError), the command releases its latches, waits until the
-// intent is gone, and starts again (locks.go). If the transaction's coordinator seems to have failed, Config.Recover
+// an intent whose transaction may have committed (mvcc.LockedError), the command releases its latches, waits in the
+// key's queue, and starts again (locks.go). If the transaction's coordinator seems to have failed, Config.Recover
 // commits or aborts the transaction.
 //
 // The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
@@ -65,6 +65,8 @@
 //	I9. A version in memory (newest) is the newest one of its key while this store leads the range in the term in
 //	    which the version was read: all changes in that term are proposals of this executor, which removes the version
 //	    first. Values in memory are sealed.
+//	I10. A prewrite writes no intent on a key while a read or an older request waits for that key. A waiting command
+//	    has places only in the queues of that key and of smaller ones. So waits end, and form no cycle.
 //
 // Goroutines: one for each group, which ends with its outcome (Executor.Drain waits for all). Locks, none of them
 // held while waiting: Executor.mu guards the map of lanes; Latches.mu guards one lane's latches and ready writes;

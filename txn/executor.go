@@ -147,7 +147,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.windows.bytesMax = cfg.WindowBytes
 	e.turns = wait.NewTurns[turnUser](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
-	e.locks.byKey = make(map[string]*lock)
+	e.locks.byKey = make(map[string]queue)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
 	e.advisory.byKey = make(map[advisoryKey]*advisoryLock)
 	return e
@@ -171,25 +171,6 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		e.locks.settled(cmd)
 	}
 	return resp, err
-}
-
-// retry waits for the intent that the command has met and executes the command again, until it meets no intent.
-func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Response, err error) {
-	var l *lock
-	defer func() { c.e.locks.leave(l) }()
-	for {
-		if c.Kind == mvcc.KindLatest && c.Newest == nil && c.firstWait == 0 {
-			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
-				return nil, err
-			}
-		}
-		if l, err = c.await(ctx, l, met); err != nil {
-			return nil, err
-		}
-		if resp, err := c.execute(ctx); !errors.As(err, &met) {
-			return resp, err
-		}
-	}
 }
 
 // execute makes one attempt at the command. If the attempt meets an intent, it has no effect and fails with a
@@ -384,6 +365,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		RequestWindow: c.e.requests,
 	}
 	if c.Kind == mvcc.KindWrite {
+		env.Queues = &c.e.locks
 		env.Window = c.e.windows.take(string(c.Window))
 		if len(c.Streams) > 0 {
 			env.Streams = c.e.windows.takeAll(c.Streams)

@@ -1,93 +1,176 @@
 package txn
 
 import (
-	"bytes"
 	"context"
+	"errors"
+	"slices"
+	"sort"
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/reqid"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// lockPatience is how long a command waits for the end of a transaction before it checks whether the transaction's
-// coordinator has failed. The time doubles with each check, up to lockPatienceMax: thousands of commands may wait.
+// lockPatience is how long a command at the front of a queue waits before it checks whether the intent's coordinator
+// has failed, or the range has moved. The time doubles with each check, up to lockPatienceMax, which also applies to
+// the rest of the queue: thousands of commands may wait.
 const (
 	lockPatience    = 50 * time.Millisecond
 	lockPatienceMax = 400 * time.Millisecond
 )
 
-// locks tells waiting commands when an intent is gone.
+// locks has the queues of the commands that wait for intents (I10). The queues only decide whose turn it is: the
+// intents themselves protect the data.
 type locks struct {
 	sync.Mutex
-	byKey map[string]*lock // only those with waiting commands
+	byKey map[string]queue // by replicated key; no queue is empty
 }
 
-// lock is the intent on one key.
-type lock struct {
-	key   []byte
-	gone  chan struct{} // closed when the intent is gone
-	users int           // number of waiting commands
+// queue lists the commands that wait for one key, by waiter.issued and then in order of arrival.
+type queue []*waiter
+
+// waiter is a command that has met an intent.
+type waiter struct {
+	// issued is the time in the request id, so a request that is sent again gets its old place. It is 0 for reads and
+	// other commands without an id.
+	issued int64
+	locker proto.Timestamp // the transaction, if the command is a prewrite; else 0
+	writes bool
+	wake   chan struct{} // signalled when the command should try again
+	// keys are those in whose queues the command has a place, in ascending order. It waits for the last one.
+	keys []string
 }
 
-// enter registers a command that waits for the intent on key. The caller must call leave afterwards.
-func (l *locks) enter(key []byte) *lock {
+func newWaiter(c *mvcc.Command) *waiter {
+	w := &waiter{writes: c.Kind == mvcc.KindWrite, wake: make(chan struct{}, 1)}
+	if r, ok := c.Message.(*internalpb.PrewriteRequest); ok {
+		w.issued, w.locker = r.IssuedMs, proto.Timestamp(r.Start)
+	} else if c.RequestID != nil && *c.RequestID != nil {
+		w.issued = reqid.ID((*c.RequestID).Id).Millis()
+	}
+	return w
+}
+
+// front returns the commands whose turn it is when the key has no intent: one prewrite, or all commands before the
+// first prewrite. These leave no intent, so they can run together and share a log entry.
+func (q queue) front() queue {
+	if n := slices.IndexFunc(q, func(w *waiter) bool { return w.locker != 0 }); n >= 0 {
+		return q[:max(n, 1)]
+	}
+	return q
+}
+
+func (q queue) wakeFront() {
+	for _, w := range q.front() {
+		wait.Signal(w.wake)
+	}
+}
+
+// MayLock implements mvcc.Queues.
+func (l *locks) MayLock(key []byte, start proto.Timestamp) bool {
 	l.Lock()
 	defer l.Unlock()
-	k := l.byKey[string(key)]
-	if k == nil {
-		k = &lock{key: key, gone: make(chan struct{})}
-		l.byKey[string(key)] = k
-	}
-	k.users++
-	return k
+	q := l.byKey[string(key)]
+	return len(q) == 0 || q[0].locker == start
 }
 
-// leave ends a command's use of a lock, which may be nil.
-func (l *locks) leave(k *lock) {
-	if k == nil {
-		return
-	}
+// enter gives w a place in the queue for key, unless it has one, and reports whether the place is at the front. The
+// caller must call leave in the end.
+//
+// A write keeps its places for smaller keys. Otherwise it might never find several busy keys free at the same time.
+// It gives up those for greater keys, so that waits cannot form a cycle.
+func (l *locks) enter(w *waiter, key string) (front bool) {
 	l.Lock()
 	defer l.Unlock()
-	if k.users--; k.users == 0 && l.byKey[string(k.key)] == k {
-		delete(l.byKey, string(k.key))
+	keep, has := slices.BinarySearch(w.keys, key)
+	if has {
+		l.leaveLocked(w, keep+1)
+		return slices.Contains(l.byKey[key].front(), w)
 	}
+	if !w.writes {
+		keep = 0
+	}
+	l.leaveLocked(w, keep)
+	q := l.byKey[key]
+	at := sort.Search(len(q), func(i int) bool { return q[i].issued > w.issued })
+	q = slices.Insert(q, at, w)
+	l.byKey[key], w.keys = q, append(w.keys, key)
+	if front = at < len(q.front()); front {
+		wait.Signal(w.wake) // the intent may have been removed since the command met it
+	}
+	return front
 }
 
-// settled wakes the commands that wait for the intents which c has removed.
+// leave removes w from all queues.
+func (l *locks) leave(w *waiter) {
+	l.Lock()
+	defer l.Unlock()
+	l.leaveLocked(w, 0)
+}
+
+// leaveLocked removes w from the queues of w.keys[keep:], and wakes the commands that this moves to the front.
+func (l *locks) leaveLocked(w *waiter, keep int) {
+	for _, key := range w.keys[keep:] {
+		q := l.byKey[key]
+		at := slices.Index(q, w)
+		if q = slices.Delete(q, at, at+1); len(q) == 0 {
+			delete(l.byKey, key)
+			continue
+		}
+		l.byKey[key] = q
+		if (w.locker != 0 || q[0].locker != 0) && at < len(q.front()) {
+			q.wakeFront()
+		}
+	}
+	w.keys = w.keys[:keep]
+}
+
+// settled wakes the commands that are next for the keys whose intents c has removed.
 func (l *locks) settled(c *mvcc.Command) {
 	l.Lock()
 	defer l.Unlock()
 	for _, s := range c.Spans {
-		if k := l.byKey[string(s.Start)]; k != nil {
-			close(k.gone)
-			delete(l.byKey, string(s.Start))
+		l.byKey[string(s.Start)].wakeFront()
+	}
+}
+
+// retry waits for the key that the command has found locked and executes the command again, until it finds no key
+// locked. Whenever a wait for an intent times out, retry calls Config.Recover.
+func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Response, err error) {
+	w := newWaiter(c.Command)
+	defer c.e.locks.leave(w)
+	for {
+		if c.Kind == mvcc.KindLatest && c.Newest == nil && c.firstWait == 0 {
+			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
+				return nil, err
+			}
+		}
+		if err := c.await(ctx, w, met); err != nil {
+			return nil, err
+		}
+		if resp, err := c.execute(ctx); !errors.As(err, &met) {
+			return resp, err
 		}
 	}
 }
 
-// await waits until the intent that a command has met is gone, or until a timeout (see lockPatience). After a timeout
-// it calls Config.Recover. In either case the caller retries the command. l is the lock that the previous call returned
-// for this command, or nil. When the command meets an intent for the first time, await only registers the command and
-// returns: the intent may have been removed before the registration, and then no wakeup would come.
-func (c *command) await(ctx context.Context, l *lock, met *mvcc.LockedError) (*lock, error) {
-	all := &c.e.locks
-	if l == nil || !bytes.Equal(l.key, met.Key) {
-		all.leave(l)
-		return all.enter(met.Key), nil
-	}
+// await waits in the queue for a key until it is the command's turn, or until a timeout (see lockPatience).
+func (c *command) await(ctx context.Context, w *waiter, met *mvcc.LockedError) error {
 	fault.Reached("intent-waited-for")
-	short, cancel := c.e.cfg.Wait.WithTimeout(ctx, min(lockPatience<<c.looks, lockPatienceMax))
+	patience := lockPatienceMax
+	if c.e.locks.enter(w, string(met.Key)) {
+		patience = min(lockPatience<<c.looks, patience)
+	}
+	short, cancel := c.e.cfg.Wait.WithTimeout(ctx, patience)
 	defer cancel()
-	if c.e.cfg.Wait.Await(short, l.gone) == nil {
-		all.leave(l)
-		return nil, nil
+	if c.e.cfg.Wait.Await(short, w.wake) != nil && ctx.Err() == nil && met.Start != 0 {
+		c.looks = min(c.looks+1, 10)
+		c.e.cfg.Recover(ctx, c.Tenant, met)
 	}
-	if ctx.Err() != nil {
-		return l, ctx.Err()
-	}
-	c.looks = min(c.looks+1, 10)
-	c.e.cfg.Recover(ctx, c.Tenant, met)
-	return l, nil
+	return ctx.Err()
 }

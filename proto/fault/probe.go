@@ -61,6 +61,7 @@ func Probes() []ProbeRow {
 		{"record-known-by-hash", "an append finds a record that was truncated or lies in another range"},
 		{"writes-in-a-chain", "writes to the same key share a log entry"},
 		{"intent-waited-for", "a command waits for the end of a transaction"},
+		{"prewrite-queued", "a prewrite leaves a key to commands that wait for it"},
 		{"stream-locked", "a transaction over several ranges locks the head of a stream"},
 		{"prewrite-after-the-end", "a prewrite is refused because its transaction has ended"},
 		{"prewrite-too-late", "a prewrite is refused because others may have ended its transaction"},

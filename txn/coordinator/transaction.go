@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -235,6 +236,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary,
 		UntilMs: t.start.Physical() + lockMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
+	r.IssuedMs = reqid.ID(t.req.RequestId.Id).Millis()
 	primary := part[0] == 0
 	if primary {
 		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, mvcc.Digest(t.req)

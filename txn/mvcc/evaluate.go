@@ -27,6 +27,12 @@ type Sealer interface {
 	Open(dst []byte, m storage.Meta, envelope []byte) ([]byte, error)
 }
 
+// Queues knows the commands that wait for keys on the range's leader.
+type Queues interface {
+	// MayLock reports whether no other command waits for a replicated key ahead of the transaction.
+	MayLock(key []byte, start proto.Timestamp) bool
+}
+
 // Env is the input of an evaluation beside the command.
 type Env struct {
 	Reader storage.Reader
@@ -52,6 +58,8 @@ type Env struct {
 	Window *Window
 	// Streams has the windows of Command.Streams, by prefix. A missing one is read from the range.
 	Streams map[string]*Window
+	// Queues, if not nil, is asked before a prewrite writes an intent.
+	Queues Queues
 	// Began, if not 0, is a timestamp that was taken during the call of a read of streams. The read ignores intents that
 	// were written later, and takes effect before their transactions.
 	Began proto.Timestamp

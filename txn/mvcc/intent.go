@@ -38,7 +38,8 @@ const (
 	intentFixedBytes = 2 + 3*8
 )
 
-// LockedError is returned when a command meets the intent of a transaction that may have been committed.
+// LockedError is returned when a command meets the intent of a transaction that may have been committed. It is
+// also returned, with only Key set, when a prewrite must leave a key to commands that wait for it (Env.Queues).
 type LockedError struct {
 	Key         []byte          // the locked key, as a replicated key
 	Primary     []byte          // the transaction's primary key, without the tenant prefix
@@ -312,8 +313,12 @@ func (e *eval) lock(
 }
 
 // newIntent returns the transaction's intent for a key, without a version. It fails with errEnded if the key has the
-// transaction's mark.
+// transaction's mark, and with a *LockedError if it is not the transaction's turn.
 func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, error) {
+	if e.Queues != nil && !e.Queues.MayLock(key, e.own) {
+		fault.Reached("prewrite-queued")
+		return intent{}, &LockedError{Key: key}
+	}
 	in := intent{start: e.own, written: e.Now, untilMillis: r.UntilMs, keys: [][]byte{r.Primary},
 		primary: bytes.Equal(keys.Routing(key), r.Primary)}
 	if !in.primary {
