@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -21,6 +23,11 @@ const (
 	// advisoryWait bounds the wait of one call. It is shorter than the timeout of one attempt in a router or a client,
 	// which would mistake a longer wait for a failure of this node.
 	advisoryWait = 250 * time.Millisecond
+	// advisoryWaitHolding replaces advisoryWait if the owner has other locks. The gateway then looks for a deadlock.
+	advisoryWaitHolding = 50 * time.Millisecond
+	// notedBytesMax bounds the keys in the noted waits of one tenant. Further waits are not noted, so their deadlocks end
+	// only when a lock expires.
+	notedBytesMax = 1 << 20
 )
 
 // advisory has the locks of KV.Lock. They only order the attempts of transactions: no promise about data depends on
@@ -31,7 +38,8 @@ type advisory struct {
 
 	mu    sync.Mutex // guards the rest, and all locks
 	byKey map[advisoryKey]*advisoryLock
-	byAge list.List // of *advisoryLock, in the order in which their owners got them
+	byAge list.List              // of *advisoryLock, in the order in which their owners got them
+	noted map[proto.TenantID]int // bytes of the keys in advisoryLock.note
 }
 
 // advisoryKey is the hash of a replicated key. A lock stays in memory after its call has returned, so it stores the
@@ -46,6 +54,8 @@ type advisoryLock struct {
 	stop    context.CancelFunc // frees the timer of expired
 	place   *list.Element      // in advisory.byAge
 	waiters []*advisoryWaiter  // oldest owner first: an id begins with its time
+	note    *vipkvpb.LockWait  // the owner's latest wait for another lock, or nil
+	tenant  proto.TenantID     // set with note
 }
 
 type advisoryWaiter struct {
@@ -55,8 +65,24 @@ type advisoryWaiter struct {
 
 // lock carries out a command of mvcc.KindLock.
 func (c *command) lock(ctx context.Context) (*mvcc.Response, error) {
-	r, a := c.Message.(*vipkvpb.LockRequest), &c.e.advisory
-	key, owner := advisoryKey(sha256.Sum256(c.Spans[0].Start)), string(r.Owner.Id)
+	key := advisoryKey(sha256.Sum256(c.Spans[0].Start))
+	switch r := c.Message.(type) {
+	case *internalpb.LockOwnerRequest:
+		w := c.e.advisory.ownerWait(c.Tenant, key, r.Note)
+		return &mvcc.Response{Message: &internalpb.LockOwnerResponse{Wait: w}}, nil
+	default:
+		return c.e.advisory.lock(ctx, key, r.(*vipkvpb.LockRequest))
+	}
+}
+
+// lock carries out a call of KV.Lock.
+func (a *advisory) lock(
+	ctx context.Context, key advisoryKey, r *vipkvpb.LockRequest,
+) (*mvcc.Response, error) {
+	owner, patience := string(r.Owner.Id), advisoryWait
+	if len(r.Holds) > 0 {
+		patience = advisoryWaitHolding
+	}
 	if r.Release {
 		a.release(key, owner)
 		return &mvcc.Response{Message: &vipkvpb.LockResponse{}}, nil
@@ -66,7 +92,7 @@ func (c *command) lock(ctx context.Context) (*mvcc.Response, error) {
 		return nil, err
 	}
 	if w != nil {
-		short, cancel := a.wait.WithTimeout(ctx, advisoryWait)
+		short, cancel := a.wait.WithTimeout(ctx, patience)
 		defer cancel()
 		_ = a.wait.Await(short, w.granted) // leave reports whether the lock was granted
 	}
@@ -120,6 +146,36 @@ func (a *advisory) release(key advisoryKey, owner string) {
 	}
 }
 
+// ownerWait returns the noted wait of a lock's owner, or nil. If note is a wait of that owner, it is noted first.
+func (a *advisory) ownerWait(
+	tenant proto.TenantID, key advisoryKey, note *vipkvpb.LockWait,
+) *vipkvpb.LockWait {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.expireLocked()
+	l := a.byKey[key]
+	if l == nil {
+		return nil
+	}
+	if l.owner == string(note.GetOwner()) {
+		a.dropNoteLocked(l)
+		if n := a.noted[tenant] + len(note.Key); n <= notedBytesMax {
+			l.note, l.tenant, a.noted[tenant] = note, tenant, n
+		}
+	}
+	return l.note
+}
+
+func (a *advisory) dropNoteLocked(l *advisoryLock) {
+	if l.note == nil {
+		return
+	}
+	if a.noted[l.tenant] -= len(l.note.Key); a.noted[l.tenant] == 0 {
+		delete(a.noted, l.tenant)
+	}
+	l.note = nil
+}
+
 func (a *advisory) expireLocked() {
 	for a.byAge.Len() > 0 {
 		oldest := a.byAge.Front().Value.(*advisoryLock)
@@ -133,6 +189,7 @@ func (a *advisory) expireLocked() {
 // passOnLocked gives a lock to the oldest waiting owner, or removes it if none waits.
 func (a *advisory) passOnLocked(l *advisoryLock) {
 	l.stop()
+	a.dropNoteLocked(l)
 	a.byAge.Remove(l.place)
 	if len(l.waiters) == 0 {
 		delete(a.byKey, l.key)

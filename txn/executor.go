@@ -150,6 +150,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.locks.byKey = make(map[string]queue)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
 	e.advisory.byKey = make(map[advisoryKey]*advisoryLock)
+	e.advisory.noted = make(map[proto.TenantID]int)
 	return e
 }
 

@@ -15,6 +15,8 @@ import (
 
 const (
 	locksMax = 100
+	// After a conflict, Txn locks the keys that it has read and written, if they are at most conflictLocksMax.
+	conflictLocksMax = 8
 	// releaseTime bounds the release of locks. After this time the locks have expired anyway.
 	releaseTime = time.Second
 )
@@ -23,51 +25,93 @@ const (
 type locks struct {
 	c     *Client
 	owner RequestID // the same in all attempts, because the oldest owner gets a lock first
-	keys  [][]byte  // sorted, so that transactions cannot wait for each other in a cycle
-	asked int       // the locks on keys[:asked] were requested and may be held
+	// keys are locked before each attempt. They are sorted, so that these waits form no cycle.
+	keys  [][]byte
+	held  [][]byte // the locks that this attempt has got
+	asked [][]byte // the locks that this attempt has requested, and may have got
 }
 
-func (c *Client) newLocks(ctx context.Context, names [][]byte) (l *locks, err error) {
-	if len(names) > locksMax {
-		return nil, rpcerr.TooLarge("number of locks", len(names), locksMax)
+// Lock waits for the advisory lock on a key, like TxnOptions.Lock. Call it before the first read if possible: all reads
+// show the moment of the first one, so after a wait the transaction probably has to run again.
+//
+// If transactions wait for each other in a cycle, the youngest one gets a *rpcerr.DeadlockError, which names
+// the cycle. If the function of Txn returns that error, Txn runs it again. Before each further run, Txn takes the locks
+// of the earlier runs, in the order of their keys.
+func (tx *Tx) Lock(ctx context.Context, key []byte) error {
+	if err := tx.locks.add(key); err != nil {
+		return err
 	}
-	l = &locks{c: c, keys: slices.SortedFunc(slices.Values(names), bytes.Compare)}
-	if len(names) > 0 {
-		l.owner, err = c.NewRequestID(ctx)
-	}
-	return l, err
+	return tx.locks.take(ctx, bytes.Clone(key))
 }
 
-// take waits for all locks. The caller must call release, also after an error.
-func (l *locks) take(ctx context.Context) error {
+// lockAfterConflict makes the next attempts lock the keys that this one has read and written. Without locks, new
+// transactions could overtake this one again and again while it backs off.
+func (tx *Tx) lockAfterConflict() {
+	var keys [][]byte
+	for _, m := range tx.Mutations {
+		if _, read := tx.read[string(m.Key)]; read {
+			keys = append(keys, m.Key)
+		}
+	}
+	if len(tx.locks.keys)+len(keys) <= conflictLocksMax {
+		_ = tx.locks.add(keys...) // fewer than locksMax
+	}
+}
+
+// add adds keys to those that are locked before each attempt.
+func (l *locks) add(keys ...[]byte) error {
+	for _, key := range keys {
+		at, found := slices.BinarySearchFunc(l.keys, key, bytes.Compare)
+		if found {
+			continue
+		}
+		if len(l.keys) == locksMax {
+			return rpcerr.TooLarge("number of locks", max(len(keys), locksMax+1), locksMax)
+		}
+		l.keys = slices.Insert(l.keys, at, bytes.Clone(key))
+	}
+	return nil
+}
+
+// take waits for the locks on keys, one after the other. The caller must call release, also after an error.
+func (l *locks) take(ctx context.Context, keys ...[]byte) (err error) {
+	if len(keys) > 0 && l.owner == (RequestID{}) {
+		if l.owner, err = l.c.NewRequestID(ctx); err != nil {
+			return err
+		}
+	}
 	waiting, began := *l.c, l.c.opts.World.Now()
 	waiting.gate = l.c.lockGate
-	for i := 0; i < len(l.keys); {
-		l.asked = i + 1
-		held, err := waiting.lock(ctx, &vipkvpb.LockRequest{Key: l.keys[i], Owner: requestID(l.owner)})
-		switch {
-		case err != nil:
-			return err
-		case held:
-			i++
-		case l.c.opts.World.Now().Sub(began) >= l.c.opts.Timeout:
-			return fmt.Errorf("lock: %w", rpcerr.Throttled("other transactions have the key", releaseTime))
+	for _, key := range keys {
+		if slices.ContainsFunc(l.held, func(k []byte) bool { return bytes.Equal(k, key) }) {
+			continue
 		}
+		l.asked = append(l.asked, key)
+		req := &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Holds: l.held}
+		for held := false; !held; {
+			if l.c.opts.World.Now().Sub(began) >= l.c.opts.Timeout {
+				return fmt.Errorf("lock: %w", rpcerr.Throttled("other transactions have the key", releaseTime))
+			}
+			if held, err = waiting.lock(ctx, req); err != nil {
+				return err
+			}
+		}
+		l.held = append(l.held, key)
 	}
 	return nil
 }
 
 // release releases the locks, as a best effort, even if the caller's context has ended.
 func (l *locks) release(ctx context.Context) {
-	if l.asked == 0 {
+	if len(l.asked) == 0 {
 		return
 	}
 	ctx, cancel := l.c.opts.World.Wait.WithTimeout(context.WithoutCancel(ctx), releaseTime)
 	defer cancel()
-	for _, key := range l.keys[:l.asked] {
+	for _, key := range l.asked {
 		_, _ = l.c.lock(ctx, &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Release: true})
 	}
-	l.asked = 0
+	l.held, l.asked = nil, nil
 }
 
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (held bool, err error) {

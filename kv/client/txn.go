@@ -36,6 +36,7 @@ type Tx struct {
 	scanned []Unchanged       // spans that were read
 	Transaction
 	writes map[string]int // index of each key's mutation
+	locks  *locks
 }
 
 // Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
@@ -54,6 +55,8 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // client has changed a key that f has read, the commit fails, and Txn calls f again, up to 100 times in all. So the
 // result is as if transactions ran one after the other. f may run several times, so it should have no effects except
 // through tx. If f returns an error, Txn writes nothing and returns that error.
+//
+// After a conflict, a transaction that reads and writes up to eight keys takes their locks (see TxnOptions.Lock).
 //
 // After an AmbiguousError, the transaction may have been committed.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
@@ -74,8 +77,8 @@ type TxnOptions struct {
 
 // TxnWith is Txn with options.
 func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error) (Written, error) {
-	locks, err := c.newLocks(ctx, o.Lock)
-	if err != nil {
+	locks := &locks{c: c}
+	if err := locks.add(o.Lock...); err != nil {
 		return Written{}, err
 	}
 	pause := txnPauseMin
@@ -93,20 +96,24 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 	}
 }
 
-// attemptTxn runs f once and commits. conflict is true if the attempt has no effect because others have changed keys.
+// attemptTxn runs f once and commits. conflict is true if the attempt has no effect because others have changed or
+// locked keys.
 func (c *Client) attemptTxn(
 	ctx context.Context, o TxnOptions, l *locks, f func(tx *Tx) error,
 ) (w Written, conflict bool, err error) {
 	defer l.release(ctx)
-	if err := l.take(ctx); err != nil {
-		return Written{}, false, err
+	tx := &Tx{c: c, locks: l, read: map[string]uint64{}, writes: map[string]int{}}
+	if err = l.take(ctx, l.keys...); err == nil {
+		err = f(tx)
 	}
-	tx := &Tx{c: c, read: map[string]uint64{}, writes: map[string]int{}}
-	if err := f(tx); err != nil {
-		return Written{}, false, err
+	if err != nil {
+		_, conflict = errors.AsType[*rpcerr.DeadlockError](err)
+		return Written{}, conflict, err
 	}
 	w, err = tx.commit(ctx, o.Snapshot)
-	_, conflict = errors.AsType[*rpcerr.ConditionFailedError](err)
+	if _, conflict = errors.AsType[*rpcerr.ConditionFailedError](err); conflict {
+		tx.lockAfterConflict()
+	}
 	// After an AmbiguousError, an earlier attempt of the commit may still take effect.
 	return w, conflict && !isAmbiguous(err), err
 }

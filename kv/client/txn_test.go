@@ -231,3 +231,30 @@ func TestTxnsWithLocksRunOnce(t *testing.T) {
 		t.Errorf("%d increments in %d runs, %v", len(item.Value), runs.Load(), err)
 	}
 }
+
+// After a deadlock or a conflict, the next run of a transaction begins with the lock of the key.
+func TestTxnRunsAgainWithItsLocks(t *testing.T) {
+	for method, refusal := range map[string]error{
+		"Lock":   &rpcerr.DeadlockError{Deadlock: &vipkvpb.Deadlock{}},
+		"Commit": &rpcerr.ConditionFailedError{ConditionFailed: &vipkvpb.ConditionFailed{}},
+	} {
+		cluster := clienttest.Start(t, 1)
+		cl, ctx := open(t, cluster, client.Options{}), t.Context()
+		putEach(t, cl, "a")
+		cluster.Before(first(method, 1, answer(refusal)))
+		var locks []int // calls of Lock before each run
+		_, err := cl.Txn(ctx, func(tx *client.Tx) error {
+			locks = append(locks, len(cluster.Calls("Lock")))
+			if method == "Lock" {
+				return tx.Lock(ctx, []byte("a"))
+			}
+			item, err := tx.Get(ctx, []byte("a"))
+			tx.Put(item.Key, nil)
+			return err
+		})
+		want := map[string][]int{"Lock": {0, 3}, "Commit": {0, 1}}[method] // 3: refused, released, taken
+		if err != nil || !slices.Equal(locks, want) {
+			t.Errorf("after a refused %s: %v calls of Lock, %v", method, locks, err)
+		}
+	}
+}

@@ -228,13 +228,6 @@ func (g *Gateway) Begin(
 	return &vipkvpb.BeginResponse{At: uint64(at)}, nil
 }
 
-// Lock implements vipkvpb.KVServer.
-func (g *Gateway) Lock(
-	ctx context.Context, req *vipkvpb.LockRequest,
-) (*vipkvpb.LockResponse, error) {
-	return execute[*vipkvpb.LockResponse](ctx, g, req)
-}
-
 // Commit implements vipkvpb.KVServer.
 func (g *Gateway) Commit(
 	ctx context.Context, req *vipkvpb.CommitRequest,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -69,6 +70,42 @@ func TestLockHoldsUpOnlyOtherOwners(t *testing.T) {
 		}
 		if _, err := s.Lock(s.ctx, &vipkvpb.LockRequest{Key: []byte("k")}); !errors.As(err, new(*rpcerr.InvalidArgumentError)) {
 			t.Errorf("without an owner: %v", err)
+		}
+	})
+}
+
+// Three owners wait for each other in a cycle over two ranges, and a fourth waits for one of them. Only the youngest
+// in the cycle gets an error, long before a lock expires.
+func TestDeadlockNamesItsCycle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began, ends := newOneStore(t), time.Now(), make(chan string, 4)
+		s.split(keys.Plain(storeTenant, []byte("b")))
+		for n, pair := range []string{"ab", "bc", "ca", "da"} {
+			id := reqid.New(int64(n+1), [reqid.Length]byte{})
+			owner, has, wants := &vipkvpb.RequestId{Id: id[:]}, []byte(pair[:1]), []byte(pair[1:])
+			go func() {
+				_, err := s.Lock(s.ctx, &vipkvpb.LockRequest{Key: has, Owner: owner})
+				time.Sleep(time.Millisecond)
+				for resp := new(vipkvpb.LockResponse); err == nil && !resp.Held; {
+					resp, err = s.Lock(s.ctx, &vipkvpb.LockRequest{Key: wants, Owner: owner, Holds: [][]byte{has}})
+				}
+				end := ""
+				if dead, ok := errors.AsType[*rpcerr.DeadlockError](err); ok {
+					for _, w := range dead.Cycle {
+						end += fmt.Sprintf("%d>%s ", reqid.ID(w.Owner).Millis(), w.Key)
+					}
+				} else if err != nil {
+					end = err.Error()
+				}
+				for _, key := range [][]byte{has, wants} {
+					_, _ = s.Lock(s.ctx, &vipkvpb.LockRequest{Key: key, Owner: owner, Release: true})
+				}
+				ends <- end
+			}()
+		}
+		got := <-ends + <-ends + <-ends + <-ends
+		if took := time.Since(began); got != "3>a 1>b 2>c " || took > 200*time.Millisecond {
+			t.Errorf("%q after %s", got, took)
 		}
 	})
 }

@@ -117,7 +117,7 @@ const (
 	KindSnapshot
 	// KindWrite takes latches, then a fresh timestamp.
 	KindWrite
-	// KindLock takes or releases an advisory lock in the leader's memory. It is not evaluated.
+	// KindLock reads or changes the state of locks that is only in the leader's memory. It is not evaluated.
 	KindLock
 )
 

@@ -119,6 +119,14 @@ func (c *Command) lock(r *vipkvpb.LockRequest) error {
 	if _, err := reqid.Parse(r.Owner.GetId()); err != nil {
 		return rpcerr.Invalid("owner", "must be a UUID of version 7, as 16 bytes")
 	}
+	if len(r.Holds) > maxHeldLocks {
+		return rpcerr.TooLarge("holds", len(r.Holds), maxHeldLocks)
+	}
+	for _, key := range r.Holds {
+		if err := validKey("holds", key); err != nil {
+			return err
+		}
+	}
 	c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
 	return validKey("key", r.Key)
 }

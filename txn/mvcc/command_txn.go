@@ -15,7 +15,7 @@ import (
 // alonePrice is the price of a command whose cost is not known: it gets a log entry of its own.
 const alonePrice = 1 << 20
 
-// ofTransactions parses a request of package coordinator, and passes on any other.
+// ofTransactions parses a request that nodes send for transactions, and passes on any other.
 func (c *Command) ofTransactions() error {
 	switch r := c.Message.(type) {
 	case *internalpb.PrewriteRequest:
@@ -26,6 +26,9 @@ func (c *Command) ofTransactions() error {
 		return c.settle(r)
 	case *internalpb.FindAppendsRequest:
 		return c.findAppends(r)
+	case *internalpb.LockOwnerRequest:
+		c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
+		return nil
 	}
 	return c.ofErasure()
 }

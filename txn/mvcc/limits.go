@@ -14,6 +14,7 @@ const (
 	maxRequestBytes    = 4 << 20 // of all keys and values of a Commit; of all records of an Append
 	maxCommitMutations = 100_000 // conditions count too
 	maxCommitAppends   = 128
+	maxHeldLocks       = 100
 	maxBatchKeys       = 1000
 	maxUnchanged       = 1000    // spans of one Commit
 	maxUnchangedKeys   = 1 << 18 // keys that one command visits in all of these spans

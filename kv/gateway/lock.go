@@ -1,0 +1,56 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// cycleMax is the length of the longest cycle that Lock finds. A longer one ends when a lock expires.
+const cycleMax = 16
+
+// Lock implements vipkvpb.KVServer.
+func (g *Gateway) Lock(
+	ctx context.Context, req *vipkvpb.LockRequest,
+) (*vipkvpb.LockResponse, error) {
+	resp, err := execute[*vipkvpb.LockResponse](ctx, g, req)
+	if err != nil || resp.Held || req.Release || len(req.Holds) == 0 {
+		return resp, err
+	}
+	if cycle := g.findCycle(ctx, req); cycle != nil {
+		return nil, &rpcerr.DeadlockError{Deadlock: &vipkvpb.Deadlock{Cycle: cycle}}
+	}
+	return resp, nil
+}
+
+// findCycle notes the caller's wait on each lock that the caller holds. Then it follows such notes from the lock that
+// the caller waits for (edge chasing). It returns the waits if they lead back to the caller, and all other owners are
+// older. So only one transaction of a cycle gives up. The search is a best effort: it ignores errors.
+func (g *Gateway) findCycle(ctx context.Context, req *vipkvpb.LockRequest) []*vipkvpb.LockWait {
+	own := &vipkvpb.LockWait{Owner: req.Owner.Id, Key: req.Key}
+	ownerWait := func(key []byte) *vipkvpb.LockWait {
+		resp, _ := execute[*internalpb.LockOwnerResponse](ctx, g,
+			&internalpb.LockOwnerRequest{Key: key, Note: own})
+		return resp.GetWait()
+	}
+	for _, key := range req.Holds {
+		ownerWait(key)
+	}
+	for path := []*vipkvpb.LockWait{own}; len(path) <= cycleMax; {
+		next := ownerWait(path[len(path)-1].Key)
+		seen := slices.IndexFunc(path,
+			func(w *vipkvpb.LockWait) bool { return bytes.Equal(w.Owner, next.GetOwner()) })
+		if seen == 0 && len(path) > 1 {
+			return path
+		}
+		if next == nil || seen >= 0 || bytes.Compare(next.Owner, own.Owner) > 0 {
+			return nil
+		}
+		path = append(path, next)
+	}
+	return nil
+}
