@@ -70,6 +70,8 @@ func (c *command) lock(ctx context.Context) (*mvcc.Response, error) {
 	case *internalpb.LockOwnerRequest:
 		w := c.e.advisory.ownerWait(c.Tenant, key, r.Note)
 		return &mvcc.Response{Message: &internalpb.LockOwnerResponse{Wait: w}}, nil
+	case *internalpb.KeepAliveRequest:
+		return &mvcc.Response{Message: c.e.heartbeats.keepAlive(r)}, nil
 	default:
 		return c.e.advisory.lock(ctx, key, r.(*vipkvpb.LockRequest))
 	}

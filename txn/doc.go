@@ -38,7 +38,7 @@
 // commits or aborts the transaction.
 //
 // The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
-// them.
+// them. The heartbeats of transactions are only in memory too, under another mutex (heartbeats.go).
 //
 // Garbage collection is a command without latches (Executor.Collect). It calls Begin, runs mvcc.Walk.Step on a view,
 // and proposes the deletions.

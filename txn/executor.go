@@ -120,12 +120,13 @@ type Executor struct {
 	cfg      Config
 	requests reqid.Window // accepted ages of request ids; derived from cfg.History
 
-	seen     atomic.Uint64  // the greatest timestamp that this executor got from the oracle
-	runners  sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
-	windows  windows
-	newest   *newest
-	locks    locks
-	advisory advisory
+	seen       atomic.Uint64  // the greatest timestamp that this executor got from the oracle
+	runners    sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
+	windows    windows
+	newest     *newest
+	locks      locks
+	advisory   advisory
+	heartbeats heartbeats
 	// Long evaluations of one tenant take turns, so that they leave processors to other tenants.
 	turns *wait.Turns[turnUser]
 
@@ -148,6 +149,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.turns = wait.NewTurns[turnUser](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.locks.byKey = make(map[string]queue)
+	e.heartbeats.until = make(map[uint64]int64)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
 	e.advisory.byKey = make(map[advisoryKey]*advisoryLock)
 	e.advisory.noted = make(map[proto.TenantID]int)

@@ -66,6 +66,8 @@ func Probes() []ProbeRow {
 		{"prewrite-after-the-end", "a prewrite is refused because its transaction has ended"},
 		{"prewrite-too-late", "a prewrite is refused because others may have ended its transaction"},
 		{"transaction-again", "a transaction starts again because of another one"},
+		{"two-rounds-after-all", "a transaction of one round overruns its time and takes two"},
+		{"transaction-kept-alive", "a heartbeat keeps others from aborting a transaction"},
 		{"transaction-recovered", "a transaction is ended in the place of its coordinator"},
 		{"transaction-completed", "a transaction is committed in the place of its coordinator"},
 		{"committed-after-all", "a coordinator hears late that its transaction is committed"},

@@ -27,6 +27,7 @@ func Quirks() []QuirkRow {
 		{"forget-to-tell-gone", "a replica that was removed is not told", 0.25},
 		{"no-campaign", "the right-hand side of a split waits for an election timeout", 0.25},
 		{"coordinator-sleeps", "a coordinator overruns its time limit before it commits", 0.02},
+		{"short-time-to-live", "a transaction has milliseconds to commit or send a heartbeat", 0.25},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 	}
 }

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// lockMillis is the time in which a coordinator must commit. After it, any node may commit or abort the
-	// transaction.
+	// lockMillis is the time in which a coordinator must commit or send a heartbeat. After it, any node may commit or
+	// abort the transaction.
 	lockMillis = 3000
 	// oneRoundKeys and oneRoundBytes limit the number and total size of the keys of a transaction that commits in one
 	// round. Recovery must check every key of such a transaction.
@@ -123,12 +123,19 @@ func (c *Coordinator) Commit(
 			n*len(req.Mutations[0].Key), primaryBytesMax)
 	}
 	pause, late := c.cfg.BackoffMin, false
+	var firstLimit int64 // the time limit of the first attempt
 	for attempt, written := 1, 0; ; attempt++ {
 		start, err := c.cfg.Oracle.Timestamps(ctx, 1)
 		if err != nil {
 			return nil, fmt.Errorf("take a timestamp: %w", err)
 		}
 		t := newTransaction(c, tenant, req, start, late)
+		if attempt == 1 {
+			firstLimit = start.Physical() + t.ttlMillis
+		} else if t.oneRound && start.Physical() > firstLimit {
+			fault.Reached("two-rounds-after-all")
+			t.oneRound = false // the request needs more time than one round allows
+		}
 		resp, err := t.commit(ctx, attempt > 1)
 		var again *againError
 		if !errors.As(err, &again) {

@@ -22,7 +22,8 @@
 // those it has locked. So there is no deadlock.
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
-// node commits or aborts the transaction in place of the coordinator (Coordinator.Recover).
+// node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A transaction of two
+// rounds extends its limit by heartbeats. A request that has overrun the limit of its first attempt takes two rounds.
 //
 // Invariants:
 //
@@ -33,18 +34,19 @@
 //	    entry. While the primary key has its intent, no other intent of the transaction has become a version.
 //	C3. A committed transaction keeps its mark until all its intents are gone. So an intent is aborted if its primary
 //	    key has neither an intent nor such a mark.
-//	C4. Each transaction has a time limit (lockMillis). Ranges write its intents only before the limit, and other nodes
-//	    end the transaction only after it. So when another node looks for the intents of a transaction of one round,
-//	    no further intent can appear.
+//	C4. Each transaction has a time limit (lockMillis), and other nodes end the transaction only after it. Ranges write
+//	    the intents of a transaction of one round only before the limit. So when another node looks for them, no
+//	    further intent can appear. A transaction of two rounds may write intents later. So a node that finds neither
+//	    an intent nor a mark on the primary key leaves the mark of an abort there.
 //	C5. Prewrites and all steps to settle are idempotent, and may be delivered late. A mark on the primary key refuses
 //	    its late prewrite. A late prewrite of another key may leave an intent, which the next command that meets it
 //	    removes without effect.
 //
-// Goroutines: those of step 4 and of Recover, which Drain waits for. Coordinator.mu guards the set of running
+// Goroutines: those of step 4, of heartbeats and of Recover, which Drain waits for. Coordinator.mu guards the running
 // recoveries and the counts of background work, and the mutex of answers guards the fields of answers; no goroutine
 // waits while it holds one of them.
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //
-// Decided in ADR 0027 (transactions).
+// Decided in ADR 0027 (transactions), 0033 (queues, heartbeats, large transactions).
 package coordinator

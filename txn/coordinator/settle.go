@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -129,8 +130,16 @@ func (c *Coordinator) recover(
 	if now.Physical() <= met.UntilMillis {
 		return nil
 	}
-	fault.Reached("transaction-recovered")
 	s := &settler{c: c, tenant: tenant, start: met.Start, primary: met.Primary}
+	until, err := s.keepAlive(ctx, 0)
+	if err != nil {
+		return fmt.Errorf("ask for the heartbeats of a transaction: %w", err)
+	}
+	if now.Physical() <= until {
+		fault.Reached("transaction-kept-alive")
+		return nil
+	}
+	fault.Reached("transaction-recovered")
 	ended, err := s.decide(ctx)
 	if err != nil {
 		return fmt.Errorf("end a transaction: %w", err)
@@ -145,7 +154,50 @@ func (c *Coordinator) recover(
 		return nil
 	}
 	_, err = s.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, left)
-	return err
+	if err != nil || len(ended.Others) > 0 {
+		return err
+	}
+	return s.abortRange(ctx, met.Key)
+}
+
+// abortRange removes all intents of an aborted transaction from the range that holds a key. It is for a transaction
+// whose list of keys is gone or was never written. Otherwise a scan would wait for each of its intents in turn.
+func (s *settler) abortRange(ctx context.Context, key []byte) error {
+	d, err := s.c.cfg.Ranges.Range(ctx, key)
+	if err != nil {
+		return err
+	}
+	var from []byte
+	if bytes.Compare(d.Start, keys.Plain(s.tenant, nil)) > 0 {
+		from = keys.Routing(d.Start)
+	}
+	for {
+		resp, err := s.send(ctx, mvcc.Request{Message: &vipkvpb.LocksRequest{ResumeToken: from}})
+		if err != nil {
+			return err
+		}
+		page := mvcc.AnswerOf[*vipkvpb.LocksResponse](resp)
+		_, err = s.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, s.own(page.GetLocks()))
+		from = page.GetResumeToken()
+		if err != nil || len(from) == 0 ||
+			!keys.Within(keys.FromRouting(s.tenant, from), d.Start, d.End) {
+			return err
+		}
+	}
+}
+
+// own returns the keys of those locks that belong to the transaction, without the tenant prefix.
+func (s *settler) own(locks []*vipkvpb.Lock) (own [][]byte) {
+	for _, l := range locks {
+		switch {
+		case l.Transaction != uint64(s.start):
+		case l.On.Stream:
+			own = append(own, keys.Routing(keys.StreamHead(s.tenant, l.On.Name)))
+		default:
+			own = append(own, keys.Routing(keys.Plain(s.tenant, l.On.Name)))
+		}
+	}
+	return own
 }
 
 // decide returns the outcome of the transaction, and decides it if it is open (C2, C4).

@@ -33,8 +33,9 @@ type transaction struct {
 	// that its prewrite checks. elsewhere lists the remaining conditions, which are checked at the commit timestamp.
 	conditions map[string][]int
 	elsewhere  []int
-	oneRound   bool // the transaction is committed as soon as all its intents are written
-	late       bool // see newTransaction
+	oneRound   bool  // the transaction is committed as soon as all its intents are written
+	late       bool  // see newTransaction
+	ttlMillis  int64 // from the start or a heartbeat to the time limit
 	answers    answers
 }
 
@@ -74,7 +75,10 @@ func newTransaction(
 	late bool,
 ) *transaction {
 	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req,
-		conditions: map[string][]int{}, late: late}
+		conditions: map[string][]int{}, late: late, ttlMillis: lockMillis}
+	if fault.Buggify("short-time-to-live") {
+		t.ttlMillis = 15
+	}
 	t.appends = mvcc.WithID(req.Appends, req.RequestId)
 	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
 	size := 0
@@ -119,10 +123,12 @@ func (t *transaction) commit(
 	if len(t.locks) == 0 {
 		return &vipkvpb.CommitResponse{Version: uint64(t.start)}, t.check(ctx, t.start, false)
 	}
+	stopHeartbeats := t.startHeartbeats(ctx)
 	commit, err := t.prewrite(ctx, inOrder)
 	if err == nil {
 		err = t.check(ctx, commit, true)
 	}
+	stopHeartbeats()
 	if err == nil && !t.oneRound {
 		err = t.commitPrimary(ctx, commit)
 	}
@@ -235,8 +241,8 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 // more.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary,
-		UntilMs: t.start.Physical() + lockMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
-	r.IssuedMs = reqid.ID(t.req.RequestId.Id).Millis()
+		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
+	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
 	primary := part[0] == 0
 	if primary {
 		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, mvcc.Digest(t.req)

@@ -26,6 +26,9 @@ func (c *Command) ofTransactions() error {
 		return c.settle(r)
 	case *internalpb.FindAppendsRequest:
 		return c.findAppends(r)
+	case *internalpb.KeepAliveRequest:
+		c.reads(KindLock, keys.FromRouting(c.Tenant, r.Primary))
+		return nil
 	case *internalpb.LockOwnerRequest:
 		c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
 		return nil

@@ -228,7 +228,8 @@ func (e *eval) decide(key []byte, o outcome) {
 // prewrite writes the intents for the keys of a request. It is idempotent.
 func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResponse, error) {
 	resp := &internalpb.PrewriteResponse{}
-	if e.own = proto.Timestamp(r.Start); e.own <= e.SafePoint || e.Now.Physical() > r.UntilMs {
+	e.own = proto.Timestamp(r.Start)
+	if e.own <= e.SafePoint || e.Now.Physical() > r.UntilMs && !r.Heartbeats {
 		fault.Reached("prewrite-too-late")
 		return resp, errEnded
 	}
@@ -404,7 +405,7 @@ func (e *eval) settled(
 		o.committed = 0 // the caller has met the intent of a late prewrite, and must remove it
 	}
 	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
-	if !marked && r.Step == internalpb.SettleRequest_STEP_ABORT {
+	if !marked {
 		e.decide(key, outcome{}) // its prewrite may still be on the way
 	}
 	return nil
