@@ -35,7 +35,7 @@
 // A transaction over several ranges first writes intents: provisional versions that lock their keys. If a command meets
 // an intent whose transaction may have committed (mvcc.LockedError), the command releases its latches, waits in the
 // key's queue, and starts again (locks.go). If the transaction's coordinator seems to have failed, Config.Recover
-// commits or aborts the transaction.
+// commits or aborts the transaction. A read passes the intents of a large transaction if Config.Push allows it.
 //
 // The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
 // them. The heartbeats of transactions are only in memory too, under another mutex (heartbeats.go).

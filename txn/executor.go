@@ -68,6 +68,9 @@ type Config struct {
 	// Recover starts to commit or abort the transaction whose intent a command has met, if the transaction's time limit
 	// has passed. It returns without waiting for the outcome.
 	Recover func(ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError)
+	// Push reports whether the transaction of an intent is certain not to commit at or below a timestamp. If Push is nil,
+	// reads wait for large transactions as for all others.
+	Push func(ctx context.Context, t proto.TenantID, met *mvcc.LockedError, at proto.Timestamp) bool
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
 	// History is how long old versions are kept for reads in the past. Request ids are accepted for a shorter time (see
@@ -269,8 +272,9 @@ type command struct {
 	moment proto.Timestamp
 	looks  int // number of waits for an intent that timed out, for the backoff in await
 	// firstWait is the timestamp at which a read of streams first met an intent (mvcc.Env.Began). Without it, a read of
-	// many busy streams could meet new intents for ever.
+	// many busy streams could meet new intents for ever. A Get takes it only to push a transaction.
 	firstWait proto.Timestamp
+	pushed    []proto.Timestamp // mvcc.Env.Pushed
 }
 
 // begin checks that this store leads the range, in the given term unless that is 0, and renews c.at. A command calls
@@ -330,7 +334,7 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 	if err != nil {
 		return nil, err
 	}
-	if c.known.At == 0 && res.Newest.At != 0 {
+	if c.known.At == 0 && res.Newest.At != 0 && c.firstWait == 0 { // it has ignored no intent
 		c.e.newest.keep(c, res.Newest)
 	}
 	return res.Response, nil
@@ -363,7 +367,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
 		Start: c.at.Descriptor.GetStart(), End: c.at.Descriptor.GetEnd(),
-		Newest: c.known, Began: c.firstWait,
+		Newest: c.known, Began: c.firstWait, Pushed: c.pushed,
 		SafePoint:     c.at.SafePoint,
 		RequestWindow: c.e.requests,
 	}

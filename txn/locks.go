@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -41,7 +42,8 @@ type waiter struct {
 	issued int64
 	locker proto.Timestamp // the transaction, if the command is a prewrite; else 0
 	writes bool
-	wake   chan struct{} // signalled when the command should try again
+	asked  proto.Timestamp // the last transaction that the command has tried to push
+	wake   chan struct{}   // signalled when the command should try again
 	// keys are those in whose queues the command has a place, in ascending order. It waits for the last one.
 	keys []string
 }
@@ -145,18 +147,37 @@ func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Res
 	w := newWaiter(c.Command)
 	defer c.e.locks.leave(w)
 	for {
-		if c.Kind == mvcc.KindLatest && c.Newest == nil && c.firstWait == 0 {
+		if c.Kind == mvcc.KindLatest && (c.Newest == nil || met.Large) && c.firstWait == 0 {
 			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
 				return nil, err
 			}
 		}
-		if err := c.await(ctx, w, met); err != nil {
-			return nil, err
+		if !c.push(ctx, w, met) {
+			if err := c.await(ctx, w, met); err != nil {
+				return nil, err
+			}
 		}
 		if resp, err := c.execute(ctx); !errors.As(err, &met) {
 			return resp, err
 		}
 	}
+}
+
+// push lets a read pass the intents of a large transaction, if that will commit after the read. It tries once for each
+// transaction, and reports whether it has succeeded.
+func (c *command) push(ctx context.Context, w *waiter, met *mvcc.LockedError) bool {
+	if w.writes || !met.Large || w.asked == met.Start || c.e.cfg.Push == nil {
+		return false
+	}
+	w.asked = met.Start
+	c.e.locks.leave(w) // other commands must not wait for the call to another range
+	if !c.e.cfg.Push(ctx, c.Tenant, met, cmp.Or(c.moment, c.firstWait)) {
+		return false
+	}
+	fault.Reached("transaction-pushed")
+	c.pushed = append(c.pushed, met.Start)
+	c.e.cfg.Recover(ctx, c.Tenant, met) // its coordinator may have failed
+	return true
 }
 
 // await waits in the queue for a key until it is the command's turn, or until a timeout (see lockPatience).

@@ -16,7 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-const commitFileMax = 16 << 20 // bytes; enough for 4 MiB of data in base64, plus the JSON syntax
+const commitFileMax = 32 << 20 // bytes; enough for 16 MiB of data in base64, plus the JSON syntax
 
 const commitHelp = `Changes keys and appends to streams atomically, if all conditions hold. FILE
 (or - for standard input) has a JSON document such as:

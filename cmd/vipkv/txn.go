@@ -37,8 +37,8 @@ This appends a message only if its sender is a member:
 
 const (
 	txnStepsMax  = 100_000
-	txnScriptMax = 8 << 20 // bytes of all steps
-	txnItemsMax  = 10_000  // items that the steps of a transaction print
+	txnScriptMax = 20 << 20 // bytes of all steps
+	txnItemsMax  = 10_000   // items that the steps of a transaction print
 )
 
 // txnStep is one line of a transaction.

@@ -27,11 +27,12 @@ const (
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
-	name   string     // for errors
-	key    []byte     // routing key; nil: any node
-	writes bool       // an unanswered attempt may have changed something (I2)
-	once   bool       // must not be retried once it may have been executed
-	sent   identified // the message of a write with a request id; the client fills in an empty id
+	name   string        // for errors
+	key    []byte        // routing key; nil: any node
+	writes bool          // an unanswered attempt may have changed something (I2)
+	once   bool          // must not be retried once it may have been executed
+	sent   identified    // the message of a write with a request id; the client fills in an empty id
+	extra  time.Duration // added to the time of the call and of each attempt
 	invoke invoke
 }
 
@@ -66,7 +67,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 	if c.opts.Credential != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+c.opts.Credential)
 	}
-	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout)
+	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extra)
 	defer cancel()
 	p := progress{tried: make(map[string]int)}
 	p.ownID = op.sent != nil && len(op.sent.GetRequestId().GetId()) == 0
@@ -133,7 +134,7 @@ func (c *Client) attemptTime(op call, p *progress) time.Duration {
 	if op.once {
 		return max(limit, c.opts.Timeout/2)
 	}
-	return limit
+	return limit + op.extra
 }
 
 // preferred returns the endpoints for op, the best first.

@@ -30,6 +30,7 @@ type Options struct {
 	// Plaintext turns off TLS, for nodes that were started with --plaintext. Loopback only.
 	Plaintext bool
 	// Timeout bounds one call with all its retries. An earlier deadline of the context also applies. Default: 10 s.
+	// A Commit and its attempts get one more second for each full MiB, and for each 4,096 mutations.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more
 	// than this. It doubles each time all endpoints have timed out. Calls that must not be sent twice, such as

@@ -21,7 +21,7 @@ import (
 
 const (
 	endpointsMax  = 256              // connections; the least recently used one is evicted
-	messageMax    = 16 << 20         // bytes; a page of 4 MiB and its framing fit
+	messageMax    = 32 << 20         // bytes; a Commit of 16 MiB and its framing fit
 	avoidFor      = time.Second      // how long an endpoint that did not answer is tried last
 	keepaliveTime = 10 * time.Second // also sets TCP_USER_TIMEOUT, which ends dead connections
 )

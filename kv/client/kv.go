@@ -75,7 +75,7 @@ type NumberChange struct {
 type Transaction struct {
 	Conditions []Condition
 	Unchanged  []Unchanged    // at most 1,000
-	Mutations  []Mutation     // no key twice; at most 100,000 and 4 MiB together
+	Mutations  []Mutation     // no key twice; at most 100,000 and 16 MiB, of which 4 MiB keys
 	Numbers    []NumberChange // they count as mutations
 	Appends    []Append       // no stream twice; at most 128, with 10,000 records together
 	RequestID  RequestID      // zero: a new one
@@ -250,7 +250,7 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 		route = routeOfKey(t.Unchanged[0].Start)
 	}
 	var res *vipkvpb.CommitResponse
-	err := c.do(ctx, call{name: "commit", key: route, writes: true, sent: req,
+	err := c.do(ctx, call{name: "commit", key: route, writes: true, sent: req, extra: t.extraTime(),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, req, opts...)
 			return err
@@ -263,6 +263,16 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 		w.Appended = append(w.Appended, appended(a))
 	}
 	return w, nil
+}
+
+// extraTime returns the time that a large Commit gets in addition (see Options.Timeout). An attempt that times out is
+// aborted, and the next one starts from the beginning.
+func (t *Transaction) extraTime() time.Duration {
+	bytes := 0
+	for _, m := range t.Mutations {
+		bytes += len(m.Key) + len(m.Value)
+	}
+	return time.Duration(bytes>>20+(len(t.Mutations)+len(t.Numbers))>>12) * time.Second
 }
 
 // ScanOptions of a Scan. The zero value reads all keys forward.

@@ -191,6 +191,11 @@ func (m *Member) Assemble(
 	ec.Recover = func(ctx context.Context, t proto.TenantID, met *mvcc.LockedError) {
 		m.commits.Recover(ctx, t, met)
 	}
+	ec.Push = func(
+		ctx context.Context, t proto.TenantID, met *mvcc.LockedError, at proto.Timestamp,
+	) bool {
+		return m.commits.Push(ctx, t, met, at)
+	}
 	m.executor = txn.NewExecutor(ec)
 	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine, oracle: ec.Oracle,
 		history: ec.History, wait: m.cfg.Wait, evenMs: m.cfg.EvenMs, log: m.cfg.Logger}

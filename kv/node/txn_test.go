@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // splitAt splits the ranges of a tenant at plain keys.
@@ -356,5 +357,35 @@ func TestSnapshotWatchesNumbersThatWereRead(t *testing.T) {
 		if err != nil || runs != want {
 			t.Errorf("%s: %d runs, %v", how, runs, err)
 		}
+	}
+}
+
+// A transaction at both limits passes the client, admission and one range. One more byte is refused.
+func TestLargestTransaction(t *testing.T) {
+	c := newCluster(t, 1)
+	acme, ctx := c.tenant("acme"), t.Context()
+	const count, keyBytes, valueBytes = 100_000, 6, 161
+	var all client.Transaction
+	for i := range count {
+		all.Mutations = append(all.Mutations, client.Mutation{Key: fmt.Appendf(nil, "%06d", i), Value: make([]byte, valueBytes)})
+	}
+	last := &all.Mutations[count-1]
+	last.Value = make([]byte, valueBytes+16<<20-count*(keyBytes+valueBytes)+1)
+	if _, err := acme.Commit(ctx, all); !errors.As(err, new(*rpcerr.TooLargeError)) {
+		t.Fatalf("one byte too many: %v", err)
+	}
+	last.Value = last.Value[1:]
+	w, err := acme.Commit(ctx, all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := 0
+	for item, err := range acme.Scan(ctx, client.ScanOptions{KeysOnly: true}) {
+		if found++; err != nil || item.Version != w.Version {
+			t.Fatalf("%v, %v; want version %d", item, err, w.Version)
+		}
+	}
+	if found != count {
+		t.Errorf("%d keys", found)
 	}
 }

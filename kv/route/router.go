@@ -98,7 +98,8 @@ func New(cfg Config) *Router {
 
 // Send runs a command on the range to which its route leads. If cmd.Together is set and some keys of the command lie
 // outside that range, Send returns mvcc.ErrApart. That error is joined with an AmbiguousError if an attempt may have
-// been executed before the range was split. If ctx has already ended, Send sends nothing.
+// been executed before the range was split. If ctx has already ended, Send sends nothing. An oversized command
+// also gets mvcc.ErrApart.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.giveUp(ctx, errors.New("nothing was sent"), false)
@@ -132,7 +133,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			start, end := loc.desc.Start, loc.desc.End
 			return !keys.Within(s.Start, start, end) || len(end) > 0 && bytes.Compare(s.End, end) > 0
 		}
-		if cmd.Together && slices.ContainsFunc(cmd.Spans, apart) {
+		if cmd.Oversized || cmd.Together && slices.ContainsFunc(cmd.Spans, apart) {
 			if unknown {
 				return nil, errors.Join(mvcc.ErrApart, ambiguous(last))
 			}

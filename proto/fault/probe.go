@@ -68,6 +68,7 @@ func Probes() []ProbeRow {
 		{"transaction-again", "a transaction starts again because of another one"},
 		{"two-rounds-after-all", "a transaction of one round overruns its time and takes two"},
 		{"transaction-kept-alive", "a heartbeat keeps others from aborting a transaction"},
+		{"transaction-pushed", "a read passes the intent of a transaction that will commit later"},
 		{"transaction-recovered", "a transaction is ended in the place of its coordinator"},
 		{"transaction-completed", "a transaction is committed in the place of its coordinator"},
 		{"committed-after-all", "a coordinator hears late that its transaction is committed"},

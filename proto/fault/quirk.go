@@ -28,6 +28,8 @@ func Quirks() []QuirkRow {
 		{"no-campaign", "the right-hand side of a split waits for an election timeout", 0.25},
 		{"coordinator-sleeps", "a coordinator overruns its time limit before it commits", 0.02},
 		{"short-time-to-live", "a transaction has milliseconds to commit or send a heartbeat", 0.25},
+		{"small-batches", "a transaction counts as large, and writes its intents one by one", 0.25},
+		{"settle-in-steps", "a range settles only some of the keys of a request", 0.25},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 	}
 }

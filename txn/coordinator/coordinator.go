@@ -157,12 +157,12 @@ func (c *Coordinator) Commit(
 	}
 }
 
-// inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax).
-func (c *Coordinator) inBackground(
-	ctx context.Context, tenant proto.TenantID, f func(context.Context),
-) {
+// inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax). A large
+// transaction gets none: its memory is charged to the tenant only until the call returns.
+func (t *transaction) inBackground(ctx context.Context, f func(context.Context)) {
+	c, tenant := t.c, t.tenant
 	ctx, cancel := c.outlive(ctx)
-	if !c.takePlace(tenant) {
+	if t.large() || !c.takePlace(tenant) {
 		defer cancel()
 		f(ctx)
 		return

@@ -69,8 +69,9 @@ func newWorld(t *testing.T) *world {
 	cfg.Recover = func(ctx context.Context, id proto.TenantID, met *mvcc.LockedError) {
 		w.whole.Recover(ctx, id, met)
 	}
-	w.exec = txn.NewExecutor(cfg)
 	w.whole = w.coordinator(w)
+	cfg.Push = w.whole.Push
+	w.exec = txn.NewExecutor(cfg)
 	return w
 }
 

@@ -1,5 +1,5 @@
 // Package coordinator commits transactions whose keys lie in several ranges, and ends those whose coordinator has
-// failed. A Commit with all keys in one range needs no coordinator: package txn carries it out as one command.
+// failed. A Commit of up to 4 MiB in one range needs no coordinator: package txn carries it out as one command.
 //
 // The life of a commit (Coordinator.Commit):
 //
@@ -20,6 +20,9 @@
 // another transaction, the coordinator starts again, this time range by range in the order of the keys, and waits for
 // other transactions. A first attempt never waits while it holds intents, and a retry waits only for keys greater than
 // those it has locked. So there is no deadlock.
+//
+// A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
+// two rounds, and is settled before the answer. Reads pass its intents until the primary has one (Coordinator.Push).
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
 // node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A transaction of two

@@ -42,25 +42,35 @@ func (s *settler) settle(
 	var mu sync.Mutex
 	out := &internalpb.SettleResponse{}
 	key := func(k []byte) []byte { return keys.FromRouting(s.tenant, k) }
-	err := AtOnce(ctx, s.c, r.Keys, key, func(part [][]byte) error {
-		resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.SettleRequest{
-			Step: r.Step, Start: uint64(s.start), Version: r.Version,
-			Keys: part, Primary: r.Primary, Bytes: uint64(s.bytes),
-		}})
-		if err != nil {
-			return err
+	send := func(part [][]byte) error {
+		for len(part) > 0 {
+			resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.SettleRequest{
+				Step: r.Step, Start: uint64(s.start), Version: r.Version,
+				Keys: part, Primary: r.Primary, Bytes: uint64(s.bytes),
+			}})
+			if err != nil {
+				return err
+			}
+			a := mvcc.AnswerOf[*internalpb.SettleResponse](resp)
+			part = part[len(part)-int(a.GetLeft()):]
+			mu.Lock()
+			out.Committed = max(out.Committed, a.GetCommitted())
+			out.Written = max(out.Written, a.GetWritten())
+			out.Aborted = out.Aborted || a.GetAborted()
+			out.OneRound = out.OneRound || a.GetOneRound()
+			out.Others = append(out.Others, a.GetOthers()...)
+			mu.Unlock()
 		}
-		a := mvcc.AnswerOf[*internalpb.SettleResponse](resp)
-		mu.Lock()
-		defer mu.Unlock()
-		out.Committed = max(out.Committed, a.GetCommitted())
-		out.Written = max(out.Written, a.GetWritten())
-		out.Aborted = out.Aborted || a.GetAborted()
-		out.OneRound = out.OneRound || a.GetOneRound()
-		out.Others = append(out.Others, a.GetOthers()...)
 		return nil
-	})
-	return out, err
+	}
+	// Sorted keys make batches for few ranges each.
+	sorted := slices.SortedFunc(slices.Values(r.Keys), bytes.Compare)
+	for batch := range slices.Chunk(sorted, batchKeys) {
+		if err := AtOnce(ctx, s.c, batch, key, send); err != nil {
+			return out, err
+		}
+	}
+	return out, nil
 }
 
 // settlePrimary sends a step to the range of the primary key, which decides the outcome. commit is the commit
@@ -148,6 +158,13 @@ func (c *Coordinator) recover(
 	here := keys.Routing(met.Key)
 	if !slices.ContainsFunc(left, func(k []byte) bool { return bytes.Equal(k, here) }) {
 		left = append(left, here) // a late prewrite has left this intent
+	}
+	if len(left) > batchKeys { // an unavailable range in an earlier batch must not hold up this key
+		step := internalpb.SettleRequest_STEP_ABORT
+		if ended.Committed != 0 {
+			step = internalpb.SettleRequest_STEP_COMMIT
+		}
+		_, _ = s.settleOthers(ctx, step, proto.Timestamp(ended.Committed), [][]byte{here})
 	}
 	if ended.Committed != 0 {
 		s.commitOthers(ctx, proto.Timestamp(ended.Committed), left)

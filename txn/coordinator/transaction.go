@@ -27,8 +27,9 @@ type transaction struct {
 	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
 	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams. The first
 	// is the primary key.
-	locks  [][]byte
-	others [][]byte // locks[1:], without the tenant prefix (keys.Routing)
+	locks   [][]byte
+	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
+	batches [][]int  // indexes into locks: see cut
 	// conditions and elsewhere hold indexes into req.Conditions. conditions maps each changed key to the conditions
 	// that its prewrite checks. elsewhere lists the remaining conditions, which are checked at the commit timestamp.
 	conditions map[string][]int
@@ -81,19 +82,23 @@ func newTransaction(
 	}
 	t.appends = mvcc.WithID(req.Appends, req.RequestId)
 	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
-	size := 0
+	size, sizes := 0, make([]int, 0, len(req.Mutations)+len(req.Appends))
 	for _, m := range req.Mutations {
 		t.add(keys.Plain(tenant, m.Key))
 		t.conditions[string(m.Key)] = nil
 		size += len(m.Key)
-		t.bytes += len(m.Key) + len(m.Value)
+		sizes = append(sizes, len(m.Key)+len(m.Value))
 	}
 	for _, a := range req.Appends {
 		head := keys.StreamHead(tenant, a.Stream)
 		t.add(head)
 		size += len(head)
-		t.bytes += gproto.Size(a) + len(a.Records)*(len(head)+recordOverhead)
+		sizes = append(sizes, gproto.Size(a)+len(a.Records)*(len(head)+recordOverhead))
 	}
+	for _, n := range sizes {
+		t.bytes += n
+	}
+	t.batches = t.cut(sizes)
 	for i, cond := range req.Conditions {
 		if list, changed := t.conditions[string(cond.Key)]; changed && !late {
 			t.conditions[string(cond.Key)] = append(list, i)
@@ -102,7 +107,7 @@ func newTransaction(
 		}
 	}
 	t.oneRound = !late && len(t.elsewhere)+len(req.Unchanged) == 0 &&
-		len(t.others) < oneRoundKeys && size <= oneRoundBytes
+		len(t.others) < oneRoundKeys && size <= oneRoundBytes && !t.large()
 	return t
 }
 
@@ -135,7 +140,7 @@ func (t *transaction) commit(
 	if err != nil {
 		return t.abort(ctx, err)
 	}
-	t.c.inBackground(ctx, t.tenant, func(ctx context.Context) {
+	t.inBackground(ctx, func(ctx context.Context) {
 		if !t.oneRound || t.commitPrimary(ctx, commit) == nil {
 			t.commitOthers(ctx, commit, t.others)
 		}
@@ -158,7 +163,7 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 		return t.committedBefore(ctx, ended.Committed, false)
 	}
 	version, known := t.answers.duplicate, t.answers.known
-	t.c.inBackground(ctx, t.tenant, func(ctx context.Context) {
+	t.inBackground(ctx, func(ctx context.Context) {
 		if abortErr != nil {
 			ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
 			if err != nil || ended.Committed != 0 {
@@ -214,14 +219,7 @@ func (t *transaction) committedBefore(
 
 // prewrite writes all intents and returns the newest of their timestamps.
 func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timestamp, error) {
-	all, key := indexes(len(t.locks)), func(i int) []byte { return t.locks[i] }
-	send := func(part []int) error { return t.prewritePart(ctx, part, inOrder) }
-	var err error
-	if inOrder {
-		err = InParts(ctx, t.c.cfg.Ranges, all, key, send)
-	} else {
-		err = AtOnce(ctx, t.c, all, key, send)
-	}
+	err := t.prewriteBatches(ctx, inOrder)
 	a := &t.answers
 	switch {
 	case a.duplicate != 0 || a.known:
@@ -240,7 +238,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 // one range. It adds the range's answer to t.answers. It returns an error if the other ranges need not be asked any
 // more.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
-	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary,
+	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary, Large: t.large(),
 		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
 	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
 	primary := part[0] == 0

@@ -80,6 +80,9 @@ type Command struct {
 	Route Route
 	// Together is true if the range must hold all spans.
 	Together bool
+	// Oversized is true for a Commit that is too large for one log entry. A coordinator must carry it out, as if its keys
+	// lay in several ranges.
+	Oversized bool
 	// Newest is the replicated key of a Get that reads the newest version. It is nil for all other commands.
 	Newest []byte
 	// Window is the name of the Window that an evaluation uses: the prefix of a stream, or the plain key that holds the

@@ -139,7 +139,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 		return err
 	}
 	c.changes(r)
-	c.Written, c.RequestID = r, &r.RequestId
+	c.Written, c.RequestID, c.Oversized = r, &r.RequestId, !fitsOneEntry(r)
 	c.run = func(e *eval) (gproto.Message, error) {
 		if len(r.Appends) > 0 {
 			return e.commitAppends(r)

@@ -26,6 +26,8 @@ func (c *Command) ofTransactions() error {
 		return c.settle(r)
 	case *internalpb.FindAppendsRequest:
 		return c.findAppends(r)
+	case *internalpb.PushRequest:
+		return c.push(r)
 	case *internalpb.KeepAliveRequest:
 		c.reads(KindLock, keys.FromRouting(c.Tenant, r.Primary))
 		return nil
@@ -93,6 +95,21 @@ func (c *Command) check(r *internalpb.CheckRequest) error {
 	return nil
 }
 
+func (c *Command) push(r *internalpb.PushRequest) error {
+	if r.Start == 0 || r.At == 0 || len(r.Primary) == 0 {
+		return rpcerr.Invalid("push", "needs a start, a timestamp and a primary key")
+	}
+	primary := keys.FromRouting(c.Tenant, r.Primary)
+	c.reads(KindSnapshot, primary)
+	c.ReadAt, c.Dated = r.At, true
+	c.run = func(e *eval) (gproto.Message, error) {
+		e.own = proto.Timestamp(r.Start)
+		pushed, err := e.push(primary)
+		return &internalpb.PushResponse{Pushed: pushed}, err
+	}
+	return nil
+}
+
 func (c *Command) settle(r *internalpb.SettleRequest) error {
 	if r.Start == 0 || len(r.Keys) == 0 || r.Primary && len(r.Keys) != 1 {
 		return rpcerr.Invalid("settle", "needs a start, and keys; with primary, one key")
@@ -102,7 +119,7 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 		return rpcerr.Invalid("settle.version", "is for a commit")
 	}
 	c.Kind, c.Dated, c.Together = KindWrite, true, true
-	c.Price = versionOverhead*len(r.Keys) + int(r.Bytes)
+	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)
 	c.Settles = commits || r.Step == internalpb.SettleRequest_STEP_ABORT
 	if commits && r.Bytes == 0 {
 		c.Price = alonePrice

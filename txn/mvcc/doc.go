@@ -92,7 +92,8 @@
 //
 //	size  field
 //	1     0x12
-//	1     flags: 1 the key is the primary one, 2 the transaction needs one round (PrewriteRequest.one_round)
+//	1     flags: 1 the key is the primary one, 2 the transaction needs one round (PrewriteRequest.one_round),
+//	      4 the transaction is large
 //	8     start timestamp
 //	8     timestamp of the intent: the transaction commits at it or later
 //	8     time until which only the coordinator may end the transaction, ms since 1970

@@ -60,9 +60,11 @@ type Env struct {
 	Streams map[string]*Window
 	// Queues, if not nil, is asked before a prewrite writes an intent.
 	Queues Queues
-	// Began, if not 0, is a timestamp that was taken during the call of a read of streams. The read ignores intents that
+	// Began, if not 0, is a timestamp that was taken during the call of a read. The read ignores intents that
 	// were written later, and takes effect before their transactions.
 	Began proto.Timestamp
+	// Pushed lists transactions that do not commit at or below the timestamp of the read, or Began.
+	Pushed []proto.Timestamp
 	// Newest is the newest version of Command.Newest if it is known. Then Reader is not used and may be nil.
 	Newest Version
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -23,6 +24,7 @@ type intent struct {
 	untilMillis int64           // from this time on, other callers may abort the transaction
 	primary     bool            // the key decides the outcome
 	oneRound    bool            // only with primary: see PrewriteRequest.one_round
+	large       bool            // see PrewriteRequest.large
 	// keys has the primary key; in the primary key's own intent, it has all other keys of the transaction. They are
 	// in routing form.
 	keys    [][]byte
@@ -34,7 +36,8 @@ const (
 
 	intentPrimary    = 1
 	intentOneRound   = 2
-	intentFlagsKnown = intentPrimary | intentOneRound
+	intentLarge      = 4
+	intentFlagsKnown = intentPrimary | intentOneRound | intentLarge
 	intentFixedBytes = 2 + 3*8
 )
 
@@ -45,6 +48,7 @@ type LockedError struct {
 	Primary     []byte          // the transaction's primary key, without the tenant prefix
 	Start       proto.Timestamp // the transaction's start timestamp
 	UntilMillis int64           // the transaction's time limit, in milliseconds since 1970
+	Large       bool            // the transaction may take seconds, so a read should try to push it
 }
 
 func (e *LockedError) Error() string {
@@ -88,6 +92,9 @@ func (in *intent) append(b []byte) []byte {
 	if in.oneRound {
 		flags |= intentOneRound
 	}
+	if in.large {
+		flags |= intentLarge
+	}
 	b = append(b, intentFormat, flags)
 	b = binary.BigEndian.AppendUint64(b, uint64(in.start))
 	b = binary.BigEndian.AppendUint64(b, uint64(in.written))
@@ -106,6 +113,7 @@ func parseIntent(b []byte) (intent, error) {
 		written:     proto.Timestamp(binary.BigEndian.Uint64(b[10:])),
 		untilMillis: int64(binary.BigEndian.Uint64(b[18:])),
 		primary:     b[1]&intentPrimary != 0, oneRound: b[1]&intentOneRound != 0,
+		large: b[1]&intentLarge != 0,
 	}
 	var ok bool
 	in.keys, in.version, ok = parseKeys(b[intentFixedBytes:])
@@ -117,13 +125,16 @@ func parseIntent(b []byte) (intent, error) {
 
 // passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The command ignores
 // the intents of its own transaction, and intents written after the read timestamp at or after Env.Began. at is 0 for a
-// read of the newest version.
+// read of the newest version. A read also ignores the intents of Env.Pushed.
 func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
 		return err
 	}
 	if in.start == e.own || at != 0 && in.written > at || e.Began != 0 && in.written > e.Began {
+		return nil
+	}
+	if slices.Contains(e.Pushed, in.start) {
 		return nil
 	}
 	return in.met(key)
@@ -136,7 +147,7 @@ func (in *intent) met(key []byte) *LockedError {
 		primary = in.keys[0]
 	}
 	return &LockedError{Key: bytes.Clone(key), Primary: bytes.Clone(primary), Start: in.start,
-		UntilMillis: in.untilMillis}
+		UntilMillis: in.untilMillis, Large: in.large}
 }
 
 // ownIntent returns the intent of the command's transaction on a key, and the length of its stored form. ok is false
@@ -321,7 +332,7 @@ func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, err
 		return intent{}, &LockedError{Key: key}
 	}
 	in := intent{start: e.own, written: e.Now, untilMillis: r.UntilMs, keys: [][]byte{r.Primary},
-		primary: bytes.Equal(keys.Routing(key), r.Primary)}
+		primary: bytes.Equal(keys.Routing(key), r.Primary), large: r.Large}
 	if !in.primary {
 		return in, nil
 	}
@@ -334,11 +345,29 @@ func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, err
 	return in, err
 }
 
+// push reports whether the command's transaction is certain not to commit at or below Env.Now. If its primary key has
+// neither an intent nor a mark, a later intent gets a later timestamp, like every write after a read at a timestamp.
+func (e *eval) push(primary []byte) (bool, error) {
+	if err := e.checkHolds(primary); err != nil {
+		return false, err
+	}
+	in, _, ok, err := e.ownIntent(primary)
+	if err != nil || ok {
+		return in.written > e.Now, err
+	}
+	o, _, err := e.outcomeOf(primary)
+	return o.committed == 0 || o.committed > e.Now, err
+}
+
 // settle applies r.Step (check, commit, abort or forget) to a transaction's keys. It is idempotent.
 func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, error) {
 	e.own = proto.Timestamp(r.Start)
 	resp := &internalpb.SettleResponse{}
-	for _, k := range r.Keys {
+	for i, k := range r.Keys {
+		if e.batch.Len() >= settleBytes || i > 0 && fault.Buggify("settle-in-steps") {
+			resp.Left = uint32(len(r.Keys) - i)
+			break
+		}
 		key := keys.FromRouting(e.Tenant, k)
 		if err := e.checkHolds(key); err != nil {
 			return nil, err

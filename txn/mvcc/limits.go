@@ -10,9 +10,10 @@ import (
 const (
 	MaxKeyBytes        = 4096
 	MaxValueBytes      = 1 << 20
-	MaxPageBytes       = 4 << 20 // of a Scan, Read or BatchGet answer: keys, client ids and values
-	maxRequestBytes    = 4 << 20 // of all keys and values of a Commit; of all records of an Append
-	maxCommitMutations = 100_000 // conditions count too
+	MaxPageBytes       = 4 << 20  // of a Scan, Read or BatchGet answer: keys, client ids and values
+	maxRequestBytes    = 4 << 20  // of all records of an Append; of all keys and records of a Commit
+	maxCommitBytes     = 16 << 20 // of all keys, values and records of a Commit
+	maxCommitMutations = 100_000  // conditions count too
 	maxCommitAppends   = 128
 	maxHeldLocks       = 100
 	maxBatchKeys       = 1000
@@ -26,8 +27,10 @@ const (
 	// TailBytesMax bounds the id blocks of one stream, engine keys and values: room for the ids of some 2,500 records a
 	// second.
 	TailBytesMax = 16 << 20
-	// maxBatchBytes bounds the bytes that one Commit writes, as priceMutations estimates them.
+	// maxBatchBytes bounds the bytes that one command writes, as priceMutations estimates them.
 	maxBatchBytes = 12 << 20
+	// A SettleRequest leaves its further keys to the next one when it has written settleBytes.
+	settleBytes = 1 << 20
 	// RequestWindowMillis is how long a request id or client id is remembered.
 	RequestWindowMillis = reqid.WindowMillis
 	// RequestAheadMillis is how far in the future a request id may have been issued.
@@ -153,7 +156,7 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 		}
 		bytes += len(u.Start) + len(u.End)
 	}
-	seen := make(map[string]struct{}, len(r.Mutations))
+	values, seen := 0, make(map[string]struct{}, len(r.Mutations))
 	for _, m := range r.Mutations {
 		if err := validMutation(m); err != nil {
 			return err
@@ -162,15 +165,27 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 			return rpcerr.Invalid("mutations.key", "appears twice")
 		}
 		seen[string(m.Key)] = struct{}{}
-		bytes += len(m.Key) + len(m.Value)
+		bytes, values = bytes+len(m.Key), values+len(m.Value)
 	}
-	if bytes > maxRequestBytes {
-		return rpcerr.TooLarge("request", bytes, maxRequestBytes)
+	if bytes > maxRequestBytes { // the intent of the primary key lists all keys
+		return rpcerr.TooLarge("keys and records of the request", bytes, maxRequestBytes)
 	}
-	if price := priceMutations(r); price > maxBatchBytes {
-		return rpcerr.TooLarge("stored size of the mutations", price, maxBatchBytes)
+	if bytes+values > maxCommitBytes {
+		return rpcerr.TooLarge("request", bytes+values, maxCommitBytes)
+	}
+	if price := priceAppends(r.Appends); price > maxBatchBytes {
+		return rpcerr.TooLarge("stored size of the appends", price, maxBatchBytes)
 	}
 	return validRequestID(r.RequestId)
+}
+
+// fitsOneEntry reports whether a valid Commit is small enough to be one log entry.
+func fitsOneEntry(r *vipkvpb.CommitRequest) bool {
+	bytes := 0
+	for _, m := range r.Mutations {
+		bytes += len(m.Key) + len(m.Value)
+	}
+	return bytes <= maxRequestBytes && priceMutations(r) <= maxBatchBytes
 }
 
 func validMutation(m *vipkvpb.Mutation) error {

@@ -126,7 +126,7 @@ func (c *Cluster) StartNode(i int) {
 		c.tb.Fatal(err)
 	}
 	s := grpc.NewServer(grpc.Creds(c.transport()), grpc.UnaryInterceptor(c.interceptor(i)),
-		grpc.MaxRecvMsgSize(16<<20))
+		grpc.MaxRecvMsgSize(32<<20))
 	n, methods := &node{c}, new(pipe.Methods)
 	for _, r := range []grpc.ServiceRegistrar{s, methods} {
 		vipkvpb.RegisterKVServer(r, &kvServer{node: n})

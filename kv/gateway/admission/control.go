@@ -19,12 +19,14 @@ import (
 
 // Limits that are not configured.
 const (
-	// RequestBytesMax is the size of the largest request, encoded.
+	// RequestBytesMax is the size of the largest request other than a Commit, encoded.
 	RequestBytesMax = 4 << 20
+	// commitBytesMax is the size of the largest Commit, encoded: 16 MiB of data and the framing of 100,000 mutations.
+	commitBytesMax = 18 << 20
 	// partBytes is the approximate memory of a nested message, or of an element of a list, after decoding.
 	partBytes = 128
-	// partsMax is the number of parts of the largest request: a Commit may have 100,000. The charges for that many
-	// parts and for RequestBytesMax together fit into the half of ReceivedBytesMax that one tenant gets.
+	// partsMax bounds the parts of a request. A Commit may have 100,000 mutations and 10,000 records. The charges for
+	// these and for commitBytesMax together fit into the half of ReceivedBytesMax that one tenant gets.
 	partsMax = 1 << 17
 	// A party works on largeRequestsMax requests of at least largeBytes, encoded, at a time. Further ones wait for their
 	// turns, so that they leave processors, disks and connections to other parties.

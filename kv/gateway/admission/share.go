@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // Share is the account of the resources that one call holds. Only the goroutine that executes the call uses it, except
@@ -117,6 +118,8 @@ func (s *Share) Receive(n int) error {
 	limit := RequestBytesMax
 	if s.Principal == (authz.Principal{}) {
 		limit = publicBytesMax
+	} else if s.call.Method == vipkvpb.KV_Commit_FullMethodName {
+		limit = commitBytesMax
 	}
 	if n > limit {
 		return rpcerr.TooLarge("request", n, limit)

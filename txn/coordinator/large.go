@@ -1,0 +1,73 @@
+package coordinator
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	// A transaction has one batch of prewrites in flight at a time. A batch ends when it has batchKeys keys or
+	// batchBytes. A transaction with several batches is large.
+	batchKeys  = 2048
+	batchBytes = 1 << 20
+)
+
+// cut divides the indexes of t.locks into batches, in the order of the keys. sizes has the bytes of each intent.
+func (t *transaction) cut(sizes []int) (batches [][]int) {
+	keysMax := batchKeys
+	if fault.Buggify("small-batches") {
+		keysMax = 1
+	}
+	all := indexes(len(t.locks))
+	slices.SortFunc(all, func(a, b int) int { return bytes.Compare(t.locks[a], t.locks[b]) })
+	for len(all) > 0 {
+		n := 0
+		for size := 0; n < min(len(all), keysMax) && size < batchBytes; n++ {
+			size += sizes[all[n]] + len(t.primary)
+		}
+		slices.Sort(all[:n]) // the primary key must be the first one of its prewrite
+		batches, all = append(batches, all[:n]), all[n:]
+	}
+	return batches
+}
+
+func (t *transaction) large() bool { return len(t.batches) > 1 }
+
+// prewriteBatches sends the prewrites, batch by batch. Unless inOrder is true, the batch with the primary key is the
+// last one, because reads can push the transaction until then.
+func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err error) {
+	key := func(i int) []byte { return t.locks[i] }
+	send := func(part []int) error { return t.prewritePart(ctx, part, inOrder) }
+	first := 0
+	if !inOrder {
+		first = 1 + slices.IndexFunc(t.batches, func(batch []int) bool { return batch[0] == 0 })
+	}
+	for i := 0; i < len(t.batches) && err == nil; i++ {
+		switch batch := t.batches[(first+i)%len(t.batches)]; {
+		case t.answers.refusal != nil && batch[0] != 0:
+			// It only remains to ask the primary key whether the request is a duplicate.
+		case inOrder:
+			err = InParts(ctx, t.c.cfg.Ranges, batch, key, send)
+		default:
+			err = AtOnce(ctx, t.c, batch, key, send)
+		}
+	}
+	return err
+}
+
+// Push reports whether the transaction of an intent is certain not to commit at or below at, a timestamp of the oracle.
+// It succeeds if the primary key had no intent yet at that timestamp (C1). It writes nothing.
+func (c *Coordinator) Push(
+	ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError, at proto.Timestamp,
+) bool {
+	s := &settler{c: c, tenant: tenant}
+	resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.PushRequest{
+		Primary: met.Primary, Start: uint64(met.Start), At: uint64(at)}})
+	return err == nil && mvcc.AnswerOf[*internalpb.PushResponse](resp).GetPushed()
+}

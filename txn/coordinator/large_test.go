@@ -1,0 +1,102 @@
+package coordinator_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// padded adds mutations of about so many MiB to a request. Their keys have a prefix.
+func padded(r *vipkvpb.CommitRequest, prefix string, mib int) *vipkvpb.CommitRequest {
+	value := make([]byte, 128<<10)
+	for i := range 8 * mib {
+		r.Mutations = append(r.Mutations, &vipkvpb.Mutation{Key: fmt.Appendf(nil, "%s%03d", prefix, i), Value: value})
+	}
+	return r
+}
+
+// Wherever its coordinator fails, a large transaction is atomic, and its log entries stay small.
+func TestLargeTransactionHasSmallEntries(t *testing.T) {
+	outcomes := map[string]int{}
+	for last, survived := 1, false; !survived && !t.Failed(); last++ {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.counting.Engine = watchedLog{w.engine, func(cmd *internalpb.Command) {
+				if n := len(cmd.GetWrite().GetBatch()); n > 1200<<10 {
+					t.Errorf("a log entry of %d bytes", n)
+				}
+			}}
+			was := w.commit(write(1, "abc", "1")).Version
+			synctest.Wait()
+			r := padded(given(write(2, "bac", "2"), "c", was), "A", 3) // "a" is settled after these
+			survived = w.die(&dying{world: w, answered: true, left: last}, r, outcomes)
+		})
+	}
+	if len(outcomes) != 3 {
+		t.Errorf("outcomes: %v", outcomes)
+	}
+}
+
+// A large transaction stops after the batch in which it is cancelled or refused, and leaves no intent.
+func TestLargeTransactionStopsEarly(t *testing.T) {
+	for _, cancelled := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			w, r := newWorld(t), padded(write(1, "abc", "1"), "b", 10)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var prewrites atomic.Int32
+			c := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {
+				if cmd.AddsData && prewrites.Add(1) == 3 && cancelled {
+					cancel()
+				}
+				return nil
+			}})
+			if !cancelled {
+				given(r, "b020", 5)
+			}
+			_, err := c.Commit(ctx, tenant, r)
+			_, refused := errors.AsType[*rpcerr.ConditionFailedError](err)
+			w.checkClean()
+			if err == nil || refused == cancelled || prewrites.Load() > 4 || w.readAll() != "" {
+				t.Errorf("%v after %d prewrites", err, prewrites.Load())
+			}
+		})
+	}
+}
+
+// Reads pass a large transaction until its primary key has an intent. Later reads must wait and see the new value.
+func TestReadsPushALargeTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.commit(write(1, "abc", "1"))
+		synctest.Wait()
+		c := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {
+			if writesPrimary(cmd) || cmd.Settles {
+				time.Sleep(400 * time.Millisecond)
+			}
+			return nil
+		}})
+		var reads [6]string // before the primary key's intent, before its commit, and after its commit
+		for i := range 3 {
+			after := time.Duration(200+400*i) * time.Millisecond
+			time.AfterFunc(after, func() { reads[2*i] = w.read("c") })
+			time.AfterFunc(after, func() { reads[2*i+1] = string(w.snapshot([]string{"c"})[0].Value) })
+		}
+		_, err := c.Commit(t.Context(), tenant, padded(write(2, "abc", "2"), "b", 2))
+		synctest.Wait()
+		if got := strings.Join(reads[:], ""); err != nil || got != "112222" {
+			t.Errorf("read %q, %v", got, err)
+		}
+		w.checkClean()
+	})
+}
