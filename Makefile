@@ -132,6 +132,9 @@ bench: build build-bench ## compare with etcd, in 15 minutes (BENCH=-help shows 
 bench-all: build build-bench ## compare with etcd, with more measurements (half an hour)
 	bin/bench -all $(BENCH)
 
+bench-contention: build ## measure 256 callers on one key, and on ten accounts (two minutes)
+	./tools/contention.sh $(BENCH)
+
 bench-growth: build build-bench ## compare 10,000 ranges with one, and measure 20,000 idle ranges (ten minutes)
 	bin/bench -ranges 10000 -only '^(put|get), 64$$' $(BENCH)
 
@@ -177,4 +180,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	go clean -testcache
 
 .PHONY: help build run test test-all unit race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short failover \
-	neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-growth bench-saturated build-bench load fuzz-short lint proto proto-check govulncheck clean
+	neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated build-bench load fuzz-short lint proto proto-check govulncheck clean

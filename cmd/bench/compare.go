@@ -12,6 +12,13 @@ import (
 // compare measures a cell on both systems, in alternating windows.
 func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	r := result{Cell: c.String(), cell: c}
+	if c.name == spread && !b.isSpread {
+		account := func(i int) string { return accountName(i * accounts / keys) }
+		if err := b.split(ctx, spreadRanges, account); err != nil {
+			return r, err
+		}
+		b.isSpread = true
+	}
 	for i := range b.windows {
 		turns := []*cluster{b.vipkv, b.peer}
 		if i%2 == 1 {

@@ -58,7 +58,7 @@ func (b *bench) grow(ctx context.Context, dir string) error {
 			func(i int) string { return "idle/" + keyName(i) }},
 		{"the keys spread over %d more ranges", keyName},
 	} {
-		if err := b.split(ctx, step.key); err != nil {
+		if err := b.split(ctx, b.ranges, step.key); err != nil {
 			return err
 		}
 		fmt.Printf("\nWith "+step.what+":\n", b.ranges)
@@ -109,9 +109,9 @@ func (b *bench) killOne(ctx context.Context) error {
 	return nil
 }
 
-// split cuts the span of key(0) to key(keys) into b.ranges parts. It halves the parts round by round, because a range
+// split cuts the span of key(0) to key(keys) into n parts. It halves the parts round by round, because a range
 // takes one split at a time.
-func (b *bench) split(ctx context.Context, key func(int) string) error {
+func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 	admin, err := b.nodes.Admin(ctx)
 	if err != nil {
 		return err
@@ -123,9 +123,9 @@ func (b *bench) split(ctx context.Context, key func(int) string) error {
 	for stride := 1 << 30; stride > 0; stride /= 2 {
 		g, ctx := errgroup.WithContext(ctx)
 		g.SetLimit(32)
-		for i := stride; i <= b.ranges; i += 2 * stride {
+		for i := stride; i <= n; i += 2 * stride {
 			g.Go(func() error {
-				at := []byte(key((i - 1) * keys / b.ranges))
+				at := []byte(key((i - 1) * keys / n))
 				_, err := admin.SplitRange(ctx, layout.Plain(proto.TenantID(t.Id), at))
 				return err
 			})
@@ -154,7 +154,7 @@ func (b *bench) saturate(ctx context.Context, dir string) error {
 	if err := b.startFilled(ctx, dir, &b.vipkv); err != nil {
 		return err
 	}
-	if err := b.split(ctx, keyName); err != nil {
+	if err := b.split(ctx, b.ranges, keyName); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)

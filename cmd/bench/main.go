@@ -79,9 +79,10 @@ func parse() (o options, err error) {
 // bench is one run of the command.
 type bench struct {
 	options
-	vipkv *cluster
-	peer  *cluster      // etcd, or with -ranges a VIPKV of one range
-	nodes *proc.Cluster // the processes of the cluster vipkv
+	vipkv    *cluster
+	peer     *cluster      // etcd, or with -ranges a VIPKV of one range
+	nodes    *proc.Cluster // the processes of the cluster vipkv
+	isSpread bool          // the accounts of vipkv lie in spreadRanges ranges
 }
 
 func run(ctx context.Context) (err error) {

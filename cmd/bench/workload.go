@@ -9,6 +9,9 @@ import (
 const (
 	scanKeys    = 100
 	pageRecords = 50
+	// spread is the workload "transfer" after the accounts of VIPKV were split into spreadRanges ranges.
+	spread       = "spread"
+	spreadRanges = 30
 )
 
 // caller makes the operations of one goroutine.
@@ -48,6 +51,7 @@ func workloads() []workload {
 	return []workload{
 		{"put", put}, {"get", get}, {"50/50", mix(50)}, {"95/5", mix(95)}, {"scan", scan},
 		{"transfer", transfer}, {"append", appendOne}, {"latest", latest},
+		{spread, transfer}, // the last one, because its splits stay
 	}
 }
 

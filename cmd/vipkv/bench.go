@@ -20,6 +20,8 @@ type benchOptions struct {
 	valueSize int
 	keys      int
 	streams   int
+	accounts  int
+	by        string  // how a number is changed: add, read or lock
 	rate      float64 // operations started per second; 0: a closed loop
 	failedMax float64 // percentage of the operations that may fail
 }
@@ -39,6 +41,10 @@ func (o *benchOptions) validate() error {
 		return usagef("", "--value-size must be 0 to %d", valueMax)
 	case o.keys < 1 || o.streams < 1:
 		return usagef("", "--keys and --streams must be positive")
+	case o.accounts < 2:
+		return usagef("", "--accounts must be at least 2")
+	case o.by != "add" && o.by != "read" && o.by != "lock":
+		return usagef("", "--by must be add, read or lock")
 	case o.rate < 0 || o.rate > benchRateMax:
 		return usagef("", "--rate must be 0 to %d", benchRateMax)
 	case !(o.failedMax >= 0 && o.failedMax <= 100):
@@ -51,7 +57,9 @@ func newBench(a *app) *cobra.Command {
 	return newGroup("bench", "Measure a cluster (needs a tenant's credential)",
 		newBenchOp(a, "put", "Write random keys", benchPut),
 		newBenchOp(a, "get", "Read random keys, after writing them all", benchGet),
-		newBenchOp(a, "append", "Append records to random streams", benchAppend))
+		newBenchOp(a, "append", "Append records to random streams", benchAppend),
+		newBenchOp(a, "increment", "Increment one key", benchIncrement),
+		newBenchOp(a, "transfer", "Move 1 between two random accounts", benchTransfer))
 }
 
 // benchSetup prepares a measurement and returns the operation to repeat.
@@ -65,7 +73,8 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 			"Each caller repeats the operation for the given time, and waits for the answer before its next\n" +
 			"operation. With --rate, operations start at a fixed rate instead, even if earlier ones have no\n" +
 			"answer yet, and the latency counts from the planned start. The first tenth of the time is a\n" +
-			"warm-up and is not measured.\n\n" +
+			"warm-up and is not measured. SLOWEST is the time per operation of the slowest caller,\n" +
+			"as a multiple of that of the median caller.\n\n" +
 			"Values are random bytes. All keys and streams have the prefix \"bench/\", and are not deleted\n" +
 			"afterwards. If operations fail, the exit code is 1, unless --failed-max allows them.",
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -97,6 +106,9 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 	f.IntVar(&o.valueSize, "value-size", 256, "size of a value or a record in bytes")
 	f.IntVar(&o.keys, "keys", 100_000, "number of different keys (put, get)")
 	f.IntVar(&o.streams, "streams", 1000, "number of different streams (append)")
+	f.IntVar(&o.accounts, "accounts", 10, "number of keys, from bench/account/00000 on (transfer)")
+	f.StringVar(&o.by, "by", "read",
+		"add: without reading; read: read, then write; lock: lock, read, write (increment, transfer)")
 	f.Float64Var(&o.rate, "rate", 0, "operations a second, instead of --callers")
 	f.Float64Var(&o.failedMax, "failed-max", 0, "percentage of operations that may fail or be refused")
 	return c
@@ -128,14 +140,15 @@ func (a *app) printBench(name string, o benchOptions, runs []benchResult) error 
 		return a.printJSON(object{"op": name, "value_size": o.valueSize, "runs": runs})
 	}
 	us := func(n int64) string { return fmt.Sprintf("%.2f ms", float64(n)/1000) }
-	rows := [][]string{{"CALLERS", "RATE", "P50", "P99", "P99.9", "MAX", "REFUSED", "ERRORS"}}
+	rows := [][]string{
+		{"CALLERS", "RATE", "P50", "P99", "P99.9", "MAX", "SLOWEST", "REFUSED", "ERRORS"}}
 	for _, r := range runs {
-		callers := strconv.Itoa(r.Callers)
+		callers, slowest := strconv.Itoa(r.Callers), fmt.Sprintf("%.1fx", r.Slowest)
 		if r.Callers == 0 {
-			callers = "-"
+			callers, slowest = "-", "-"
 		}
 		rows = append(rows, []string{
-			callers, fmt.Sprintf("%.0f/s", r.Rate), us(r.P50), us(r.P99), us(r.P999), us(r.Max),
+			callers, fmt.Sprintf("%.0f/s", r.Rate), us(r.P50), us(r.P99), us(r.P999), us(r.Max), slowest,
 			strconv.FormatInt(r.Refused, 10), strconv.FormatInt(r.Errors, 10),
 		})
 	}

@@ -33,6 +33,7 @@ type benchCaller struct {
 	begun   int64                   // operations started; all three counts include the warm-up
 	refused int64                   // throttled, or the stream's tail was full
 	errors  int64                   // all other errors
+	busy    time.Duration           // the time of all operations
 	first   error                   // the first error or refusal
 }
 
@@ -70,7 +71,8 @@ type benchResult struct {
 	P99        int64   `json:"p99_us"`
 	P999       int64   `json:"p999_us"`
 	Max        int64   `json:"max_us"`
-	Begun      int64   `json:"begun"` // including the warm-up and failed operations
+	Slowest    float64 `json:"slowest_caller,omitempty"` // see slowestCaller
+	Begun      int64   `json:"begun"`                    // including the warm-up and failed operations
 	Refused    int64   `json:"refused"`
 	Errors     int64   `json:"errors"`
 	FirstError string  `json:"first_error,omitempty"`
@@ -92,8 +94,9 @@ func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (ben
 	if err := ctx.Err(); err != nil {
 		return benchResult{}, errors.New("interrupted")
 	}
+	slowest := slowestCaller(all) // before summary changes the first caller
 	r, err := summary(all, seconds)
-	r.Callers = callers
+	r.Callers, r.Slowest = callers, slowest
 	return r, err
 }
 
@@ -149,6 +152,7 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Tim
 		err := op(ctx, c)
 		c.begun++
 		end := time.Now()
+		c.busy += end.Sub(begin)
 		switch {
 		case err != nil:
 			c.failed(err)

@@ -270,6 +270,10 @@ func TestRoundTripsThroughTheCommandLine(t *testing.T) {
 		result.Runs[0].Operations != 90 || result.Runs[0].Errors+result.Runs[0].Refused != 0 {
 		t.Errorf("bench at a rate: %v %s", err, bench)
 	}
+	for _, by := range []string{"add", "read", "lock"} {
+		must("", "bench", "increment", "--by", by, "--callers", "2", "--duration", "100ms")
+		must("", "bench", "transfer", "--by", by, "--callers", "2", "--duration", "100ms")
+	}
 	must("", "bench", "get", "--callers", "2", "--duration", "1s", "--keys", "500")
 }
 
@@ -332,5 +336,13 @@ func TestBenchFailsWhenOperationsFail(t *testing.T) {
 		if code != want || strings.Contains(errs, "vipkv: 1 of ") != (code != exitOK) || !strings.Contains(out, "P99") {
 			t.Errorf("--failed-max %s: exit %d: %s%s", max, code, out, errs)
 		}
+	}
+}
+
+// Failed operations are no progress of their caller.
+func TestSlowestCaller(t *testing.T) {
+	callers := []*benchCaller{{busy: 600, begun: 60}, {busy: 600, begun: 30, errors: 25}, {busy: 600, begun: 20}}
+	if got := slowestCaller(callers); got != 4 {
+		t.Errorf("got %v", got)
 	}
 }

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+func benchAccount(i int) []byte { return fmt.Appendf(nil, "bench/account/%05d", i) }
+
+func benchIncrement(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
+	counter := client.NumberChange{Key: []byte("bench/counter"), N: 1}
+	return func(ctx context.Context, _ *benchCaller) error {
+		if o.by != "add" {
+			return benchChange(ctx, cl, o, counter)
+		}
+		_, _, err := cl.Add(ctx, counter.Key, counter.N, client.NumberOptions{})
+		return err
+	}, nil
+}
+
+func benchTransfer(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
+	return func(ctx context.Context, c *benchCaller) error {
+		from := c.rand.IntN(o.accounts)
+		to := (from + 1 + c.rand.IntN(o.accounts-1)) % o.accounts
+		return benchChange(ctx, cl, o, client.NumberChange{Key: benchAccount(from), N: -1},
+			client.NumberChange{Key: benchAccount(to), N: 1})
+	}, nil
+}
+
+// benchChange changes numbers in one transaction, in the way that the flag --by names.
+func benchChange(
+	ctx context.Context, cl *client.Client, o benchOptions, changes ...client.NumberChange,
+) error {
+	if o.by == "add" {
+		_, err := cl.Commit(ctx, client.Transaction{Numbers: changes})
+		return err
+	}
+	var options client.TxnOptions
+	var steps []txnStep
+	for _, c := range changes {
+		steps = append(steps, txnStep{verb: "add", key: c.Key, by: c.N})
+		if o.by == "lock" {
+			options.Lock = append(options.Lock, c.Key)
+		}
+	}
+	_, err := cl.TxnWith(ctx, options, func(tx *client.Tx) error {
+		_, err := runSteps(ctx, tx, steps)
+		return err
+	})
+	return err
+}
+
+// slowestCaller returns the time that the slowest caller took per successful operation, divided by that of the median
+// caller. It includes the warm-up: the first operation of a starved caller may be its only one.
+func slowestCaller(all []*benchCaller) float64 {
+	each := make([]float64, len(all))
+	for i, c := range all {
+		each[i] = float64(max(1, c.busy)) / float64(max(1, c.begun-c.refused-c.errors))
+	}
+	slices.Sort(each)
+	return each[len(each)-1] / each[(len(each)-1)/2]
+}
