@@ -144,6 +144,8 @@ func (p *pool) dial(addr string, net dialer) (*pipe.Conn, error) {
 			MinConnectTimeout: time.Second,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
+		// With windows of a fixed size, gRPC does not follow each answer with a ping that measures the bandwidth.
+		grpc.WithStaticStreamWindowSize(messageMax), grpc.WithStaticConnWindowSize(messageMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
 	}
 	if net != nil {
