@@ -4,7 +4,17 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+
+	"google.golang.org/grpc/experimental"
+	"google.golang.org/grpc/mem"
 )
+
+// sizeBuffers gives gRPC buffers of more sizes. By default it takes and clears 1 MiB for each message above 32 KiB.
+// Call it before any other use of gRPC.
+func sizeBuffers() {
+	experimental.SetDefaultBufferPool(mem.NewTieredBufferPool(
+		256, 2<<10, 4<<10, 8<<10, 16<<10, 32<<10, 64<<10, 128<<10, 256<<10, 512<<10, 1<<20))
+}
 
 // garbageMin is the amount of garbage, in bytes, that a large heap may always hold.
 const garbageMin = 48 << 20

@@ -177,7 +177,7 @@ func TestLargeAnswersLetOthersPass(t *testing.T) {
 			t.Fatal(err)
 		}
 		at := slices.IndexFunc(f.answers, func(a *vipkvpb.Answer) bool { return a.Id == 3 })
-		if parts := len(f.answers) - 2; parts != 64 || at > answersBytes/partBytes+2 {
+		if parts := len(f.answers) - 2; parts != 1<<20/answersBytes+1 || at > 3 {
 			t.Errorf("%d parts; the small answer came after %d answers", parts, at)
 		}
 		if large.gone != 1 || large.moved == 0 || small.gone != 2 {

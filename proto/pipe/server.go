@@ -18,10 +18,9 @@ import (
 )
 
 const (
-	// answersBytes is the size at which a message takes no more answers.
-	answersBytes = 64 << 10
-	// partBytes is the size of the parts of a large response. Other answers travel between them.
-	partBytes = 16 << 10
+	// answersBytes bounds the responses in one message. A larger response is sent in parts of this size, and other
+	// answers travel between them. For each message above 32 KiB, a client of gRPC clears a buffer of 1 MiB.
+	answersBytes = 30 << 10
 	// aheadMax is two limits. The server begins at most this many calls before it waits for their requests to be
 	// charged. And it begins no calls while this many answers wait to be sent (I5).
 	aheadMax = 64
@@ -337,12 +336,14 @@ func (p *served) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
 	batch = &vipkvpb.Answers{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for size := 0; size < answersBytes && len(p.mu.queue) > 0; {
+	for size := 0; len(p.mu.queue) > 0; {
 		o := p.mu.queue[0]
+		n := min(len(o.Bytes), answersBytes)
+		if size += n + len(o.status); size > answersBytes && len(parts) > 0 {
+			break
+		}
 		p.mu.queue = p.mu.queue[1:]
-		n := min(len(o.Bytes), partBytes)
 		a := &vipkvpb.Answer{Id: o.id, Response: o.Bytes[:n], Status: o.status}
-		size += n + len(o.status)
 		if o.Bytes = o.Bytes[n:]; len(o.Bytes) > 0 {
 			a.More = true
 			p.mu.queue = append(p.mu.queue, o)
