@@ -105,7 +105,10 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.CacheSize = e.opts.CacheBytes
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax
-	p.L0CompactionThreshold = 2
+	// A compaction out of level 0 rewrites most of the next level, so it waits for three memtables. (Pebble counts each
+	// sublevel twice.)
+	p.L0CompactionThreshold = 6
+	p.Experimental.ReadSamplingMultiplier = -1 // reads start no compactions; every write also reads
 	p.L0StopWritesThreshold = 1000
 	p.LBaseMaxBytes = 64 << 20
 	p.TargetFileSizes[0] = 4 << 20
