@@ -349,6 +349,7 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 		}
 		defer c.e.turns.Give(u)
 	}
+	_ = ctx.Done() // tells a pipe that this call may wait for the disk (pipe.Handler)
 	view := c.e.cfg.Engine.NewView()
 	defer func() {
 		if closeErr := view.Close(); err == nil && closeErr != nil {

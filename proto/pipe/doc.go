@@ -11,8 +11,8 @@
 //  1. Conn.Invoke passes the call to the pipe of its credential. While no pipe is open, the call goes as an ordinary
 //     unary call, and a goroutine opens a pipe for the next ones. If the server has no pipes, all calls stay unary.
 //  2. line.write sends all calls that wait, in one message.
-//  3. served.start begins each call on a goroutine of its own. It waits a moment until the handlers have charged the
-//     requests, that is, counted their bytes against the server's memory limits.
+//  3. served.start begins each call on a goroutine of its own; only Gets share one (see get). It waits a moment until
+//     the handlers have charged the requests, that is, counted their bytes against the server's memory limits.
 //  4. served.write sends all answers that wait, in one message. Large answers go in parts, between other answers.
 //  5. line.receive wakes the callers.
 //
@@ -29,7 +29,8 @@
 //   - I4. All calls on a pipe have the same credential.
 //   - I5. The server reads no further calls while aheadMax answers wait to be sent. So a client that reads no answers
 //     cannot make the server queue refusals without bound. The Handler limits the calls that it admits.
-//   - I6. A call does not wait for others, except for a moment until their requests are charged.
+//   - I6. A call does not wait for others, except for a moment until their requests are charged. A Get also
+//     waits for earlier Gets of its message while they are answered from memory.
 //
 // Goroutines and locks. Each pipe has two goroutines on each side; those of a Conn end with Close, those of a server
 // with their stream. Idle workers end with Drain. No lock is held across I/O or a handler.

@@ -73,7 +73,8 @@ type Charge interface {
 }
 
 // Handler carries out a call. The context has the headers of the pipe, and ends at the call's deadline or when the
-// caller cancels the call.
+// caller cancels the call. The handler of a Get must call the context's Done before it waits or reads from a disk,
+// because other Gets share its goroutine until then.
 type Handler func(context.Context, *Request) (Response, error)
 
 // Server serves pipes.
@@ -180,20 +181,29 @@ func (p *served) read(ctx context.Context, cancel func()) error {
 // start begins and cancels calls. It returns when more calls may begin (hasRoom).
 func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	uncharged := new(int) // calls; guarded by p.mu
+	var gets []*get
+	var err error
 	for _, c := range calls {
 		if c.Method == "" {
 			p.cancel(c.Id)
 			continue
 		}
 		r := &Request{Call: c, pipe: p, size: len(c.Request), uncharged: uncharged}
-		limited, err := p.begin(ctx, r)
-		if err != nil {
-			return err
+		var limited context.Context
+		if limited, err = p.begin(ctx, r); err != nil {
+			break
 		}
-		p.server.workers.do(func() { p.call(limited, r) })
+		if g, ok := limited.(*get); ok {
+			gets = append(gets, g)
+		} else {
+			p.server.workers.do(func() { p.call(limited, r) })
+		}
 	}
-	if p.hasRoom(uncharged, false) {
-		return nil
+	if len(gets) > 0 {
+		p.runGets(gets)
+	}
+	if err != nil || p.hasRoom(uncharged, false) {
+		return err
 	}
 	patience := time.NewTimer(chargeTime)
 	defer patience.Stop()
@@ -221,10 +231,14 @@ func (p *served) hasRoom(uncharged *int, late bool) bool {
 // begin registers a call, as not charged yet.
 func (p *served) begin(ctx context.Context, c *Request) (context.Context, error) {
 	var cancel context.CancelFunc
-	if c.TimeoutMs > 0 {
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
-	} else {
+	switch timeout := time.Duration(c.TimeoutMs) * time.Millisecond; {
+	case timeout == 0:
 		ctx, cancel = context.WithCancel(ctx)
+	case c.Method == vipkvpb.KV_Get_FullMethodName:
+		g := &get{pipe: p, parent: ctx, request: c, deadline: time.Now().Add(timeout)}
+		ctx, cancel = g, g.cancel
+	default:
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
