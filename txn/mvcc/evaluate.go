@@ -115,6 +115,7 @@ type eval struct {
 	delta   int64               // Result.DeltaBytes
 	own     proto.Timestamp     // start timestamp of the transaction that the command belongs to; 0: none
 	expires int64               // earliest expiry of the values that the command needs; 0: none
+	block   []byte              // memory for alloc; its length is the part that is in use
 	dropped map[string]struct{} // engine keys that the batch deletes
 	checked int                 // keys visited in spans that must be unchanged
 	wasted  int                 // bytes of decrypted bodies that differed from the request

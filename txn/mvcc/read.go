@@ -151,7 +151,8 @@ func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, 
 
 // item returns a version that exists as an item of a response.
 func (e *eval) item(user, key []byte, f *found, keyOnly bool) (*vipkvpb.Item, error) {
-	item := &vipkvpb.Item{Key: bytes.Clone(user), Version: uint64(f.ts), ExpiresMs: f.expiry}
+	user = append(e.alloc(len(user)), user...)
+	item := &vipkvpb.Item{Key: user, Version: uint64(f.ts), ExpiresMs: f.expiry}
 	if keyOnly {
 		return item, nil
 	}

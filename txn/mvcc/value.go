@@ -159,9 +159,26 @@ func (e *eval) seal(b []byte, h *header, key, digest, value []byte) ([]byte, err
 	return b, nil
 }
 
+// blockBytesMax bounds the blocks of memory that alloc divides.
+const blockBytesMax = 8 << 10
+
+// alloc returns an empty slice with a capacity of n bytes. The slices of one evaluation are parts of larger blocks,
+// because a page would otherwise need two allocations for each item.
+func (e *eval) alloc(n int) []byte {
+	if n > blockBytesMax/8 {
+		return make([]byte, 0, n)
+	}
+	if cap(e.block)-len(e.block) < n {
+		e.block = make([]byte, 0, max(n, min(2*cap(e.block), blockBytesMax)))
+	}
+	at := len(e.block)
+	e.block = e.block[:at+n]
+	return e.block[at : at : at+n]
+}
+
 // open is the inverse of seal.
 func (e *eval) open(h *header, key, envelope []byte) (digest, value []byte, err error) {
-	plain, err := e.Sealer.Open(nil, h.meta(key), envelope)
+	plain, err := e.Sealer.Open(e.alloc(len(envelope)), h.meta(key), envelope)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a value: %w", err)
 	}
