@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // get is a call of KV.Get, and also the context of that call.
@@ -24,7 +26,7 @@ type get struct {
 	stop      context.CancelFunc
 }
 
-// runGets carries out Gets one after the other on a worker.
+// runGets carries out Gets one after the other on a worker. Their answers leave together.
 func (p *served) runGets(gets []*get) {
 	p.server.workers.do(func() {
 		for len(gets) > 0 {
@@ -34,6 +36,7 @@ func (p *served) runGets(gets []*get) {
 			p.call(g, g.request)
 			gets = g.swapRest(nil)
 		}
+		wait.Signal(p.wake)
 	})
 }
 
@@ -64,6 +67,7 @@ func (g *get) timedLocked() context.Context {
 			g.pipe.runGets(g.rest)
 			g.rest = nil
 		}
+		wait.Signal(g.pipe.wake) // for the answers to the earlier Gets
 	}
 	return g.timed
 }

@@ -195,9 +195,12 @@ func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 		}
 		if g, ok := limited.(*get); ok {
 			gets = append(gets, g)
-		} else {
-			p.server.workers.do(func() { p.call(limited, r) })
+			continue
 		}
+		p.server.workers.do(func() {
+			p.call(limited, r)
+			wait.Signal(p.wake)
+		})
 	}
 	if len(gets) > 0 {
 		p.runGets(gets)
@@ -263,7 +266,7 @@ func (p *served) cancel(id uint64) {
 	}
 }
 
-// call carries out a call and queues its answer.
+// call carries out a call and queues its answer. The caller then wakes the writer.
 func (p *served) call(ctx context.Context, r *Request) {
 	defer p.calls.Done()
 	defer r.Taken() // not before the answer is queued, so that start sees it
@@ -286,9 +289,7 @@ func (p *served) call(ctx context.Context, r *Request) {
 	p.mu.Unlock()
 	if broken {
 		o.moved(true)
-		return
 	}
-	wait.Signal(p.wake)
 }
 
 // finish lets write return when it has sent all answers.
