@@ -17,6 +17,7 @@ func Quirks() []QuirkRow {
 		{"apply-one", "one entry goes into a batch of applies", 0.25},
 		{"append-apart", "two ranges' log writes do not share a step", 0.25},
 		{"sync-anyway", "a log write is synced without need", 0.25},
+		{"delay-commit", "a leader holds back a commit index as if its range were busy", 0.25},
 		{"drop-cache", "an applied entry leaves the entry cache at once", 0.25},
 		{"truncate-eagerly", "a leader cuts the log as far as it may", 0.25},
 		{"refuse-reservation", "a range snapshot is refused", 0.25},

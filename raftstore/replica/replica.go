@@ -65,6 +65,10 @@ type replica struct {
 	idleTicks int
 	// heartbeatDue is true on a leader from a follower's inquiry to the next heartbeat.
 	heartbeatDue bool
+	// appends counts the messages with entries that this leader has sent since its last tick.
+	appends int
+	// delayedCommits holds the messages that delayCommit has held back since the last tick, at most one per follower.
+	delayedCommits []*raftpb.Message
 	// statusDirty is true when the next ready has to publish a Status.
 	statusDirty bool
 	// peers maps replica ids to stores, for all replicas from which this one has received a message. storeOf needs it for
@@ -247,7 +251,7 @@ func (r *replica) ready() {
 				r.append(m)
 			case m.GetTo() == raft.LocalApplyThread:
 				r.applyQueue = append(r.applyQueue, applyItem{m.GetEntries(), m.GetResponses()})
-			default:
+			case m.GetType() != raftpb.MsgApp || !r.delayCommit(m):
 				r.send(m)
 			}
 		}
@@ -271,7 +275,7 @@ func (r *replica) noteLeadership() {
 		before.Lead == r.soft.Lead {
 		return
 	}
-	r.statusDirty, r.transferees = true, nil
+	r.statusDirty, r.transferees, r.delayedCommits = true, nil, nil
 	r.promises, r.cutOff, r.resting = nil, false, false
 	if r.leads() {
 		r.promise, r.voteRequest, r.leaderlessTicks = promise{}, nil, 0

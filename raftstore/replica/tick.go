@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -119,9 +120,33 @@ func (r *replica) tickFollower() {
 	}
 }
 
+// busyAppends is the number of messages with entries in one tick after which a leader expects more entries soon.
+const busyAppends = 12
+
+// delayCommit holds back a MsgApp that only announces a new commit index, and reports whether it did. It does so only
+// on a busy range, where the next entries will soon carry that index. If none follow, the next tick sends the message.
+func (r *replica) delayCommit(m *raftpb.Message) bool {
+	r.delayedCommits = slices.DeleteFunc(r.delayedCommits,
+		func(old *raftpb.Message) bool { return old.GetTo() == m.GetTo() })
+	if len(m.GetEntries()) > 0 {
+		r.appends++
+		return false
+	}
+	busy := r.appends >= busyAppends || fault.Buggify("delay-commit")
+	if !busy || !r.leads() || r.changing != 0 || m.GetIndex() != r.log.last {
+		return false
+	}
+	r.delayedCommits = append(r.delayedCommits, m)
+	return true
+}
+
 // tickLeader ticks raft while the range has work. When the range has been idle for the time between two heartbeats, it
 // tells the followers to rest.
 func (r *replica) tickLeader() {
+	for _, m := range r.delayedCommits {
+		r.send(m)
+	}
+	r.delayedCommits, r.appends = nil, 0
 	r.watchSupport()
 	r.regainLease()
 	lastTick := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
