@@ -53,6 +53,10 @@ func serverOptions(more ...grpc.ServerOption) []grpc.ServerOption {
 	}, more...)
 }
 
+// peerWorkers is the number of goroutines that are reused for calls of other nodes, so that their stacks need not grow
+// for each call. When all are busy, a call gets a new goroutine.
+const peerWorkers = 16
+
 func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 	options := serverOptions(gateway.ServerOptions()...)
 	if !n.cfg.Plaintext {
@@ -75,6 +79,7 @@ func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 	peerS = grpc.NewServer(serverOptions(
 		grpc.MaxRecvMsgSize(peerMessageBytesMax), grpc.MaxSendMsgSize(peerMessageBytesMax),
 		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.shaker.Server()),
+		grpc.NumStreamWorkers(peerWorkers),
 		grpc.ChainUnaryInterceptor(n.gate.unary, recoverCommands(n.log)),
 		grpc.StreamInterceptor(n.gate.stream))...)
 	internalpb.RegisterRaftServer(peerS, &raftServer{store: n.store})
