@@ -17,7 +17,8 @@ PROTOS := $(wildcard proto/vipkv/v1/*.proto proto/vipkv/node/v1/*.proto)
 STAGE := ./tools/stage.sh
 TOOL := go tool -modfile=tools/go.mod
 # Where goroutines meet. The PURE packages have none: the race detector would only make them slow.
-RACE := ./raftstore ./raftstore/engine/... ./raftstore/transport ./txn ./placement ./placement/tso \
+# kv/node takes longest, so it starts first.
+RACE := ./kv/node ./raftstore ./raftstore/engine/... ./raftstore/transport ./txn ./placement ./placement/tso \
 	./encryption ./kv/... ./proto/authz ./proto/pipe ./chaos/workload/load
 # These break disks at every operation. unit runs them whole; race, where each operation is dear, an eighth of them (-short).
 DISKS := ./raftstore ./raftstore/engine
@@ -26,6 +27,9 @@ FUZZ_TIME ?= 10s
 # As in the release, nothing needs a C compiler but the race detector. Pebble would bring half a minute of C with it.
 export CGO_ENABLED := 0
 RACED := CGO_ENABLED=1 go test -race -tags pebblegozstd
+
+# The compiler and the linters spend less time collecting garbage this way.
+lint unit race: export GOGC := 400
 
 .DEFAULT_GOAL := help
 
@@ -42,8 +46,7 @@ test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whos
 	@$(STAGE) lint $(MAKE) lint
 	@$(STAGE) unit $(MAKE) unit
 	@$(STAGE) race $(MAKE) race
-	@$(STAGE) sim $(MAKE) sim SEEDS=50
-	@$(STAGE) smoke $(SMOKE)
+	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(SMOKE)"
 	@echo "make test-all runs what is left: mutants, more seeds, faults of processes and machines, a short soak"
 
 test-all: ## the tests that make test leaves out (half an hour; some need root)
@@ -61,7 +64,7 @@ unit: ## the tests of all packages that have no other target, and those with fai
 		grep -vE '/chaos/(proc|bubble|live|netns|disk|limits|sandbox)$$')
 
 race: ## the tests of packages with goroutines, with the race detector
-	$(RACED) -short -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
 
 sim: ## simulate a cluster with SEEDS=200 different seeds
 	./tools/sim.sh $(SEEDS)
