@@ -26,5 +26,6 @@ const (
 	ClearText       = "clear-text"          // no disk and no message contains a value in clear
 	Panic           = "panic"               // an assertion in the code failed
 	Past            = "past"                // garbage collection changes nothing that can be read
+	Script          = "script"              // a script gets the answers that it expects
 	Invariant       = "invariant"           // any other failure
 )

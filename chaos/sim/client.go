@@ -21,7 +21,7 @@ import (
 type simClient struct {
 	c      *cluster
 	of     workload.Workload
-	place  int // index among the clients of the workload
+	place  int // index among the clients of the workload; -1 for a script
 	node   int // number in the network, from clientBase on
 	id     int // its number in the history: new after each operation of unknown outcome
 	r      *rand.Rand

@@ -53,7 +53,7 @@ type counters struct {
 	leaders, splits, changes, moves int
 	offers, installs, removed       int
 	compared, matched               int
-	collects                        int
+	collects, rounds                int
 	exits, lost, rotFound           int
 	verdicts                        [replica.Unknown + 1]int
 }
@@ -74,7 +74,7 @@ func (c *counters) named() []number {
 		{"range snapshots offered", c.offers}, {"range snapshots installed", c.installs},
 		{"replicas removed", c.removed}, {"comparisons of replicas", c.compared},
 		{"comparisons of log entries", c.matched},
-		{"collections of garbage", c.collects},
+		{"collections of garbage", c.collects}, {"completed rounds of scripts", c.rounds},
 		{"commands applied", c.verdicts[replica.Applied]},
 		{"commands of an earlier term", c.verdicts[replica.NotLeader]},
 		{"commands of an earlier epoch", c.verdicts[replica.StaleEpoch]},

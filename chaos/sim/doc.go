@@ -60,7 +60,8 @@
 // overlap. store.commit checks that garbage collection changes nothing readable at the safe point or later. Every boot
 // must succeed, and no proposal or read may be answered twice. The type truth checks that a timestamp is above all that
 // were received before it was requested, and near the true time; that no range with three voters is left with fewer;
-// and that no raft message contains an unencrypted value.
+// and that no raft message contains an unencrypted value. One client follows a script and checks its own answers
+// (scripts.go).
 //
 // At the end every operation has been answered, all replicas have caught up with their leaders, stores hold data of
 // their ranges only, and sizes add up. The driver's map has each key once, no version is above the last timestamp

@@ -136,8 +136,7 @@ func unreached() map[fault.Probe]string {
 const rareSeeds = 1000
 
 func rare() []fault.Probe {
-	return []fault.Probe{"split-of-doomed", "split-skips-right", "boot-of-removed", "snapshot-ignored",
-		"record-known-by-hash"}
+	return []fault.Probe{"split-of-doomed", "split-skips-right", "boot-of-removed", "snapshot-ignored"}
 }
 
 // NeverReached lists the probes that no run reached, except for the unreachable ones, and for rare ones if there

@@ -55,6 +55,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	}
 	c.complete = true
 	c.startClients()
+	c.startScript()
 	if o.Upper.Apart {
 		for i := range o.Duration / (3 * sec) {
 			c.k.after(500*ms+i*3*sec, 0, "apart", c.operator.splitAccounts)

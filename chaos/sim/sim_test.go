@@ -150,6 +150,7 @@ func guard(t *testing.T, r *Report) {
 	}
 	for name, each := range map[string]float64{ // minimum per run, on average
 		"operations that succeed":      500,
+		"completed rounds of scripts":  5,
 		"faults":                       10,
 		"crashes":                      2,
 		"leaders":                      5,

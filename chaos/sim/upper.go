@@ -12,6 +12,7 @@ import (
 // UpperOptions are the options of a run for the code above the replicas.
 type UpperOptions struct {
 	Workloads   []string
+	Script      string // one of scriptNames, or empty
 	Clients     int    // of each workload
 	KeyOps      int    // see workload.Options
 	HeartbeatNS int64  // interval of a node's heartbeats to the driver
@@ -42,6 +43,7 @@ func drawUpper(seed uint64) UpperOptions {
 		SplitBytes:  []uint64{0, 40 << 10, 100 << 10}[r.IntN(3)],
 		HistoryNS:   []int64{6, 12, 900}[r.IntN(3)] * sec,
 		Apart:       r.IntN(2) == 0,
+		Script:      scriptNames()[r.IntN(len(scriptNames()))],
 	}
 }
 

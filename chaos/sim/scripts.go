@@ -1,0 +1,173 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/workload"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// script is a client that checks its own answers. Scripts use the commands that remove data or write unread values,
+// which the checkers of histories do not model. The first letters of their keys lie on different sides of
+// workload.Borders.
+type script struct {
+	*client.Client
+	c *cluster
+
+	rounds int64 // rounds begun by all fibers of the script
+	// For ledger: the entries that were acknowledged, those that were not refused, and the greatest acknowledged one.
+	acked, possible, greatest int64
+}
+
+// scriptNames lists the values of UpperOptions.Script.
+func scriptNames() []string { return []string{"ledger", "resend", "sweep"} }
+
+// startScript starts the fibers of the run's script. A round that ends with an error has proved nothing.
+func (c *cluster) startScript() {
+	cl := newClient(c, nil, -1)
+	c.clients = append(c.clients, cl)
+	s := &script{Client: cl.stores[""], c: c}
+	for _, round := range map[string][]func(context.Context, int64) error{
+		"ledger": {s.enter, s.enter, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
+	}[c.o.Upper.Script] {
+		cl.busy++
+		cl.proc.Go(func() {
+			for ctx := context.Background(); !c.stopped; {
+				s.rounds++
+				if round(ctx, s.rounds) == nil {
+					c.count.rounds++
+				}
+				_ = cl.proc.Sleep(ctx, time.Duration(between(cl.r, 0, 10*c.o.Think)))
+			}
+			cl.busy--
+		})
+	}
+}
+
+func (s *script) expect(ok bool, format string, args ...any) {
+	if !ok {
+		s.c.k.broken(Script, format, args...)
+	}
+}
+
+// resend appends a record, truncates the stream after it, and sends the record again. The stream must recognise it.
+func (s *script) resend(ctx context.Context, n int64) error {
+	const stream = "resend"
+	records := []client.Record{{ClientID: fmt.Sprint(n), Body: []byte(workload.BodyMark)}}
+	first, err := s.Append(ctx, stream, records, client.AppendOptions{})
+	if err != nil {
+		return err
+	}
+	if _, err := s.Truncate(ctx, stream, first.LastSeq+1); err != nil {
+		return err
+	}
+	again, err := s.Append(ctx, stream, records, client.AppendOptions{})
+	s.expect(err != nil || again.Duplicate && again.FirstSeq == first.FirstSeq,
+		"record %d was truncated and sent again: %+v", first.FirstSeq, again)
+	page, readErr := s.Read(ctx, stream, client.ReadOptions{Reverse: true})
+	for _, r := range page.Records {
+		s.expect(r.Seq > first.LastSeq && r.ClientID != records[0].ClientID,
+			"record %d is readable after a truncation up to %d", r.Seq, first.LastSeq)
+	}
+	return errors.Join(err, readErr)
+}
+
+// sweep writes two keys and deletes them with DeleteRange, which must spare a key that was written after its timestamp.
+// Before the deletion, a transaction is refused because the keys exist. It must not take effect afterwards, when its
+// condition holds.
+func (s *script) sweep(ctx context.Context, n int64) error {
+	// The span contains a border, and no keys of workloads.
+	start, end := []byte("e~"), []byte("f!")
+	keys := [][]byte{fmt.Appendf(nil, "e~%d", n), fmt.Appendf(nil, "f %d", n),
+		fmt.Appendf(nil, "f %d+", n)}
+	t := client.Transaction{Mutations: []client.Mutation{{Key: keys[0]}, {Key: keys[1]}}}
+	written, err := s.Commit(ctx, t)
+	if err != nil {
+		return err
+	}
+	spared, err := s.Put(ctx, keys[2], nil, client.PutOptions{})
+	if err != nil {
+		return err
+	}
+	t.Conditions = []client.Condition{{Key: keys[0]}}
+	_, err = s.Commit(ctx, t)
+	s.expect(err != nil, "%q exists, but a condition says otherwise", keys[0])
+	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown {
+		return err
+	}
+	_, err = s.DeleteRange(ctx, start, end, client.DeleteRangeOptions{At: written.Version})
+	if err != nil {
+		return err
+	}
+	left, _, err := s.BatchGet(ctx, keys, 0)
+	s.expect(err != nil || len(left) == 1 && left[0].Version == spared.Version,
+		"a DeleteRange must leave only %q, and has left %+v", keys[2], left)
+	return err
+}
+
+// The keys of the script ledger.
+const (
+	ledgerTotal   = "a/ledger/total" // number of entries ever made
+	ledgerEntries = "m/ledger/"      // prefix of the entries
+	ledgerOpen    = "z/ledger/open"  // number of entries that exist
+	ledgerMax     = "z/ledger/max"   // greatest entry ever made
+)
+
+// enter makes an entry in the ledger, and updates the ledger's numbers without reading them.
+func (s *script) enter(ctx context.Context, n int64) error {
+	s.possible++
+	_, err := s.Commit(ctx, client.Transaction{
+		Mutations: []client.Mutation{{Key: fmt.Append(nil, ledgerEntries, n)}},
+		Numbers: []client.NumberChange{{Key: []byte(ledgerTotal), N: 1},
+			{Key: []byte(ledgerOpen), N: 1}, {Key: []byte(ledgerMax), N: n, SetMax: true}},
+	})
+	switch outcome, _ := workload.Outcome(err); outcome {
+	case history.OK:
+		s.acked, s.greatest = s.acked+1, max(s.greatest, n)
+	case history.Fail:
+		s.possible--
+	}
+	return err
+}
+
+// audit compares the ledger's numbers with its entries and with the answers to enter. Then it deletes all entries in a
+// transaction that reads no number, so only the check of the scanned span keeps ledgerOpen right.
+func (s *script) audit(ctx context.Context, _ int64) error {
+	acked, greatest := s.acked, s.greatest
+	start, end := []byte(ledgerEntries), client.PrefixEnd([]byte(ledgerEntries))
+	items, at, err := s.BatchGet(ctx,
+		[][]byte{[]byte(ledgerTotal), []byte(ledgerOpen), []byte(ledgerMax)}, 0)
+	if err != nil {
+		return err
+	}
+	got, open := map[string]int64{}, int64(0)
+	for _, item := range items {
+		got[string(item.Key)], err = strconv.ParseInt(string(item.Value), 10, 64)
+		s.expect(err == nil, "%s: %v", item.Key, err)
+	}
+	for _, err := range s.Scan(ctx, client.ScanOptions{Start: start, End: end, At: at}) {
+		if err != nil {
+			return err
+		}
+		open++
+	}
+	s.expect(got[ledgerOpen] == open && acked <= got[ledgerTotal] && got[ledgerTotal] <= s.possible &&
+		greatest <= got[ledgerMax] && got[ledgerMax] <= s.rounds,
+		"the ledger has %v; want open %d, total %d to %d, max %d to %d",
+		got, open, acked, s.possible, greatest, s.rounds)
+	attempts := 0
+	_, err = s.Txn(ctx, func(tx *client.Tx) error {
+		if attempts++; attempts > 2 {
+			return errors.New("the ledger is busy")
+		}
+		tx.Put([]byte(ledgerOpen), []byte("0"))
+		return tx.DeleteRange(ctx, start, end)
+	})
+	return err
+}
