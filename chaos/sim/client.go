@@ -232,17 +232,30 @@ func (c *cluster) idle() bool {
 
 // judge gives the history of each workload to the checkers.
 func (c *cluster) judge() {
+	if c.k.failure != nil {
+		return // the history is incomplete
+	}
+	c.verdicts = map[string]int{}
 	byWorkload := map[string][]history.Op{}
 	for _, op := range c.history {
 		byWorkload[op.Workload] = append(byWorkload[op.Workload], op)
 	}
 	for _, w := range c.workloads {
 		for _, v := range judge.All(byWorkload[w.Name()], nil, judge.Options{}) {
+			c.verdicts[verdictName(w, &v)]++
 			if v.Outcome == check.Fail {
 				c.k.broken(w.Name(), "%s: %s: %s", w.Name(), v.Checker, verdictText(&v))
 			}
 		}
 	}
+}
+
+// verdictName returns the name under which a verdict is counted. All passes share one name.
+func verdictName(w workload.Workload, v *check.Verdict) string {
+	if v.Outcome == check.Pass {
+		return string(check.Pass)
+	}
+	return fmt.Sprintf("%s: %s by %s", v.Outcome, w.Name(), v.Checker)
 }
 
 func verdictText(v *check.Verdict) string {

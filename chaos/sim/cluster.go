@@ -37,6 +37,7 @@ type cluster struct {
 	nemesis   *nemesis
 	history   []history.Op
 	count     counters
+	verdicts  map[string]int // by verdictName
 	codec     *encryption.Codec
 	joined    proto.StoreID // stores up to this id have joined the cluster
 	clientIDs int           // newest number of a client

@@ -27,6 +27,7 @@ type Report struct {
 	ProbeSeeds      map[fault.Probe]int       // number of runs that reached each probe
 	Quirks          map[fault.Quirk]int
 	Killed          map[string]int // failures by checker
+	Verdicts        map[string]int // see Result.Verdicts
 }
 
 // NewReport returns an empty report.
@@ -35,7 +36,7 @@ func NewReport() *Report {
 		Counts: map[string]int{}, Faults: map[string]int{}, Idle: map[string]int{},
 		Ops:    map[string]map[string]int{},
 		Probes: map[fault.Probe]int{}, ProbeSeeds: map[fault.Probe]int{}, Quirks: map[fault.Quirk]int{},
-		Killed: map[string]int{},
+		Killed: map[string]int{}, Verdicts: map[string]int{},
 	}
 }
 
@@ -48,6 +49,7 @@ func (r *Report) Run(res *Result) {
 		r.Counts[n.name] += n.n
 	}
 	sum(r.Faults, res.Faults)
+	sum(r.Verdicts, res.Verdicts)
 	sum(r.Idle, res.Idle)
 	sum(r.Probes, res.Probes)
 	sum(r.Quirks, res.Quirks)
@@ -82,6 +84,7 @@ func (r *Report) Add(o *Report) {
 	r.Failed = append(r.Failed, o.Failed...)
 	sum(r.Counts, o.Counts)
 	sum(r.Faults, o.Faults)
+	sum(r.Verdicts, o.Verdicts)
 	sum(r.Idle, o.Idle)
 	sum(r.Probes, o.Probes)
 	sum(r.ProbeSeeds, o.ProbeSeeds)
@@ -164,6 +167,10 @@ func (r *Report) String() string {
 	for _, name := range slices.Sorted(maps.Keys(r.Ops)) {
 		o := r.Ops[name]
 		fmt.Fprintf(b, "  %-34s %9d   %9d   %9d\n", name, o["ok"], o["fail"], o["info"])
+	}
+	fmt.Fprintf(b, "verdicts on histories (void and undecided ones prove nothing)\n")
+	for _, name := range slices.Sorted(maps.Keys(r.Verdicts)) {
+		fmt.Fprintf(b, "  %-34s %9d\n", name, r.Verdicts[name])
 	}
 	fmt.Fprintf(b, "faults                                injected  found nothing to break\n")
 	for _, f := range append(faultClasses(), faultClass{name: momentClass}) {

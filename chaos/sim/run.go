@@ -9,19 +9,20 @@ import (
 
 // Result is the result of a run.
 type Result struct {
-	Options Options
-	Err     error  // nil: every promise held
-	Trace   uint64 // hash of all events; a replay must give the same
-	Events  uint64 // number of events executed
-	Time    int64  // virtual, ns
-	History []history.Op
-	Probes  map[fault.Probe]int // how often each was reached; nil without the tag chaos
-	Quirks  map[fault.Quirk]int // how often each fired
-	Plan    []Entry             // the faults that were injected
-	Faults  map[string]int      // injected faults by class
-	Idle    map[string]int      // faults without effect, by class
-	Checker string              // the checker that found the failure; see checkers.go
-	count   counters
+	Options  Options
+	Err      error  // nil: every promise held
+	Trace    uint64 // hash of all events; a replay must give the same
+	Events   uint64 // number of events executed
+	Time     int64  // virtual, ns
+	History  []history.Op
+	Probes   map[fault.Probe]int // how often each was reached; nil without the tag chaos
+	Quirks   map[fault.Quirk]int // how often each fired
+	Plan     []Entry             // the faults that were injected
+	Faults   map[string]int      // injected faults by class
+	Idle     map[string]int      // faults without effect, by class
+	Checker  string              // the checker that found the failure; see checkers.go
+	Verdicts map[string]int      // verdicts on the history, by verdictName
+	count    counters
 }
 
 // healMax is the longest time that a cluster may take to converge after the last fault.
@@ -42,7 +43,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 		}
 		res = Result{Options: o, Err: c.k.failure, Trace: c.k.trace, Events: c.k.count, Time: c.k.now,
 			History: c.history, Plan: c.nemesis.plan, Faults: c.nemesis.counts, Idle: c.nemesis.idle,
-			Checker: c.k.checker, count: c.count}
+			Checker: c.k.checker, Verdicts: c.verdicts, count: c.count}
 		res.Probes, res.Quirks = fault.End()
 	}()
 	if err := c.bootstrap(); err != nil {

@@ -170,6 +170,13 @@ func guard(t *testing.T, r *Report) {
 			t.Errorf("too few %s: %d in %d runs, want %v a run", name, r.Counts[name], r.Seeds, each)
 		}
 	}
+	verdicts := 0
+	for _, n := range r.Verdicts {
+		verdicts += n
+	}
+	if r.Verdicts["pass"]*100 < verdicts*98 {
+		t.Errorf("more than 2%% of the verdicts are no pass: %v", r.Verdicts)
+	}
 	if r.Seeds < 200 || !fault.Built {
 		return
 	}
