@@ -68,7 +68,7 @@ func (t *timestamps) checkConditions(o *history.Op) {
 	writes := writesOf(o)
 	for _, s := range sightsOf(&done) {
 		written := slices.ContainsFunc(writes, func(w keyWrite) bool { return w.key == s.key })
-		if !s.known || !written && t.o.Snapshot {
+		if !s.known || !written && (t.o.Snapshot || o.Way == history.Snapshot) {
 			continue
 		}
 		n := t.timeline(s.key).newestUpTo(version-1, o)

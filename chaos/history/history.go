@@ -49,6 +49,17 @@ const (
 	PartIncr   Part = "incr"   // Value is the addend, decimal; Result is the sum after it
 )
 
+// Way says how a transaction is carried out.
+type Way string
+
+// The ways. All but Batched use the client's interactive transactions.
+const (
+	Batched  Way = ""         // one read of all keys, then a commit with conditions
+	ByGets   Way = "gets"     // each step gets its key
+	ByScans  Way = "scans"    // each step scans a span with its key
+	Snapshot Way = "snapshot" // as ByGets, under snapshot isolation
+)
+
 // Mop (micro-operation) is one step of a transaction. Its Part defines the meaning of Value, Result and List.
 type Mop struct {
 	Part   Part     `json:"f"`
@@ -79,6 +90,7 @@ type Op struct {
 	Result string   `json:"result,omitempty"`
 	List   []string `json:"list,omitempty"`
 	Txn    []Mop    `json:"txn,omitempty"`
+	Way    Way      `json:"way,omitempty"`
 	// Version is the commit timestamp of a write, or of the value that a read saw. It is 0 if it is not known, or if
 	// the read found no value.
 	Version uint64 `json:"version,omitempty"`

@@ -101,6 +101,7 @@ func whole(ops []history.Op, o Options) (checkers []check.Checker) {
 type traits struct {
 	kinds                         map[history.Kind]bool
 	transfers, lists, sharedReads bool
+	snapshot                      bool // some run under snapshot isolation
 }
 
 func traitsOf(ops []history.Op) traits {
@@ -117,6 +118,7 @@ func traitsOf(ops []history.Op) traits {
 		}
 		t.transfers = t.transfers || parts[history.PartIncr] > 1
 		t.lists = t.lists || parts[history.PartAppend] > 0
+		t.snapshot = t.snapshot || o.Way == history.Snapshot
 		reads := parts[history.PartRead]
 		t.sharedReads = t.sharedReads || reads > 1 && reads == len(o.Txn)
 	}
@@ -141,6 +143,9 @@ func fitting(t traits, o Options) (checkers []check.Checker) {
 	add(t.any(history.Add, history.Set), check.NewSets())
 	add(t.any(history.Incr, history.Count), check.NewCounter())
 	add(t.transfers, check.NewBank())
+	if t.snapshot {
+		o.Level = cycle.SnapshotIsolation
+	}
 	add(t.lists, cycle.New(cycle.Options{Level: o.Level}))
 	add(t.sharedReads && !t.lists, check.NewLongFork())
 	add(t.sharedReads && !t.lists || t.any(history.Set), check.NewCausalReverse())

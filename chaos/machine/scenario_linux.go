@@ -67,6 +67,9 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (r *report.Run, err error
 		stores[name] = cl
 	}
 	prefix := s.Name + "/"
+	if _, err := c.Split(ctx, s.Name+"-"+s.Canary, workload.Borders(prefix)...); err != nil {
+		return r, err
+	}
 	works, err := workload.NewAll(s.Workloads,
 		workload.Options{Prefix: prefix, Tenant: s.Canary, Tenants: others})
 	if err != nil {

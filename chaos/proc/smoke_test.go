@@ -36,6 +36,8 @@ func TestSmoke(t *testing.T) {
 		stores[name] = cl
 	}
 	stores[""] = stores["smoke"]
+	_, err := c.SplitAndWait(ctx, "smoke", workload.Borders("smoke/")...)
+	must(t, err)
 	before, err := c.Ranges(ctx)
 	must(t, err)
 	works, err := workload.NewAll(nil, workload.Options{Prefix: "smoke/", Tenants: tenants})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -94,21 +95,29 @@ func (h *operator) split(l leaderStatus) bool {
 	return key != nil
 }
 
-// accountRangesMax is the number of ranges above which splitAccounts does nothing.
+// accountRangesMax is the number of ranges above which splitAccounts leaves the streams alone.
 const accountRangesMax = 6
 
-// splitAccounts splits a range between keys that transactions change together, if it finds one.
+// splitAccounts splits a range at one of workload.Borders or, once all of them are borders of ranges, among the streams.
 func (h *operator) splitAccounts() {
-	if len(h.latest) > accountRangesMax {
-		return
-	}
-	plain, streams := string(keys.SpacePlain), string(keys.SpaceStreams)
-	for _, prefix := range []string{plain + "bank/", plain + "list-append/", streams} {
-		for _, l := range h.c.leaders() {
-			if key := h.key(l, []byte(prefix)); key != nil && l.store.front.joined && h.r.IntN(2) == 0 {
+	leaders := slices.DeleteFunc(h.c.leaders(),
+		func(l leaderStatus) bool { return !l.store.front.joined })
+	for _, border := range workload.Borders("") {
+		key := keys.Plain(simTenant+1, border)
+		for _, l := range leaders {
+			if d := l.Descriptor; keys.Within(key, d.Start, d.End) && !bytes.Equal(key, d.Start) {
 				h.splitAt(l, key)
 				return
 			}
+		}
+	}
+	if len(h.latest) > accountRangesMax {
+		return
+	}
+	for _, l := range leaders {
+		if key := h.key(l, []byte{byte(keys.SpaceStreams)}); key != nil && h.r.IntN(2) == 0 {
+			h.splitAt(l, key)
+			return
 		}
 	}
 }

@@ -58,8 +58,8 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	c.startClients()
 	c.startScript()
 	if o.Upper.Apart {
-		for i := range o.Duration / (3 * sec) {
-			c.k.after(500*ms+i*3*sec, 0, "apart", c.operator.splitAccounts)
+		for at := 200 * ms; at < o.Duration; at += min(at, 3*sec) {
+			c.k.after(at, 0, "apart", c.operator.splitAccounts)
 		}
 	}
 	c.nemesis.start()

@@ -22,7 +22,7 @@ type UpperOptions struct {
 	SplitBytes  uint64 // see raftstore.CallsConfig
 	AttemptNS   int64  // how long clients and routers wait for one node
 	HistoryNS   int64  // see txn.Config.History
-	// Apart splits ranges every 3 s between keys that transactions change together (operator.splitAccounts).
+	// Apart splits ranges early between keys that transactions change together (operator.splitAccounts).
 	Apart   bool
 	InClear bool // values are not encrypted: a deliberate bug that the run must find
 }

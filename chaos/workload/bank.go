@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"strconv"
 
@@ -29,7 +28,7 @@ type bank struct {
 func newBank(o Options) Workload {
 	w := &bank{base: newBase("bank", o, 4)}
 	for i := range bankAccounts {
-		w.accounts = append(w.accounts, fmt.Sprintf("%s%d", w.prefix, i))
+		w.accounts = append(w.accounts, spread(o.Prefix, w.name, i))
 	}
 	return w
 }

@@ -31,7 +31,7 @@ const listSeparator = " "
 //	add, set       a Put under a key of its own for each element; a scan of all of them at one timestamp
 //	incr, count    Get, and a Put of the sum on condition that the key is unchanged; Get
 //	txn            BatchGet of its keys at one timestamp (At, if Past), and, if it writes, a Commit on condition
-//	               that all these keys are unchanged
+//	               that all these keys are unchanged; or an interactive transaction (Way)
 //	scan           a page of the tenant's first or last keys
 //	advance        Get, and, if the cursor is lower, a Put on condition that it is unchanged; retried on conflict
 //	pull           one page of a stream
@@ -267,6 +267,9 @@ func add(value, addend string) (string, error) {
 var errOverdrawn = errors.New("a balance would fall below zero")
 
 func execTxn(ctx context.Context, s Store, op *history.Op) error {
+	if c, ok := s.(*client.Client); ok && op.Way != history.Batched { // a Store has no Txn
+		return execInteractive(ctx, c, op)
+	}
 	var names []string
 	for i := range op.Txn {
 		if !slices.Contains(names, op.Txn[i].Key) {

@@ -151,3 +151,12 @@ func (g *groups) Ended(op *history.Op) {
 
 // Final implements Workload.
 func (g *groups) Final() []history.Op { return g.reads(g.read, allKeys(g.keys)) }
+
+// Borders returns the keys at which to split a tenant's ranges, so that the transactions of workloads with this
+// Options.Prefix involve several ranges.
+func Borders(prefix string) [][]byte { return [][]byte{[]byte(prefix + "f"), []byte(prefix + "t")} }
+
+// spread returns key number i of a group. Consecutive keys lie on different sides of Borders.
+func spread(prefix, group string, i int) string {
+	return fmt.Sprintf("%s%c/%s/%d", prefix, "amz"[i%3], group, i)
+}

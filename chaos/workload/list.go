@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"strconv"
 
@@ -19,36 +18,50 @@ const (
 type list struct {
 	base
 	rotating
+	run string // Options.Prefix
+	// skew makes each transaction read all lists and append to one, so that most conflicts are on keys that were only read.
+	skew bool
+	ways []history.Way // each transaction draws one of them
 }
 
-func newList(o Options) Workload {
-	w := &list{base: newBase("list-append", o, 4)}
-	w.rotating = rotating{name: w.prefix + "0", opsMax: o.keyOps(listOps), infosMax: noLimit}
-	return w
+func newList(name string, skew bool, ways ...history.Way) maker {
+	return maker{name, func(o Options) Workload {
+		return &list{base: newBase(name, o, 4), run: o.Prefix, skew: skew, ways: ways,
+			rotating: rotating{name: name, opsMax: o.keyOps(listOps), infosMax: noLimit}}
+	}}
 }
 
 // Draw implements Workload.
 func (w *list) Draw(r *rand.Rand, _ int) history.Op {
 	op := w.op(history.Txn, "")
+	op.Way = w.ways[r.IntN(len(w.ways))]
 	lists := w.keyForWrite()
-	for range 1 + r.IntN(listSteps) {
-		m := history.Mop{Part: history.PartRead, Key: listKey(lists, r.IntN(listKeys))}
-		if r.IntN(2) == 0 {
+	step := func(i int, appends bool) {
+		m := history.Mop{Part: history.PartRead, Key: spread(w.run, lists, i)}
+		if appends {
 			w.values++
 			m.Part, m.Value = history.PartAppend, strconv.Itoa(w.values)
 		}
 		op.Txn = append(op.Txn, m)
 	}
+	if w.skew {
+		for i := range listKeys {
+			step(i, false)
+		}
+		step(r.IntN(listKeys), true)
+		return op
+	}
+	for range 1 + r.IntN(listSteps) {
+		step(r.IntN(listKeys), r.IntN(2) == 0)
+	}
 	return op
 }
-
-func listKey(lists string, i int) string { return fmt.Sprintf("%s/%d", lists, i) }
 
 // Final implements Workload. It reads each list alone, because they may be in different ranges by now.
 func (w *list) Final() (ops []history.Op) {
 	for _, lists := range w.keys() {
 		for i := range listKeys {
-			ops = append(ops, w.readTxn([]string{listKey(lists, i)}))
+			ops = append(ops, w.readTxn([]string{spread(w.run, lists, i)}))
 		}
 	}
 	return ops

@@ -3,6 +3,8 @@ package workload
 import (
 	"fmt"
 	"strings"
+
+	"github.com/vipkv/vipkv/chaos/history"
 )
 
 // Options of a workload. The zero value is valid.
@@ -47,12 +49,14 @@ func makers() []maker {
 		{"canary", newCanary},
 		{"counter", newCounter},
 		{"fork", newFork},
-		{"list-append", newList},
+		newList("list-append", false, history.Batched, history.ByGets, history.ByScans),
 		{"messenger", newMessenger},
 		{"monotonic", newMonotonic},
 		{"register", newRegister},
 		{"set", newSet},
+		newList("snapshot", false, history.Snapshot),
 		{"streams", newStreams},
+		newList("write-skew", true, history.Batched, history.ByGets, history.ByScans),
 	}
 }
 

@@ -128,6 +128,8 @@ func claims() map[string]map[string][]string {
 			"stale": {"registers", times}, "unchecked": {"registers", times}},
 		"set": {"lost": {"sets", times}, "denied": {"sets"}, "stale": {"sets", times},
 			"torn": {"causal-reverse", times}},
+		"snapshot":   {"lost": {"cycle-snapshot-isolation"}, "unchecked": {"cycle-snapshot-isolation", times}},
+		"write-skew": {"unchecked": {list, times}},
 		"streams": {"lost": {"streams"}, "denied": {"streams"}, "twice": {"streams"}, "stale": {"streams"},
 			"swapped": {"streams"}, "forgetful": {"streams"}, "garbled": {"streams"}},
 	}

@@ -1,0 +1,57 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// txnAttempts is how often an interactive transaction runs before it gives up.
+const txnAttempts = 3
+
+// execInteractive carries out the reads and appends of op one by one. Unlike play, it leaves it to the client to show a
+// transaction its own writes. op gets the results of the last attempt.
+func execInteractive(ctx context.Context, c *client.Client, op *history.Op) error {
+	attempts, o := 0, client.TxnOptions{Snapshot: op.Way == history.Snapshot}
+	done, err := c.TxnWith(ctx, o, func(tx *client.Tx) error {
+		if attempts++; attempts > txnAttempts {
+			return errors.New("other clients changed the keys during each attempt")
+		}
+		versions := map[string]uint64{}
+		for i := range op.Txn {
+			m := &op.Txn[i]
+			item, err := readIn(ctx, tx, op.Way, m.Key)
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+			versions[m.Key] = max(versions[m.Key], item.Version) // an own write has no version
+			m.Version = versions[m.Key]
+			if now := open(op, item.Value); m.Part == history.PartRead {
+				m.Result, m.List = now, strings.Fields(now)
+			} else {
+				now = strings.TrimPrefix(now+listSeparator+m.Value, listSeparator)
+				tx.Put([]byte(m.Key), mark(op, now))
+			}
+		}
+		return nil
+	})
+	if op.Writes() {
+		op.Version = done.Version
+	} else {
+		op.At = done.Version
+	}
+	return err
+}
+
+func readIn(ctx context.Context, tx *client.Tx, way history.Way, key string) (client.Item, error) {
+	if way != history.ByScans {
+		return tx.Get(ctx, []byte(key))
+	}
+	for item, err := range tx.Scan(ctx, []byte(key), []byte(key+"\x00")) {
+		return item, err
+	}
+	return client.Item{}, client.ErrNotFound
+}
