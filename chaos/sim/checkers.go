@@ -5,6 +5,8 @@ package sim
 const (
 	OneLeader       = "one-leader"          // a term has at most one leader
 	Leases          = "leases"              // no store leads keys on which another one has a lease
+	Reads           = "reads"               // a leader that may answer a read has all earlier writes
+	StepDown        = "step-down"           // a leader that hears from no other store steps down
 	LogMatching     = "log-matching"        // replicas have the same committed entries
 	Completeness    = "leader-completeness" // a new leader has everything that was committed before
 	CommitForward   = "commit-forward"      // the commit index never goes back while a process lives

@@ -61,7 +61,8 @@
 // must succeed, and no proposal or read may be answered twice. The type truth checks that a timestamp is above all that
 // were received before it was requested, and near the true time; that no range with three voters is left with fewer;
 // and that no raft message contains an unencrypted value. One client follows a script and checks its own answers
-// (scripts.go).
+// (scripts.go). oracle_lease.go also checks that a leader has applied all earlier writes when it may answer a read, and
+// that it steps down when it hears from no other store.
 //
 // At the end every operation has been answered, all replicas have caught up with their leaders, stores hold data of
 // their ranges only, and sizes add up. The driver's map has each key once, no version is above the last timestamp

@@ -29,6 +29,8 @@ type Options struct {
 	DelayedProposals float64 // chance that a proposal is delayed by up to 3 s
 	// WrongClocks is the chance, before each operation, that the client's clock jumps. 0: clients' clocks are right.
 	WrongClocks float64
+	// ProbeReads makes each leader confirm a read whenever it has committed entries (oracle.probe).
+	ProbeReads bool
 
 	// RangesMax is the number of ranges, besides the system range, at which the nemesis stops splitting.
 	RangesMax int
@@ -89,6 +91,7 @@ func DrawOptions(seed uint64) Options {
 			o.Faults = append(o.Faults, f.name)
 		}
 	}
+	o.ProbeReads = chance(r, 0.1)
 	return o
 }
 

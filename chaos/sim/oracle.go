@@ -30,6 +30,9 @@ type oracle struct {
 	hashes  map[[2]uint64]seen          // the first hash, by range and applied index
 	removed map[replicaOfProcess]bool
 	log     *logOracle
+
+	answered map[proto.RangeID]uint64 // the greatest index that a leader has applied
+	probes   []uint64                 // for each call of probe, the commit index at that time
 }
 
 // seen is a hash, with the store on which it was first computed and the time.
@@ -52,7 +55,8 @@ type replicaOfProcess struct {
 
 func newOracle(c *cluster) *oracle {
 	return &oracle{c: c, leaders: map[[2]uint64]proto.StoreID{}, applied: map[[2]uint64]uint64{},
-		hashes: map[[2]uint64]seen{}, removed: map[replicaOfProcess]bool{}, log: newLogOracle(c)}
+		hashes: map[[2]uint64]seen{}, removed: map[replicaOfProcess]bool{}, log: newLogOracle(c),
+		answered: map[proto.RangeID]uint64{}}
 }
 
 // status checks a status that a replica on store s has published.

@@ -38,6 +38,7 @@ type store struct {
 	failing     bool     // its engine has failed, and its process is about to exit
 	waits       []func() // events that came while the process was paused
 	clock       clock
+	silentTicks int // ticks since the last raft message arrived
 
 	// Writes to the log, and applies, do not complete before these times.
 	logStall, applyStall int64
@@ -216,6 +217,7 @@ func (s *store) resume() {
 
 // tick advances the cores by one tick. A paused process gets one tick when it resumes, not all that it missed.
 func (s *store) tick() {
+	s.c.oracle.checkStepDown(s)
 	s.front.calls.AdvanceSupport()
 	s.broadcast((*replica.Core).Tick)
 	s.after(s.clock.interval(s.c.o.TickNS), "tick", s.tick)
@@ -256,6 +258,9 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 	}
 	s.observe(e)
 	s.front.calls.Answer(e)
+	for i := range e.Statuses {
+		s.c.oracle.checkLeased(s, &e.Statuses[i])
+	}
 	for i := range e.Log {
 		s.logs.jobs = append(s.logs.jobs, replica.Job{LogStep: e.Log[i], Post: c.post})
 	}
@@ -303,6 +308,10 @@ func (s *store) observe(e *replica.Effects) {
 			delete(s.status, st.Range)
 			continue
 		}
+		was := s.status[st.Range]
+		if s.c.o.ProbeReads && st.Leads && was != nil && st.Commit > was.Commit {
+			s.after(0, "probe", func() { s.c.oracle.probe(s, st.Range) })
+		}
 		s.status[st.Range] = st
 		if st.Descriptor != nil {
 			s.c.operator.observe(st.Descriptor)
@@ -314,6 +323,7 @@ func (s *store) observe(e *replica.Effects) {
 	}
 	for i := range e.Reads {
 		s.front.checkAnswer(e.Reads[i].Read)
+		s.c.oracle.checkRead(s, &e.Reads[i])
 	}
 }
 
@@ -339,6 +349,7 @@ func (s *store) receive(data []byte) {
 		if !s.front.joined {
 			return
 		}
+		s.silentTicks = 0
 		m := &internalpb.RaftMessage{}
 		if err := gproto.Unmarshal(data, m); err != nil {
 			s.c.k.fail("store %d: decode: %w", s.id, err)
