@@ -31,6 +31,7 @@ func Quirks() []QuirkRow {
 		{"short-time-to-live", "a transaction has milliseconds to commit or send a heartbeat", 0.25},
 		{"small-batches", "a transaction counts as large, and writes its intents one by one", 0.25},
 		{"settle-in-steps", "a range settles only some of the keys of a request", 0.25},
+		{"command-again", "a coordinator's command arrives twice, and once more later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 	}
 }

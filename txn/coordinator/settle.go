@@ -32,7 +32,22 @@ func (s *settler) send(
 	if err != nil {
 		return nil, err
 	}
+	if fault.Buggify("command-again") {
+		s.duplicate(ctx, *cmd)
+	}
 	return s.c.cfg.Ranges.Send(ctx, cmd)
+}
+
+// duplicate sends one copy of a command now and another after a random delay, and ignores the answers (C5).
+func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
+	cfg, late := &s.c.cfg, cmd
+	cfg.Wait.Go(func() {
+		ctx, cancel := s.c.outlive(ctx)
+		defer cancel()
+		_ = cfg.Wait.Sleep(ctx, cfg.Jitter(cfg.Deadline>>cfg.Jitter(12))) // most delays are short
+		_, _ = cfg.Ranges.Send(ctx, &late)
+	})
+	_, _ = cfg.Ranges.Send(ctx, &cmd)
 }
 
 // settle sends r.Step (check, commit, abort or forget) to all ranges that hold r.Keys, and merges their responses.
