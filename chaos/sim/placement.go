@@ -98,7 +98,7 @@ func (h *operator) split(l leaderStatus) bool {
 // accountRangesMax is the number of ranges above which splitAccounts leaves the streams alone.
 const accountRangesMax = 6
 
-// splitAccounts splits a range at one of workload.Borders or, once all of them are borders of ranges, among the streams.
+// splitAccounts splits a range at one of workload.Borders or, once those are done, among the streams.
 func (h *operator) splitAccounts() {
 	leaders := slices.DeleteFunc(h.c.leaders(),
 		func(l leaderStatus) bool { return !l.store.front.joined })

@@ -19,7 +19,7 @@ type list struct {
 	base
 	rotating
 	run string // Options.Prefix
-	// skew makes each transaction read all lists and append to one, so that most conflicts are on keys that were only read.
+	// skew makes each transaction read all lists and append to one, so most conflicts are on keys that were only read.
 	skew bool
 	ways []history.Way // each transaction draws one of them
 }
