@@ -81,14 +81,18 @@ func (b *bank) move(id proto.RangeID) {
 }
 
 func newBank(t *testing.T) *bank {
-	b := &bank{leaders: map[proto.RangeID]int{}}
-	b.world = &world{t: t, engine: txntest.NewEngine(func(proto.RangeID, *internalpb.Command) txntest.Fault {
+	return newBankWith(t, func(proto.RangeID, *internalpb.Command) txntest.Fault {
 		time.Sleep(rand.N(20 * time.Millisecond))
 		if rand.N(10) > 0 {
 			return txntest.None
 		}
 		return txntest.Fault(1 + rand.N(3))
-	})}
+	})
+}
+
+// newBankWith returns a bank that calls fault for each proposal.
+func newBankWith(t *testing.T, fault func(proto.RangeID, *internalpb.Command) txntest.Fault) *bank {
+	b := &bank{leaders: map[proto.RangeID]int{}, world: &world{t: t, engine: txntest.NewEngine(fault)}}
 	b.split("b")
 	b.split("d")
 	cfg := txn.DefaultConfig()

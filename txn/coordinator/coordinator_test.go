@@ -319,10 +319,13 @@ func TestCoordinatorDies(t *testing.T) {
 func (w *world) die(d *dying, r *vipkvpb.CommitRequest, outcomes map[string]int) bool {
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
 	defer cancel()
-	c := w.coordinator(d)
+	c, began := w.coordinator(d), time.Now()
 	resp, err := c.Commit(ctx, tenant, r)
 	c.Drain()
 	got := w.readAll()
+	if took := time.Since(began); took > 4*time.Second {
+		w.t.Errorf("a reader waited for %s, more than the time limit and a second", took)
+	}
 	if got != "111" && got != "222" || err == nil && got != "222" {
 		w.t.Fatalf("%q after %v, %v", got, resp, err)
 	}
