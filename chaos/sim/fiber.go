@@ -21,8 +21,8 @@ type process struct {
 	later func(d int64, kind string, run func()) // schedules an event of the process; see I2
 	dead  bool
 
-	fibers map[*fiber]struct{}
-	order  []*fiber // all fibers in the order of their start, for kill; tidy drops ended ones
+	fibers []*fiber // in the order of their creation
+	idle   []*fiber // those without work; reusing them saves growing new stacks
 	waits  []*waiting
 }
 
@@ -31,6 +31,7 @@ var _ wait.Scheduler = (*process)(nil)
 // fiber is one thread of sequential code.
 type fiber struct {
 	p      *process
+	work   func()
 	resume func() (struct{}, bool)
 	stop   func()
 	yield  func(struct{}) bool
@@ -48,7 +49,7 @@ type waiting struct {
 type killed struct{}
 
 func newProcess(k *kernel, r *rand.Rand, later func(int64, string, func())) *process {
-	return &process{k: k, r: r, later: later, fibers: map[*fiber]struct{}{}}
+	return &process{k: k, r: r, later: later}
 }
 
 // soon draws the delay until a runnable fiber gets the processor.
@@ -57,48 +58,37 @@ func (p *process) soon() int64 { return between(p.r, 0, 50*us) }
 // Go implements wait.Scheduler.
 func (p *process) Go(f func()) {
 	p.later(p.soon(), "go", func() {
-		b := &fiber{p: p}
-		b.resume, b.stop = iter.Pull(func(yield func(struct{}) bool) {
-			b.yield = yield
-			defer func() {
-				if v := recover(); v != nil {
-					if _, ok := v.(killed); !ok {
-						panic(v)
-					}
-				}
-			}()
-			f()
-		})
-		p.fibers[b] = struct{}{}
-		p.order = append(p.order, b)
+		if len(p.idle) == 0 {
+			b := &fiber{p: p}
+			b.resume, b.stop = iter.Pull(b.loop)
+			p.fibers, p.idle = append(p.fibers, b), append(p.idle, b)
+		}
+		b := p.idle[len(p.idle)-1]
+		b.work, p.idle = f, p.idle[:len(p.idle)-1]
 		p.run(b)
 	})
 }
 
-// run resumes a fiber until it waits or ends.
+// loop runs one function of process.Go after the other, until the process is killed.
+func (f *fiber) loop(yield func(struct{}) bool) {
+	defer func() {
+		if v := recover(); v != nil && v != (killed{}) {
+			panic(v)
+		}
+	}()
+	for f.yield = yield; ; f.p.park() {
+		f.work()
+		f.work, f.p.idle = nil, append(f.p.idle, f)
+	}
+}
+
+// run resumes a fiber until it waits or has done its work.
 func (p *process) run(f *fiber) {
 	before := p.k.current
 	p.k.current = f
-	_, more := f.resume()
+	f.resume()
 	p.k.current = before
-	if !more {
-		delete(p.fibers, f)
-		if len(p.order) > 2*len(p.fibers)+32 {
-			p.tidy()
-		}
-	}
 	p.poll()
-}
-
-func (p *process) tidy() {
-	live := p.order[:0]
-	for _, f := range p.order {
-		if _, ok := p.fibers[f]; ok {
-			live = append(live, f)
-		}
-	}
-	clear(p.order[len(live):])
-	p.order = live
 }
 
 // park suspends the current fiber until run resumes it.
@@ -144,15 +134,12 @@ func (p *process) kill() {
 	p.dead = true
 	p.waits = nil
 	before := p.k.current
-	for _, f := range p.order {
-		if _, ok := p.fibers[f]; ok {
-			p.k.current = f
-			f.stop()
-		}
+	for _, f := range p.fibers {
+		p.k.current = f
+		f.stop()
 	}
 	p.k.current = before
-	clear(p.fibers)
-	p.order = nil
+	p.fibers, p.idle = nil, nil
 }
 
 // Await implements wait.Scheduler.

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"container/heap"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -24,20 +23,36 @@ type event struct {
 	run  func()
 }
 
-type eventHeap []*event
+func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
 
-func (h eventHeap) Len() int { return len(h) }
-func (h eventHeap) Less(i, j int) bool {
-	return h[i].at < h[j].at || (h[i].at == h[j].at && h[i].seq < h[j].seq)
+// eventHeap is a binary heap with the next event first. container/heap would allocate each event.
+type eventHeap []event
+
+func (h *eventHeap) push(e event) {
+	*h = append(*h, e)
+	h.place(len(*h)-1, e)
 }
-func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *eventHeap) Push(x any)   { *h = append(*h, x.(*event)) }
-func (h *eventHeap) Pop() any {
-	old := *h
-	e := old[len(old)-1]
-	old[len(old)-1] = nil
-	*h = old[:len(old)-1]
-	return e
+
+// place puts e into the free place i, or as far above it as the order requires.
+func (h eventHeap) place(i int, e event) {
+	for ; i > 0 && e.before(&h[(i-1)/2]); i = (i - 1) / 2 {
+		h[i] = h[(i-1)/2]
+	}
+	h[i] = e
+}
+
+func (h *eventHeap) pop() event {
+	all, last, free := *h, len(*h)-1, 0
+	first := all[0]
+	for child := 1; child < last; child = 2*free + 1 {
+		if child+1 < last && all[child+1].before(&all[child]) {
+			child++
+		}
+		all[free], free = all[child], child
+	}
+	all.place(free, all[last])
+	all[last], *h = event{}, all[:last]
+	return first
 }
 
 // kernel executes events in virtual time: one goroutine, one heap.
@@ -77,13 +92,13 @@ func (k *kernel) rng(concern string, n int) *rand.Rand {
 // itself.
 func (k *kernel) after(d int64, node int, kind string, run func()) {
 	k.seq++
-	heap.Push(&k.events, &event{at: k.now + max(d, 0), seq: k.seq, node: node, kind: kind, run: run})
+	k.events.push(event{at: k.now + max(d, 0), seq: k.seq, node: node, kind: kind, run: run})
 }
 
 // runUntil executes events until the moment at, or until done returns true.
 func (k *kernel) runUntil(at int64, done func() bool) {
 	for k.failure == nil && len(k.events) > 0 && k.events[0].at <= at {
-		e := heap.Pop(&k.events).(*event)
+		e := k.events.pop()
 		k.now = e.at
 		k.count++
 		k.mix(uint64(e.at))

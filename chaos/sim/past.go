@@ -68,6 +68,13 @@ func sets(b *storage.Batch, key string, ts proto.Timestamp) bool {
 
 // collecting returns the new states of the ranges from which b removes versions of plain keys.
 func collecting(b *storage.Batch) (states []*internalpb.RangeState, err error) {
+	removes := false
+	for op := range b.Ops {
+		removes = removes || op.Kind != storage.OpSet
+	}
+	if !removes {
+		return nil, nil
+	}
 	byRange := map[proto.RangeID]*internalpb.RangeState{}
 	var removed [][]byte
 	for op := range b.Ops {

@@ -55,8 +55,8 @@ func TestFibersWaitInVirtualTime(t *testing.T) {
 	if want := []string{"too late", "told", "all"}; !slices.Equal(said, want) {
 		t.Errorf("%v, want %v", said, want)
 	}
-	if len(p.fibers) != 0 {
-		t.Errorf("%d fibers are left", len(p.fibers))
+	if n := len(p.fibers) - len(p.idle); n != 0 {
+		t.Errorf("%d fibers are left", n)
 	}
 }
 

@@ -50,7 +50,7 @@ func (i *memIter) SeekLT(key []byte) bool {
 func (i *memIter) forward(key []byte, after bool) bool {
 	i.reset(false)
 	i.tree.AscendGreaterOrEqual(item{key: key}, func(it item) bool {
-		if after && keys.Compare(it.key, key) == 0 {
+		if after && len(i.items) == 0 && keys.Compare(it.key, key) == 0 {
 			return true
 		}
 		if i.upper != nil && keys.Compare(it.key, i.upper) >= 0 {
