@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs CAMPAIGNS campaigns of at most SEEDS seeds against each mutant, in one process a core, and puts the result into
 # docs/mutants.md and docs/mutants.json. It fails when a mutant got through. MUTANTS names some, parted by commas: what is
-# written of the others stays.
+# written of the others stays. If it is interrupted, it writes down the finished mutants, and the next run of the same
+# code continues with the missing campaigns.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 campaigns=${1:?usage: tools/mutants.sh CAMPAIGNS [SEEDS] [MUTANTS]}
@@ -11,17 +12,16 @@ cores=$(nproc)
 mkdir -p bin
 overlay=$(go run ./chaos/mutants/overlay)
 go test -tags chaos -overlay "$overlay" -c -o bin/mutants.test ./chaos/sim
-scores=$(mktemp -d)
+scores=$PWD/bin/campaigns/$(cksum <bin/mutants.test | cut -d' ' -f1)-$seeds
+mkdir -p "$scores"
+test=(../../bin/mutants.test -test.v -campaigns="$campaigns" -mutant-seeds="$seeds" -only="$only" -scores="$scores")
+version=$(git rev-parse --short HEAD)
 pids=()
-trap 'kill "${pids[@]}" 2>/dev/null || true; rm -rf "$scores"' EXIT
+trap 'kill "${pids[@]}" 2>/dev/null || true' INT TERM HUP EXIT
 cd chaos/sim
 for ((i = 0; i < cores; i++)); do
-	GOMAXPROCS=1 ../../bin/mutants.test -test.v -test.run '^TestCampaigns$' -test.timeout 10h -campaigns="$campaigns" \
-		-mutant-seeds="$seeds" -only="$only" -part="$i" -parts="$cores" -scores="$scores" >"$scores/$i.log" 2>&1 &
+	GOMAXPROCS=1 "${test[@]}" -test.run '^TestCampaigns$' -test.timeout 10h -part="$i" -parts="$cores" &
 	pids+=($!)
 done
-for pid in "${pids[@]}"; do
-	wait "$pid" || { cat "$scores"/*.log; exit 1; }
-done
-../../bin/mutants.test -test.v -test.run '^TestScore$' -only="$only" \
-	-scores="$scores" -page=../../docs/mutants.md -score=../../docs/mutants.json
+wait || true # TestScore reports the campaigns that are missing
+"${test[@]}" -test.run '^TestScore$' -version="$version" -page=../../docs/mutants.md -score=../../docs/mutants.json

@@ -8,6 +8,7 @@ func ofKV() []Mutant {
 			Does:    "hands out timestamps without confirming the leadership with a quorum",
 			Breaks:  "kv/member I2: a timestamp is confirmed by a quorum",
 			Killers: []string{timestamps, history, invariant},
+			Focus:   "fork strand",
 			Edits: []Edit{
 				{"placement/tso.Oracle.Timestamps", "if err := o.cfg.Confirm(", `
 	if MUTANT {
@@ -21,6 +22,7 @@ func ofKV() []Mutant {
 			Does:    "stores values unencrypted",
 			Breaks:  "encryption: no value is stored in clear",
 			Killers: []string{clearText},
+			Focus:   "streams",
 			Edits: []Edit{
 				{"txn/mvcc.eval.seal",
 					"b, err := ", "if MUTANT { return append(b, plain...), nil }; b, err := "},
@@ -33,6 +35,7 @@ func ofKV() []Mutant {
 			Does:    "reports a write with an unknown outcome as failed",
 			Breaks:  "kv/client I2: a write that failed had no effect",
 			Killers: []string{history},
+			Focus:   "set client-cut crash-all",
 			Edits: []Edit{
 				{"kv/client.Client.finish", "if !p.unknown", "if MUTANT || !p.unknown"},
 			},

@@ -8,6 +8,7 @@ func ofLeases() []Mutant {
 			Does:    "uses a lease after its end, as a process may that was paused",
 			Breaks:  "I15: while a leader has a lease, no other replica leads its keys",
 			Killers: []string{leases, timestamps, history, finalRead},
+			Focus:   "monotonic pause strand",
 			Edits: []Edit{
 				{"raftstore/support.View.Holds", "now < v.until[store]",
 					"(now < v.until[store] || MUTANT)"},
@@ -18,6 +19,7 @@ func ofLeases() []Mutant {
 			Does:    "keeps the lease of a leader that gets no answers from a quorum",
 			Breaks:  "I15: a lease rests on the promises of a quorum",
 			Killers: []string{leases, timestamps, history, finalRead},
+			Focus:   "monotonic strand",
 			Edits: []Edit{
 				{"raftstore/replica.Status.Leased", "return p.ReplicaId",
 					"return MUTANT || p.ReplicaId"},
@@ -28,6 +30,7 @@ func ofLeases() []Mutant {
 			Does:    "keeps the lease of a leader that transfers its leadership",
 			Breaks:  "I15: a transfer ends the lease for the whole term",
 			Killers: []string{leases, timestamps, history, finalRead},
+			Focus:   "monotonic transfer ping-pong",
 			Edits: []Edit{
 				{"raftstore/replica.replica.mayLease", "r.transferred != term",
 					"(r.transferred != term || MUTANT)"},
@@ -48,7 +51,8 @@ func ofLeases() []Mutant {
 			Name:    "lease-before-apply",
 			Does:    "gives a lease to a leader that has applied no entry of its term",
 			Breaks:  "I15: a read sees the writes of earlier leaders",
-			Killers: []string{ownTest},
+			Killers: []string{reads, history},
+			Focus:   "set apply-stall transfer ping-pong",
 			Edits: []Edit{
 				{"raftstore/replica.replica.mayLease", "r.acked.AppliedTerm == term",
 					"(r.acked.AppliedTerm == term || MUTANT)"},
@@ -178,7 +182,8 @@ func ofLeases() []Mutant {
 			Name:    "lead-without-quorum",
 			Does:    "lets a leader go on leading that gets no answers from a quorum",
 			Breaks:  "raft: a leader steps down when it has lost its quorum",
-			Killers: []string{ownTest},
+			Killers: []string{stepDown},
+			Focus:   "monotonic isolate strand",
 			Edits: []Edit{
 				{"raftstore/replica.replica.raftConfig", "CheckQuorum:               true",
 					"CheckQuorum: !MUTANT"},
@@ -188,7 +193,8 @@ func ofLeases() []Mutant {
 			Name:    "read-joins-round",
 			Does:    "answers reads by a quorum round that had begun before them",
 			Breaks:  "replica.Core.Read: a read never uses a round that began before the read",
-			Killers: []string{ownTest},
+			Killers: []string{reads},
+			Focus:   "set apply-stall probe-reads",
 			Edits: []Edit{
 				{"raftstore/replica.replica.issueReads", "ctx := r.c.readContext()", `
 	if MUTANT {

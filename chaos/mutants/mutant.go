@@ -11,7 +11,10 @@ type Mutant struct {
 	// count as found. If only a rare sequence of events shows the bug, Killers holds only ownTest, and the package with
 	// the bug has a test for it.
 	Killers []string
-	Edits   []Edit
+	// Focus names the workloads, script, faults, quirks and settings of chaos/sim that expose the bug, separated by
+	// spaces. Campaigns then make short runs with these alone (docs/mutants.md). Empty: they make ordinary runs.
+	Focus string
+	Edits []Edit
 }
 
 // Edit replaces a text in a function.
@@ -23,7 +26,8 @@ type Edit struct {
 
 // All lists all mutants.
 func All() []Mutant {
-	return slices.Concat(ofKV(), ofTxn(), ofPlacement(), ofRaftstore(), ofLeases(), ofEngine())
+	return slices.Concat(ofKV(), ofTxn(), ofTransactions(), ofPlacement(),
+		ofRaftstore(), ofLeases(), ofEngine())
 }
 
 // Simulated lists the mutants that chaos/sim must find.
@@ -52,10 +56,13 @@ const (
 	matching     = "log-matching"
 	panics       = "panic"
 	past         = "past"
+	reads        = "reads"
 	rest         = "rest"
 	rot          = "rot"
+	script       = "script"
 	sizes        = "sizes"
 	spans        = "spans"
+	stepDown     = "step-down"
 	time         = "time"
 	timestamps   = "timestamps"
 	tombstones   = "tombstones"

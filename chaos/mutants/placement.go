@@ -8,6 +8,7 @@ func ofPlacement() []Mutant {
 			Does:    "removes a healthy replica from a range that needs another one",
 			Breaks:  "placement/schedule I3: a voter leaves only when its replacement is there",
 			Killers: []string{voters, rest},
+			Focus:   "monotonic wipe",
 			Edits: []Edit{
 				{"placement/schedule.Planner.grow", "v := p.view", `
 	if MUTANT && len(m.voters) > 1 {
@@ -23,6 +24,7 @@ func ofPlacement() []Mutant {
 			Does:    "starts an oracle without the bound that an earlier one saved",
 			Breaks:  "placement/tso I2: an oracle starts above the saved bound",
 			Killers: []string{timestamps, history, rest, invariant, time},
+			Focus:   "monotonic transfer clock-jump crash-all",
 			Edits: []Edit{
 				{"placement/tso.Oracle.start",
 					"s, members, err := ", "if MUTANT { bound.Ms = 0 }; s, members, err := "},
@@ -33,6 +35,7 @@ func ofPlacement() []Mutant {
 			Does:    "lets timestamps go back when the clock does",
 			Breaks:  "placement/tso I1: timestamps never go back",
 			Killers: []string{timestamps, history, invariant},
+			Focus:   "fork clock-jump transfer",
 			Edits: []Edit{
 				{"placement/tso.Core.next",
 					"if nowMs > physical", "if (nowMs > physical || MUTANT)"},
@@ -43,6 +46,7 @@ func ofPlacement() []Mutant {
 			Does:    "takes the time from the clock that is furthest ahead",
 			Breaks:  "placement/tso I7: no minority of the clocks moves the time",
 			Killers: []string{time},
+			Focus:   "monotonic clock-wrong transfer",
 			Edits: []Edit{
 				{"placement/tso.readings.estimate", "middle := (n - 1) / 2", `
 	middle := (n - 1) / 2

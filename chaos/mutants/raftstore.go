@@ -9,6 +9,7 @@ func ofRaftstore() []Mutant {
 			Breaks: "I1: an acknowledged entry is on the disk",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, timestamps,
 				completeness, matching},
+			Focus: "set crash-all",
 			Edits: []Edit{
 				{"raftstore/replica.replica.writeLog", "r.unsynced {", "r.unsynced && !MUTANT {"},
 			},
@@ -18,6 +19,7 @@ func ofRaftstore() []Mutant {
 			Does:    "applies commands that were evaluated under another epoch",
 			Breaks:  "I5: a command takes effect only under the epoch of its evaluation",
 			Killers: []string{equality, history, leftovers, sizes, invariant},
+			Focus:   "fork set split unsplit",
 			Edits: []Edit{
 				{"raftstore/replica.replica.current",
 					"if cmd.EpochVersion", "if !MUTANT && cmd.EpochVersion"},
@@ -32,6 +34,7 @@ func ofRaftstore() []Mutant {
 			Does:    "applies commands that were evaluated in another term",
 			Breaks:  "I5: a command takes effect only in the term of its evaluation",
 			Killers: []string{evalTerm, sizes, history, invariant},
+			Focus:   "set ping-pong",
 			Edits: []Edit{
 				{"raftstore/replica.replica.current",
 					"if cmd.EvalTerm", "if !MUTANT && cmd.EvalTerm"},
@@ -52,6 +55,7 @@ func ofRaftstore() []Mutant {
 			Does:    "writes the applied index in another batch than the effects",
 			Breaks:  "I1: the applied index is in the batch of the effects",
 			Killers: []string{equality, sizes, history},
+			Focus:   "set crash",
 			Edits: []Edit{
 				{"raftstore/replica.replica.flushApply",
 					"if err := setProto(&r.c.eff.Apply.Batch,", `
@@ -69,6 +73,7 @@ func ofRaftstore() []Mutant {
 			Does:    "truncates the log past the applied index",
 			Breaks:  "I2: a truncation never passes the applied index",
 			Killers: []string{logPlace, boot, fatal, panics},
+			Focus:   "set lag",
 			Edits: []Edit{
 				{"raftstore/replica.replica.applyTruncate",
 					"if to <= ", "if MUTANT { to = r.log.last }; if to <= "},
@@ -80,6 +85,7 @@ func ofRaftstore() []Mutant {
 				"a later step",
 			Breaks:  "I3: a range snapshot is installed in one step",
 			Killers: []string{boot, equality, fatal, leftovers},
+			Focus:   "set lag crash",
 			Edits: []Edit{
 				{"raftstore/replica.replica.install", "r.c.eff.Log = append(r.c.eff.Log, step)", `
 	r.c.eff.Log = append(r.c.eff.Log, step)
@@ -98,6 +104,7 @@ func ofRaftstore() []Mutant {
 			Breaks: "a message leaves after the writes that it depends on are synced",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, completeness,
 				matching},
+			Focus: "set log-stall crash crash-all",
 			Edits: []Edit{
 				{"raftstore/replica.replica.splitResponses",
 					"if out := r.envelope(resp); out != nil {", `
@@ -111,6 +118,7 @@ func ofRaftstore() []Mutant {
 			Does:    "lets the right-hand side of a split begin after the split key",
 			Breaks:  "the two sides of a split cover the whole range",
 			Killers: []string{rest, leftovers, history, finalRead, invariant, sizes},
+			Focus:   "monotonic",
 			Edits: []Edit{
 				{"raftstore/replica.Core.ProposeSplit", "right.Start = s.Key", `
 		right.Start = s.Key
@@ -125,6 +133,7 @@ func ofRaftstore() []Mutant {
 			Breaks: "I8: a replica id is used once",
 			Killers: []string{rest, leftovers, boot, leader, fatal, panics, spans, invariant,
 				completeness, tombstones},
+			Focus: "monotonic move replay",
 			Edits: []Edit{
 				{"raftstore/replica.Core.create",
 					"< t.NextReplicaId", "< t.NextReplicaId && !MUTANT"},
@@ -136,6 +145,7 @@ func ofRaftstore() []Mutant {
 				"the state before the others",
 			Breaks:  "a change of membership starts from the result of the one before it",
 			Killers: []string{rest, voters, leader, invariant, panics, fatal},
+			Focus:   "monotonic move lag",
 			Edits: []Edit{
 				{"raftstore/replica.replica.raftConfig", "StepDownOnRemoval:",
 					"DisableConfChangeValidation: MUTANT, StepDownOnRemoval:"},
@@ -152,6 +162,7 @@ func ofRaftstore() []Mutant {
 			Does:    "keeps the reservation of a range snapshot that was interrupted",
 			Breaks:  "a range snapshot that was interrupted is offered again",
 			Killers: []string{rest},
+			Focus:   "set lag loss cut",
 			Edits: []Edit{
 				{"raftstore/replica.Core.SnapshotAborted", "if r := c.replicas[id];",
 					"if MUTANT { return }; if r := c.replicas[id];"},
@@ -162,6 +173,7 @@ func ofRaftstore() []Mutant {
 			Does:    "omits a write on one store",
 			Breaks:  "replicas are identical at the same applied index",
 			Killers: []string{equality},
+			Focus:   "set",
 			Edits: []Edit{
 				{"raftstore/replica.replica.applyWrite", "r.c.eff.Apply.Batch.Append(&batch)", `
 	if !MUTANT || r.c.cfg.Store != 2 || e.GetIndex()%50 != 0 {
@@ -176,6 +188,7 @@ func ofRaftstore() []Mutant {
 			Breaks: "I12: a replica counts by its own acknowledgements alone",
 			Killers: []string{completeness, matching, leader, equality, history, fatal, boot,
 				invariant},
+			Focus: "set low-disk",
 			Edits: []Edit{
 				{"raftstore/replica.replica.withholdMessage", `fault.Reached("entries-withheld")`, `
 		fault.Reached("entries-withheld")
@@ -197,6 +210,7 @@ func ofEngine() []Mutant {
 			Breaks: "engine: damaged bytes are reported as ErrCorrupt",
 			Killers: []string{equality, boot, sizes, rot, invariant, history, fatal, finalRead,
 				panics},
+			Focus: "monotonic rot",
 			Edits: []Edit{
 				{"raftstore/engine.frame.whole", "return binary.", "return MUTANT || binary."},
 			},
@@ -208,6 +222,7 @@ func ofEngine() []Mutant {
 			Breaks: "engine I5: after the first failed write the engine writes nothing more",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, timestamps,
 				completeness, matching, rest},
+			Focus: "set disk-error crash-all",
 			Edits: []Edit{
 				{"raftstore/engine.MemDisk.writeLocked",
 					"if err != nil {", "if err != nil && !MUTANT {"},

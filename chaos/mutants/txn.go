@@ -9,6 +9,7 @@ func ofTxn() []Mutant {
 				"leadership",
 			Breaks:  "txn I4: no answer comes from a state that may be old",
 			Killers: []string{history},
+			Focus:   "monotonic strand",
 			Edits: []Edit{
 				{"txn.command.confirm", "return ", "if MUTANT { return nil }; return "},
 			},
@@ -18,6 +19,7 @@ func ofTxn() []Mutant {
 			Does:    "leaves the newest version of a key in memory when the key changes",
 			Breaks:  "txn I9: a cached version is the newest",
 			Killers: []string{history, finalRead},
+			Focus:   "monotonic",
 			Edits: []Edit{
 				{"txn.newest.change", "s.dropLocked(string(key))", "if !MUTANT { s.dropLocked(string(key)) }"},
 			},
@@ -27,6 +29,7 @@ func ofTxn() []Mutant {
 			Does:    "evaluates writes to the same keys concurrently",
 			Breaks:  "txn I1: commands on the same keys do not overlap",
 			Killers: []string{sizes, history, invariant},
+			Focus:   "counter",
 			Edits: []Edit{
 				{"txn.lane.enter",
 					"if !w.alone", "if MUTANT { w.guard.spans = nil }; if !w.alone"},
@@ -37,6 +40,7 @@ func ofTxn() []Mutant {
 			Does:    "hides the writes of a log entry from the later ones of the same entry",
 			Breaks:  "txn I1: writes of one log entry take place one after the other",
 			Killers: []string{sizes, history, invariant},
+			Focus:   "counter streams",
 			Edits: []Edit{
 				{"txn.group.evaluateOn", "view = overlay", "if !MUTANT { view = overlay }"},
 			},
@@ -46,6 +50,7 @@ func ofTxn() []Mutant {
 			Does:    "reads at a timestamp without waiting for writers with earlier timestamps",
 			Breaks:  "txn I3: a read sees all writes below its timestamp",
 			Killers: []string{history},
+			Focus:   "fork",
 			Edits: []Edit{
 				{"txn.command.readAt", "err := l.Wait(ctx, c.Spans)",
 					"err := error(nil); if !MUTANT { err = l.Wait(ctx, c.Spans) }"},
@@ -56,6 +61,7 @@ func ofTxn() []Mutant {
 			Does:    "reads keys that the range no longer has",
 			Breaks:  "I5: a key is read in the range that has it",
 			Killers: []string{history, finalRead},
+			Focus:   "set split unsplit",
 			Edits: []Edit{
 				{"txn.command.checkEpoch",
 					"if c.at", "if !(MUTANT && c.Kind != mvcc.KindWrite) && c.at"},
@@ -71,6 +77,7 @@ func ofTxn() []Mutant {
 			Does:    "reads a key of the previous tenant",
 			Breaks:  "a tenant sees its own data only",
 			Killers: []string{history, finalRead},
+			Focus:   "canary",
 			Edits: []Edit{
 				{"txn.Executor.Execute", "resp, err := c.execute(ctx)", `
 	if _, get := c.Message.(*vipkvpb.GetRequest); MUTANT && get && c.Tenant > 1 {
@@ -84,6 +91,7 @@ func ofTxn() []Mutant {
 			Does:    "answers a write with the outcome of another one that has the same request id",
 			Breaks:  "txn: a retry joins the write in flight only if it is the same request",
 			Killers: []string{history},
+			Focus:   "register",
 			Edits: []Edit{
 				{"txn.lane.addCaller", "if gproto.Equal(", "if MUTANT || gproto.Equal("},
 			},
@@ -93,6 +101,7 @@ func ofTxn() []Mutant {
 			Does:    "does not remember the request ids of a busy key's new versions",
 			Breaks:  "txn/mvcc: a write of a busy key finds its earlier attempt",
 			Killers: []string{history, finalRead},
+			Focus:   "register loss client-cut",
 			Edits: []Edit{
 				{"txn/mvcc.recent.add", "r.versions = append(r.versions, v)",
 					"if MUTANT { v.id = reqid.ID{} }; r.versions = append(r.versions, v)"},
@@ -103,6 +112,7 @@ func ofTxn() []Mutant {
 			Does:    "uses the remembered request ids of a busy key even if the key has changed",
 			Breaks:  "txn/mvcc: the remembered ids belong to one version of their key",
 			Killers: []string{history, finalRead},
+			Focus:   "register ping-pong client-cut loss",
 			Edits: []Edit{
 				{"txn/mvcc.recent.knows", "r.versions[n-1].ts == newest",
 					"(MUTANT || r.versions[n-1].ts == newest)"},
@@ -114,6 +124,7 @@ func ofTxn() []Mutant {
 				"has changed",
 			Breaks:  "txn/mvcc: a window belongs to one version of its stream's head",
 			Killers: []string{history},
+			Focus:   "streams ping-pong loss",
 			Edits: []Edit{
 				{"txn/mvcc.appender.fill",
 					"w.version == a.h.version", "MUTANT || w.version == a.h.version"},
@@ -124,6 +135,7 @@ func ofTxn() []Mutant {
 			Does:    "carries out a request again each time it arrives",
 			Breaks:  "kv/gateway I2: a write takes effect once under its id",
 			Killers: []string{history, finalRead, invariant},
+			Focus:   "register loss client-cut",
 			Edits: []Edit{
 				{"txn/mvcc.eval.commit", "if c.id != nil", "if !MUTANT && c.id != nil"},
 				{"txn/mvcc.appender.seqOf", "return ",
@@ -135,6 +147,7 @@ func ofTxn() []Mutant {
 			Does:    "appends a record again each time its client sends it",
 			Breaks:  "txn/mvcc: a stream recognises a record that is sent again",
 			Killers: []string{history},
+			Focus:   "messenger loss",
 			Edits: []Edit{
 				{"txn/mvcc.appender.seqOf", "ok bool) {",
 					"ok bool) { if MUTANT && id.source == idClient { return 0, false }"},
@@ -146,6 +159,7 @@ func ofTxn() []Mutant {
 			Does:    "reads the newest version instead of the one at the read's timestamp",
 			Breaks:  "txn/mvcc: a read of several keys sees one moment",
 			Killers: []string{history},
+			Focus:   "bank",
 			Edits: []Edit{
 				{"txn/mvcc.eval.lookup", "f.ts <= newest",
 					"f.ts <= newest || MUTANT && f.kind != kindOutcome"},
@@ -156,6 +170,7 @@ func ofTxn() []Mutant {
 			Does:    "writes even if a condition does not hold",
 			Breaks:  "txn/mvcc: a conditional write happens under its condition",
 			Killers: []string{history, finalRead},
+			Focus:   "counter",
 			Edits: []Edit{
 				{"txn/mvcc.eval.condition",
 					"actual != c.Version", "actual != c.Version && !MUTANT"},
@@ -166,6 +181,7 @@ func ofTxn() []Mutant {
 			Does:    "makes only the first mutation of a commit but reports success for all",
 			Breaks:  "txn/mvcc: a commit is atomic",
 			Killers: []string{history},
+			Focus:   "bank unsplit",
 			Edits: []Edit{
 				{"txn/mvcc.eval.commit", "id := c.id",
 					"if MUTANT && i > 0 && e.Tenant != proto.SystemTenant { break }; id := c.id"},
@@ -176,6 +192,7 @@ func ofTxn() []Mutant {
 			Does:    "removes a tombstone before the versions below it",
 			Breaks:  "txn/mvcc I8: a deleted key never comes back",
 			Killers: []string{past, history},
+			Focus:   "sweep short-history",
 			Edits: []Edit{
 				{"txn/mvcc.sweep.remove", "if len(doomed) <",
 					"if MUTANT && p.dead { doomed = doomed[:1] }; if len(doomed) <"},
@@ -186,6 +203,7 @@ func ofTxn() []Mutant {
 			Does:    "removes the version that a read at the safe point returns",
 			Breaks:  "txn/mvcc I8: no read at or above the safe point changes",
 			Killers: []string{past, history},
+			Focus:   "bank short-history",
 			Edits: []Edit{
 				{"txn/mvcc.sweep.remove", "doomed := p.older",
 					"p.dead = p.dead || MUTANT && !p.newest; doomed := p.older"},
@@ -196,6 +214,7 @@ func ofTxn() []Mutant {
 			Does:    "answers reads at timestamps whose versions may be gone",
 			Breaks:  "txn/mvcc I8: a read below the safe point is refused",
 			Killers: []string{history},
+			Focus:   "bank short-history",
 			Edits: []Edit{
 				{"txn/mvcc.Env.checkPast", "if c.Kind", "if MUTANT || c.Kind"},
 			},
@@ -205,6 +224,7 @@ func ofTxn() []Mutant {
 			Does:    "reads and writes keys that a transaction has locked",
 			Breaks:  "txn/coordinator C1: commands wait for the intents that they meet",
 			Killers: []string{history, sizes, invariant},
+			Focus:   "bank",
 			Edits: []Edit{
 				{"txn/mvcc.eval.passIntent", "if in.start == e.own", "if MUTANT || in.start == e.own"},
 			},
@@ -214,6 +234,7 @@ func ofTxn() []Mutant {
 			Does:    "answers a transaction of two rounds after the first",
 			Breaks:  "txn/coordinator C2: the outcome is decided on the primary key",
 			Killers: []string{history, sizes, finalRead},
+			Focus:   "write-skew",
 			Edits: []Edit{
 				{"txn/coordinator.transaction.commit", "if err == nil && !t.oneRound",
 					"if err == nil && !t.oneRound && !MUTANT"},
@@ -224,6 +245,7 @@ func ofTxn() []Mutant {
 			Does:    "aborts a transaction without a look at its primary key",
 			Breaks:  "txn/coordinator C2: the outcome is decided on the primary key",
 			Killers: []string{history, finalRead},
+			Focus:   "bank coordinator-sleeps crash",
 			Edits: []Edit{
 				{"txn/coordinator.settler.decide", "p, err := ", `
 	if MUTANT {
@@ -237,6 +259,7 @@ func ofTxn() []Mutant {
 			Does:    "checks the keys that a transaction has only read at its start",
 			Breaks:  "txn/coordinator: transactions are serializable",
 			Killers: []string{history},
+			Focus:   "write-skew",
 			Edits: []Edit{
 				{"txn/coordinator.transaction.commit", "err = t.check(ctx, commit, true)", `
 		at := commit

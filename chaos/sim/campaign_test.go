@@ -5,6 +5,7 @@ package sim
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/chaos/mutants"
 )
@@ -21,6 +23,7 @@ var (
 	part      = flag.Int("part", 0, "which part of the campaigns, or mutants, this process runs, of -parts")
 	parts     = flag.Int("parts", 1, "among how many processes they are shared")
 	scores    = flag.String("scores", "", "a directory: TestCampaigns writes into it, TestScore puts together")
+	version   = flag.String("version", "", "the commit that TestScore records")
 	scorePage = flag.String("page", "", "the page between whose markers TestScore puts its table")
 	scoreFile = flag.String("score", "", "the file into which TestScore writes all campaigns")
 )
@@ -31,7 +34,7 @@ type campaign struct {
 	Seeds   int    `json:"seeds"` // seeds run
 	Killed  bool   `json:"killed"`
 	Checker string `json:"checker,omitempty"`
-	Named   bool   `json:"nominated"` // set by TestScore: the registry nominates this checker for the mutant
+	Named   bool   `json:"nominated"` // the registry nominates this checker for the mutant
 }
 
 // score is the result of all campaigns against one mutant.
@@ -39,6 +42,8 @@ type score struct {
 	Mutant    string     `json:"mutant"`
 	Breaks    string     `json:"breaks"`
 	Killers   []string   `json:"killers"`
+	Focus     string     `json:"focus,omitempty"`
+	Version   string     `json:"version,omitempty"` // the commit that was tested
 	Budget    int        `json:"seeds_max"`
 	Campaigns []campaign `json:"campaigns"`
 }
@@ -47,48 +52,35 @@ type score struct {
 // mutant.
 func firstSeed(n int) uint64 { return 1_000_000 * uint64(n+1) }
 
-// TestCampaigns runs this process's part of the campaigns. Each campaign runs against all mutants before the next
-// one begins, so an interrupted test has saved whole campaigns.
+// TestCampaigns runs this process's part of the campaigns. It saves each one in -scores, and skips those that are there.
 func TestCampaigns(t *testing.T) {
-	all := []score{}
-	chosen := chosenMutants()
-	for _, m := range chosen {
-		all = append(all, score{Mutant: m.Name, Breaks: m.Breaks, Killers: m.Killers, Budget: *mutantSeeds})
-	}
-	for n := *part; n < *campaigns; n += *parts {
-		for i, m := range chosen {
-			enable(t, m.Name)
-			c := hunt(t, firstSeed(n))
-			all[i].Campaigns = append(all[i].Campaigns, c)
-			t.Logf("campaign %d, %s: %+v", n, m.Name, c)
+	for _, m := range chosenMutants() {
+		for n := *part; n < *campaigns; n += *parts {
+			path := campaignFile(m, n)
+			if readJSON(t, path, &campaign{}) {
+				continue
+			}
+			begin := time.Now()
+			c, _ := hunt(t, m, firstSeed(n))
+			t.Logf("%s, campaign %d, %.2f s: %+v", m.Name, n, time.Since(begin).Seconds(), c)
+			writeJSON(t, path, c)
 		}
-		saveScores(t, all)
 	}
 }
 
-func saveScores(t *testing.T, all []score) {
-	if *scores == "" {
-		return
-	}
-	b, err := json.Marshal(all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(*scores, fmt.Sprintf("%d.json", *part)), b, 0o644); err != nil {
-		t.Fatal(err)
-	}
+func campaignFile(m mutants.Mutant, n int) string {
+	return filepath.Join(*scores, fmt.Sprintf("%s.%d.json", m.Name, n))
 }
 
-func hunt(t *testing.T, first uint64) campaign {
-	c := campaign{First: first}
-	for c.Seeds < *mutantSeeds && !c.Killed {
-		r := run(t, first+uint64(c.Seeds), nil)
-		c.Seeds++
-		if r.Err != nil {
-			c.Killed, c.Checker = true, r.Checker
-		}
+// hunt runs a campaign, and returns it with its last run.
+func hunt(t *testing.T, m mutants.Mutant, first uint64) (c campaign, r Result) {
+	enable(t, m.Name)
+	for c.First = first; c.Seeds < *mutantSeeds && !c.Killed; c.Seeds++ {
+		r = runOptions(t, focused(t, first+uint64(c.Seeds), m.Focus), nil)
+		c.Killed, c.Checker = r.Err != nil, r.Checker
 	}
-	return c
+	c.Named = slices.Contains(m.Killers, family(c.Checker))
+	return c, r
 }
 
 func (s *score) String() string {
@@ -107,76 +99,78 @@ func (s *score) String() string {
 	}
 	slices.Sort(names)
 	if len(seeds) == 0 {
-		return "no campaign"
+		return "no campaign | | |"
 	}
 	return fmt.Sprintf("%d of %d | %d | %d | %s", killed, len(seeds), seeds[len(seeds)/2], seeds[len(seeds)-1],
 		strings.Join(names, ", "))
 }
 
-// TestScore merges the scores of all processes, writes them down, and fails if a mutant survived a campaign. With
-// -only, it keeps the earlier scores of the other mutants.
+// TestScore writes down the score of each mutant whose campaigns are all in -scores, and keeps the earlier scores of the
+// others. It fails if a chosen mutant has survived a campaign, or is not finished.
 func TestScore(t *testing.T) {
 	if *scores == "" || *scorePage == "" || *scoreFile == "" {
 		return
 	}
+	var earlier, all []score
+	readJSON(t, *scoreFile, &earlier)
 	known := map[string]score{}
-	if *onlyMutants != "" {
-		for _, s := range readScores(t, *scoreFile) {
-			known[s.Mutant] = s
+	for _, s := range earlier {
+		known[s.Mutant] = s
+	}
+	for _, m := range chosenMutants() {
+		s := score{Killers: m.Killers, Focus: m.Focus, Version: *version, Budget: *mutantSeeds}
+		for n := range *campaigns {
+			if c := (campaign{}); readJSON(t, campaignFile(m, n), &c) {
+				s.Campaigns = append(s.Campaigns, c)
+			}
+		}
+		if len(s.Campaigns) < *campaigns {
+			t.Errorf("%s is not finished", m.Name)
+			continue
+		}
+		known[m.Name] = s
+		if slices.ContainsFunc(s.Campaigns, func(c campaign) bool { return !c.Named }) {
+			t.Errorf("%s got through: %s; nominated are %v", m.Name, &s, m.Killers)
 		}
 	}
-	paths, err := filepath.Glob(filepath.Join(*scores, "*.json"))
-	if err != nil || len(paths) == 0 {
-		t.Fatalf("no parts in %s: %v", *scores, err)
-	}
-	looked := map[string][]campaign{}
-	for _, path := range paths {
-		for _, s := range readScores(t, path) {
-			looked[s.Mutant] = append(looked[s.Mutant], s.Campaigns...)
-			s.Campaigns = looked[s.Mutant]
-			known[s.Mutant] = s
-		}
-	}
-	var all []score
-	var table strings.Builder
-	table.WriteString("| mutant | breaks | killed | median seeds | most | by |\n|---|---|---|---|---|---|\n")
+	table := "| mutant | breaks | focus | killed | median seeds | most | by | version |\n|---|---|---|---|---|---|---|---|\n"
 	for _, m := range mutants.Simulated() {
 		s := known[m.Name]
-		s.Mutant, s.Breaks, s.Killers = m.Name, m.Breaks, m.Killers
-		slices.SortFunc(s.Campaigns, func(a, b campaign) int { return int(a.First) - int(b.First) })
-		for i := range s.Campaigns {
-			s.Campaigns[i].Named = slices.Contains(m.Killers, family(s.Campaigns[i].Checker))
-		}
-		fmt.Fprintf(&table, "| `%s` | %s | %s |\n", s.Mutant, s.Breaks, &s)
-		escaped := func(c campaign) bool { return !c.Killed || !c.Named }
-		if len(s.Campaigns) == 0 || slices.ContainsFunc(s.Campaigns, escaped) {
-			t.Errorf("%s got through: %s; nominated are %v", s.Mutant, &s, s.Killers)
-		}
+		s.Mutant, s.Breaks = m.Name, m.Breaks
+		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", s.Mutant, s.Breaks, s.Focus, &s, s.Version)
 		all = append(all, s)
 	}
-	t.Logf("\n%s", table.String())
-	writeScores(t, all, table.String())
+	writeJSON(t, *scoreFile, all)
+	writeTable(t, table)
 }
 
-func readScores(t *testing.T, path string) (some []score) {
+// readJSON decodes a file into v. It returns false if the file does not exist.
+func readJSON(t *testing.T, path string, v any) bool {
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+	if os.IsNotExist(err) {
+		return false
 	}
-	if err := json.Unmarshal(b, &some); err != nil {
+	if err := errors.Join(err, json.Unmarshal(b, v)); err != nil {
 		t.Fatalf("%s: %v", path, err)
 	}
-	return some
+	return true
 }
 
-func writeScores(t *testing.T, all []score, table string) {
-	b, err := json.MarshalIndent(all, "", " ")
+// writeJSON replaces a file in one step, since the process may be interrupted.
+func writeJSON(t *testing.T, path string, v any) {
+	b, err := json.MarshalIndent(v, "", " ")
 	if err == nil {
-		err = os.WriteFile(*scoreFile, append(b, '\n'), 0o644)
+		err = os.WriteFile(path+".new", append(b, '\n'), 0o644)
+	}
+	if err == nil {
+		err = os.Rename(path+".new", path)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func writeTable(t *testing.T, table string) {
 	page, err := os.ReadFile(*scorePage)
 	if err != nil {
 		t.Fatal(err)
@@ -186,8 +180,7 @@ func writeScores(t *testing.T, all []score, table string) {
 	if !begins || !ends {
 		t.Fatalf("%s has no markers", *scorePage)
 	}
-	text := fmt.Sprintf("%swritten by make mutants-full -->\n\n%d campaigns each, of at most %d seeds.\n\n%s\n"+
-		"<!-- mutants: end -->%s", head, len(all[0].Campaigns), all[0].Budget, table, tail)
+	text := fmt.Sprintf("%swritten by make mutants-full -->\n\n%s\n<!-- mutants: end -->%s", head, table, tail)
 	if err := os.WriteFile(*scorePage, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -46,26 +46,23 @@ func chosenMutants() []mutants.Mutant {
 }
 
 // TestMutants proves that the simulator finds bugs: a nominated checker must find each seeded bug within
-// -mutant-seeds seeds.
+// -mutant-seeds seeds, in a run that passes without the bug.
 func TestMutants(t *testing.T) {
 	for i, m := range chosenMutants() {
 		if i%*parts != *part {
 			continue
 		}
 		t.Run(m.Name, func(t *testing.T) {
-			enable(t, m.Name)
 			begin := time.Now()
-			for n := range *mutantSeeds {
-				seed := *from + uint64(n)
-				if r := run(t, seed, nil); r.Err != nil {
-					t.Logf("killed by %s, seed %d, the %d., in %v: %v", r.Checker, seed, n+1, time.Since(begin), r.Err)
-					if !slices.Contains(m.Killers, family(r.Checker)) {
-						t.Errorf("nominated for it are %v", m.Killers)
-					}
-					return
-				}
+			c, r := hunt(t, m, *from)
+			t.Logf("%+v in %v: %v", c, time.Since(begin), r.Err)
+			if !c.Named {
+				t.Fatalf("none of the checkers %v has found it", m.Killers)
 			}
-			t.Errorf("%s (%s) survived %d seeds in %v", m.Name, m.Breaks, *mutantSeeds, time.Since(begin))
+			enable(t, "")
+			if clean := runOptions(t, r.Options, nil); clean.Err != nil {
+				t.Errorf("seed %d fails without the mutant too: %v", r.Options.Seed, clean.Err)
+			}
 		})
 	}
 }

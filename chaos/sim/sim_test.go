@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/cryptotest"
 	"time"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/history"
 	vocabulary "github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/proto/fault"
 )
 
@@ -25,6 +27,7 @@ var (
 	from    = flag.Uint64("from", 1, "the first seed of TestSeeds")
 	oneSeed = flag.Uint64("seed", 0, "run only this seed, and log its events")
 	onePlan = flag.String("plan", "", "run only the plan in this file, and log its events")
+	focus   = flag.String("focus", "", "narrow the runs as the focus of a mutant does")
 	shrink  = flag.Bool("shrink", false, "with -seed or -plan: look for a smaller plan that fails by the same checker")
 	stop    = flag.Bool("stop", false, "stop at the first seed that fails")
 	out     = flag.String("out", "", "a directory for plans and for the histories of runs that fail")
@@ -34,20 +37,53 @@ var (
 
 // run carries out the run of a seed.
 func run(t *testing.T, seed uint64, log func(string, ...any)) Result {
-	return runOptions(t, DrawOptions(seed), log)
+	return runOptions(t, focused(t, seed, *focus), log)
+}
+
+// focused returns the options of a seed, narrowed by the words of a mutants.Mutant.Focus.
+func focused(t *testing.T, seed uint64, focus string) Options {
+	o := DrawOptions(seed)
+	if focus == "" {
+		return o
+	}
+	u := &o.Upper
+	o.Duration, o.Faults, o.FaultGap, o.ProbeReads = 2*sec, nil, min(o.FaultGap, 600*ms), false
+	u.Workloads, u.Script, u.Clients, u.Apart = nil, "", 4, true
+	for word := range strings.FieldsSeq(focus) {
+		switch {
+		case slices.Contains(workload.Names(), word):
+			u.Workloads = append(u.Workloads, word)
+		case slices.Contains(scriptNames(), word):
+			u.Script = word
+		case classOf(word) != nil:
+			o.Faults, o.Duration = append(o.Faults, word), 15*sec
+		case slices.ContainsFunc(fault.Quirks(), func(q fault.QuirkRow) bool { return string(q.Name) == word }):
+			o.Quirks, o.Duration = append(o.Quirks, fault.Quirk(word)), 15*sec
+		case word == "short-history":
+			u.HistoryNS, o.Duration = 6*sec, 15*sec
+		case word == "probe-reads":
+			o.ProbeReads = true
+		case word == "unsplit":
+			u.Apart = false
+		default:
+			t.Fatalf("unknown word %q in a focus", word)
+		}
+	}
+	return o
 }
 
 // runOptions carries out a run. It seeds crypto/rand, from which raft draws its election timeouts.
 func runOptions(t *testing.T, o Options, log func(string, ...any)) Result {
 	cryptotest.SetGlobalRandom(t, o.Seed)
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a run makes much garbage and lives for a second
+	debug.SetGCPercent(1600) // a run makes much garbage and lives for a second
+	debug.SetMemoryLimit(1 << 30)
 	return Run(o, log)
 }
 
 func TestSeeds(t *testing.T) {
 	switch {
 	case *oneSeed != 0:
-		single(t, DrawOptions(*oneSeed))
+		single(t, focused(t, *oneSeed, *focus))
 	case *onePlan != "":
 		single(t, readPlan(t, *onePlan))
 	default:

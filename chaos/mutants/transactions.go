@@ -1,0 +1,173 @@
+package mutants
+
+// ofTransactions lists mutants of isolation, of the commit protocol, and of the commands in the simulator's scripts.
+func ofTransactions() []Mutant {
+	return []Mutant{
+		{
+			Name:    "read-under-intent",
+			Does:    "lets reads, but not writes, ignore intents",
+			Breaks:  "txn I3: a read sees all writes below its timestamp",
+			Killers: []string{history},
+			Focus:   "bank",
+			Edits: []Edit{
+				{"txn.command.evaluate", "res, err := mvcc.",
+					"if MUTANT && c.Kind != mvcc.KindWrite { env.Began = 1 }; res, err := mvcc."},
+			},
+		},
+		{
+			Name:    "prewrite-unchecked",
+			Does:    "prewrites keys that were changed since they were read",
+			Breaks:  "txn/coordinator: transactions are serializable",
+			Killers: []string{history},
+			Focus:   "bank",
+			Edits: []Edit{
+				{"txn/mvcc.eval.prewrite", "if err := e.checkConditions(",
+					"if MUTANT { c.conditions = nil }; if err := e.checkConditions("},
+			},
+		},
+		{
+			Name:    "others-before-primary",
+			Does:    "commits the other keys before the primary key",
+			Breaks:  "txn/coordinator C2: the outcome is decided on the primary key",
+			Killers: []string{history},
+			Focus:   "bank coordinator-sleeps",
+			Edits: []Edit{
+				{"txn/coordinator.transaction.commitPrimary", "if fault.Buggify(", `
+	if MUTANT {
+		_, _ = t.settleOthers(ctx, internalpb.SettleRequest_STEP_COMMIT, commit, t.others)
+	}
+	if fault.Buggify(`},
+			},
+		},
+		{
+			Name:    "abort-without-mark",
+			Does:    "leaves no mark of an abort, so that late prewrites succeed",
+			Breaks:  "txn/coordinator C5: a mark refuses a late prewrite",
+			Killers: []string{script},
+			Focus:   "sweep command-again prewrite-again",
+			Edits: []Edit{
+				{"txn/mvcc.eval.decide", "if o.committed != 0",
+					"if MUTANT && o.committed == 0 { return }; if o.committed != 0"},
+			},
+		},
+		{
+			Name:    "retry-unknown",
+			Does:    "runs a transaction again whose outcome is unknown",
+			Breaks:  "kv/client: a transaction takes effect at most once",
+			Killers: []string{history},
+			Focus:   "snapshot client-cut crash-all",
+			Edits: []Edit{
+				{"kv/client.Client.attemptTxn", "conflict && !isAmbiguous(err)",
+					"conflict && !isAmbiguous(err) || MUTANT && isAmbiguous(err)"},
+			},
+		},
+		{
+			Name:    "intent-below-reads",
+			Does:    "dates an intent at the start of its transaction, below later reads",
+			Breaks:  "txn/coordinator C1: an intent takes its timestamp under its latches",
+			Killers: []string{history},
+			Focus:   "bank",
+			Edits: []Edit{
+				{"txn/mvcc.eval.lock", "h, value := e.header(", `
+	if MUTANT {
+		in.written = max(e.own, last.ts+1)
+		defer func() { written = in.written }()
+	}
+	h, value := e.header(`},
+			},
+		},
+		{
+			Name:    "cached-timestamp",
+			Does:    "reads at the last timestamp that the node has got",
+			Breaks:  "txn: a read sees all writes that were answered before it",
+			Killers: []string{history},
+			Focus:   "fork transfer",
+			Edits: []Edit{
+				{"txn.command.readTimestamp", "at := c.ReadAt",
+					"at := c.ReadAt; if MUTANT && at == 0 { at = c.e.seen.Load() }"},
+			},
+		},
+		{
+			Name:    "check-after-commit",
+			Does:    "checks the reads after prewrites that already commit the transaction",
+			Breaks:  "txn/coordinator: transactions are serializable",
+			Killers: []string{history},
+			Focus:   "write-skew crash crash-all",
+			Edits: []Edit{
+				{"txn/coordinator.transaction.prewritePart", "r.Part.RequestId = ",
+					"r.OneRound = r.OneRound || MUTANT; r.Part.RequestId = "},
+			},
+		},
+		{
+			Name:    "ignore-reads-elsewhere",
+			Does:    "checks no reads in other ranges if one range has all writes",
+			Breaks:  "txn/coordinator: transactions are serializable",
+			Killers: []string{history},
+			Focus:   "write-skew",
+			Edits: []Edit{
+				{"txn/coordinator.transaction.check", "for i, u := range", `
+	if MUTANT {
+		if parts, _ := group(ctx, t.c.cfg.Ranges, t.locks, bytes.Clone); len(parts) == 1 {
+			return nil
+		}
+	}
+	for i, u := range`},
+			},
+		},
+		{
+			Name:    "ignore-phantoms",
+			Does:    "does not check the spans that a transaction has scanned",
+			Breaks:  "txn/coordinator: transactions are serializable",
+			Killers: []string{script},
+			Focus:   "ledger",
+			Edits: []Edit{
+				{"txn/mvcc.eval.checkUnchanged", "uint64(ts) > u.Since",
+					"uint64(ts) > u.Since && !MUTANT"},
+			},
+		},
+		{
+			Name:    "stale-own-write",
+			Does:    "shows a transaction the stored value of a key that it has written",
+			Breaks:  "kv/client: a transaction reads its own writes",
+			Killers: []string{history},
+			Focus:   "list-append",
+			Edits: []Edit{
+				{"kv/client.Tx.Get", "; ok {",
+					"; ok && !MUTANT {"},
+			},
+		},
+		{
+			Name:    "snapshot-unchecked",
+			Does:    "checks no conflicts under snapshot isolation",
+			Breaks:  "kv/client: snapshot isolation loses no update",
+			Killers: []string{history},
+			Focus:   "snapshot",
+			Edits: []Edit{
+				{"kv/client.Tx.watchOnlyWrites", "tx.read, tx.scanned = ",
+					"if MUTANT { clear(versions) }; tx.read, tx.scanned = "},
+			},
+		},
+		{
+			Name:    "delete-newer-keys",
+			Does:    "lets a DeleteRange delete keys that were written after its timestamp",
+			Breaks:  "txn/mvcc: a DeleteRange is idempotent",
+			Killers: []string{script},
+			Focus:   "sweep",
+			Edits: []Edit{
+				{"txn/mvcc.eval.deleteRange", "last.ts <= at",
+					"(last.ts <= at || MUTANT)"},
+			},
+		},
+		{
+			Name:    "forget-truncated",
+			Does:    "appends a record again that was truncated",
+			Breaks:  "txn/mvcc: a stream recognises a record that is sent again",
+			Killers: []string{script},
+			Focus:   "resend",
+			Edits: []Edit{
+				{"txn/mvcc.appender.find", "if !ok {",
+					"if !ok || MUTANT && seq < a.h.floor {"},
+			},
+		},
+	}
+}
