@@ -8,7 +8,7 @@ func ofRaftstore() []Mutant {
 			Does:   "acknowledges log writes before they are on the disk",
 			Breaks: "I1: an acknowledged entry is on the disk",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, timestamps,
-				completeness, matching},
+				completeness, matching, reads},
 			Focus: "set crash-all",
 			Edits: []Edit{
 				{"raftstore/replica.replica.writeLog", "r.unsynced {", "r.unsynced && !MUTANT {"},
@@ -103,7 +103,7 @@ func ofRaftstore() []Mutant {
 				"on is in flight",
 			Breaks: "a message leaves after the writes that it depends on are synced",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, completeness,
-				matching},
+				matching, reads},
 			Focus: "set log-stall crash crash-all",
 			Edits: []Edit{
 				{"raftstore/replica.replica.splitResponses",
@@ -187,7 +187,7 @@ func ofRaftstore() []Mutant {
 				"for lack of disk space",
 			Breaks: "I12: a replica counts by its own acknowledgements alone",
 			Killers: []string{completeness, matching, leader, equality, history, fatal, boot,
-				invariant},
+				invariant, reads},
 			Focus: "set low-disk",
 			Edits: []Edit{
 				{"raftstore/replica.replica.withholdMessage", `fault.Reached("entries-withheld")`, `
@@ -221,7 +221,7 @@ func ofEngine() []Mutant {
 				"although the disk has dropped the bytes",
 			Breaks: "engine I5: after the first failed write the engine writes nothing more",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, timestamps,
-				completeness, matching, rest},
+				completeness, matching, rest, reads},
 			Focus: "set disk-error crash-all",
 			Edits: []Edit{
 				{"raftstore/engine.MemDisk.writeLocked",

@@ -91,8 +91,8 @@ func ofTransactions() []Mutant {
 			Name:    "check-after-commit",
 			Does:    "checks the reads after prewrites that already commit the transaction",
 			Breaks:  "txn/coordinator: transactions are serializable",
-			Killers: []string{history},
-			Focus:   "write-skew crash crash-all",
+			Killers: []string{script},
+			Focus:   "ledger crash crash-all",
 			Edits: []Edit{
 				{"txn/coordinator.transaction.prewritePart", "r.Part.RequestId = ",
 					"r.OneRound = r.OneRound || MUTANT; r.Part.RequestId = "},

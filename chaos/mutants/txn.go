@@ -28,7 +28,7 @@ func ofTxn() []Mutant {
 			Name:    "skip-latches",
 			Does:    "evaluates writes to the same keys concurrently",
 			Breaks:  "txn I1: commands on the same keys do not overlap",
-			Killers: []string{sizes, history, invariant},
+			Killers: []string{sizes, history, invariant, finalRead},
 			Focus:   "counter",
 			Edits: []Edit{
 				{"txn.lane.enter",
@@ -39,7 +39,7 @@ func ofTxn() []Mutant {
 			Name:    "blind-chain",
 			Does:    "hides the writes of a log entry from the later ones of the same entry",
 			Breaks:  "txn I1: writes of one log entry take place one after the other",
-			Killers: []string{sizes, history, invariant},
+			Killers: []string{sizes, history, invariant, finalRead},
 			Focus:   "counter streams",
 			Edits: []Edit{
 				{"txn.group.evaluateOn", "view = overlay", "if !MUTANT { view = overlay }"},

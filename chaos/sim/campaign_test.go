@@ -4,6 +4,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -76,7 +77,7 @@ func campaignFile(m mutants.Mutant, n int) string {
 func hunt(t *testing.T, m mutants.Mutant, first uint64) (c campaign, r Result) {
 	enable(t, m.Name)
 	for c.First = first; c.Seeds < *mutantSeeds && !c.Killed; c.Seeds++ {
-		r = runOptions(t, focused(t, first+uint64(c.Seeds), m.Focus), nil)
+		r = runOptions(t, focused(t, first+uint64(c.Seeds), cmp.Or(*focus, m.Focus)), nil)
 		c.Killed, c.Checker = r.Err != nil, r.Checker
 	}
 	c.Named = slices.Contains(m.Killers, family(c.Checker))

@@ -86,7 +86,7 @@ func TestShrinkMutant(t *testing.T) {
 		}
 		res = run(t, seed, nil)
 	}
-	less, failed := Shrink(res, 60, func(o Options) Result { return runOptions(t, o, nil) }, t.Logf)
+	less, failed := Shrink(res, 20, func(o Options) Result { return runOptions(t, o, nil) }, t.Logf)
 	if failed.Err == nil || failed.Checker != res.Checker || len(less.Plan) >= len(res.Plan) {
 		t.Fatalf("%d faults of %d: %s: %v", len(less.Plan), len(res.Plan), failed.Checker, failed.Err)
 	}
