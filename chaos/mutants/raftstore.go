@@ -19,7 +19,7 @@ func ofRaftstore() []Mutant {
 			Does:    "applies commands that were evaluated under another epoch",
 			Breaks:  "I5: a command takes effect only under the epoch of its evaluation",
 			Killers: []string{equality, history, leftovers, sizes, invariant},
-			Focus:   "fork set split unsplit",
+			Focus: "set fork split split-behind ping-pong",
 			Edits: []Edit{
 				{"raftstore/replica.replica.current",
 					"if cmd.EpochVersion", "if !MUTANT && cmd.EpochVersion"},
@@ -133,7 +133,7 @@ func ofRaftstore() []Mutant {
 			Breaks: "I8: a replica id is used once",
 			Killers: []string{rest, leftovers, boot, leader, fatal, panics, spans, invariant,
 				completeness, tombstones},
-			Focus: "monotonic move replay",
+			Focus: "resend move replay",
 			Edits: []Edit{
 				{"raftstore/replica.Core.create",
 					"< t.NextReplicaId", "< t.NextReplicaId && !MUTANT"},
@@ -145,7 +145,7 @@ func ofRaftstore() []Mutant {
 				"the state before the others",
 			Breaks:  "a change of membership starts from the result of the one before it",
 			Killers: []string{rest, voters, leader, invariant, panics, fatal},
-			Focus:   "monotonic move lag",
+			Focus: "resend move",
 			Edits: []Edit{
 				{"raftstore/replica.replica.raftConfig", "StepDownOnRemoval:",
 					"DisableConfChangeValidation: MUTANT, StepDownOnRemoval:"},

@@ -35,7 +35,7 @@ type campaign struct {
 	Seeds   int    `json:"seeds"` // seeds run
 	Killed  bool   `json:"killed"`
 	Checker string `json:"checker,omitempty"`
-	Named   bool   `json:"nominated"` // the registry nominates this checker for the mutant
+	Named   bool   `json:"nominated"` // the registry nominates this checker for the mutant; see hunt
 }
 
 // score is the result of all campaigns against one mutant.
@@ -73,7 +73,7 @@ func campaignFile(m mutants.Mutant, n int) string {
 	return filepath.Join(*scores, fmt.Sprintf("%s.%d.json", m.Name, n))
 }
 
-// hunt runs a campaign, and returns it with its last run.
+// hunt runs a campaign, and returns it with its last run. That run counts only if it passes without the mutant.
 func hunt(t *testing.T, m mutants.Mutant, first uint64) (c campaign, r Result) {
 	enable(t, m.Name)
 	for c.First = first; c.Seeds < *mutantSeeds && !c.Killed; c.Seeds++ {
@@ -81,6 +81,11 @@ func hunt(t *testing.T, m mutants.Mutant, first uint64) (c campaign, r Result) {
 		c.Killed, c.Checker = r.Err != nil, r.Checker
 	}
 	c.Named = slices.Contains(m.Killers, family(c.Checker))
+	enable(t, "")
+	if clean := runOptions(t, r.Options, nil); clean.Err != nil {
+		t.Errorf("%s: seed %d fails without the mutant: %v", m.Name, r.Options.Seed, clean.Err)
+		c.Named = false
+	}
 	return c, r
 }
 

@@ -59,10 +59,6 @@ func TestMutants(t *testing.T) {
 			if !c.Named {
 				t.Fatalf("none of the checkers %v has found it", m.Killers)
 			}
-			enable(t, "")
-			if clean := runOptions(t, r.Options, nil); clean.Err != nil {
-				t.Errorf("seed %d fails without the mutant too: %v", r.Options.Seed, clean.Err)
-			}
 		})
 	}
 }

@@ -79,8 +79,8 @@ func (s *script) resend(ctx context.Context, n int64) error {
 }
 
 // sweep writes two keys and deletes them with DeleteRange, which must spare a key that was written after its timestamp.
-// Before the deletion, a transaction is refused because the keys exist. It must not take effect afterwards, when its
-// condition holds.
+// Before the deletion, a transaction is refused because a key exists. It must not take effect afterwards, even if its
+// condition then holds.
 func (s *script) sweep(ctx context.Context, n int64) error {
 	// The span contains a border, and no keys of workloads.
 	start, end := []byte("e~"), []byte("f!")
@@ -95,9 +95,9 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	if err != nil {
 		return err
 	}
-	t.Conditions = []client.Condition{{Key: keys[0]}}
+	t.Conditions = []client.Condition{{Key: keys[n%2*2]}} // a key that it writes, or only reads
 	_, err = s.Commit(ctx, t)
-	s.expect(err != nil, "%q exists, but a condition says otherwise", keys[0])
+	s.expect(err != nil, "%q exists, but a condition says otherwise", t.Conditions[0].Key)
 	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown {
 		return err
 	}

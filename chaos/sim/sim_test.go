@@ -63,6 +63,10 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.HistoryNS, o.Duration = 6*sec, 15*sec
 		case word == "probe-reads":
 			o.ProbeReads = true
+		case word == "fast":
+			o.LatencyHi, o.Loss, o.DelayedProposals, o.SlowDisks = ms, 0, 0, false
+		case word == "impatient":
+			u.AttemptNS, o.LatencyHi, o.SlowDisks = 30*ms, ms, false
 		case word == "unsplit":
 			u.Apart = false
 		default:
