@@ -24,7 +24,7 @@ func ofPlacement() []Mutant {
 			Does:    "starts an oracle without the bound that an earlier one saved",
 			Breaks:  "placement/tso I2: an oracle starts above the saved bound",
 			Killers: []string{timestamps, history, rest, invariant, time},
-			Focus: "resend clock-wrong crash-all",
+			Focus:   "resend clock-wrong crash-all",
 			Edits: []Edit{
 				{"placement/tso.Oracle.start",
 					"s, members, err := ", "if MUTANT { bound.Ms = 0 }; s, members, err := "},
@@ -46,7 +46,7 @@ func ofPlacement() []Mutant {
 			Does:    "takes the time from the clock that is furthest ahead",
 			Breaks:  "placement/tso I7: no minority of the clocks moves the time",
 			Killers: []string{time},
-			Focus: "resend clock-wrong crash-all",
+			Focus:   "resend clock-wrong crash-all",
 			Edits: []Edit{
 				{"placement/tso.readings.estimate", "middle := (n - 1) / 2", `
 	middle := (n - 1) / 2

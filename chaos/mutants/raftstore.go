@@ -19,7 +19,7 @@ func ofRaftstore() []Mutant {
 			Does:    "applies commands that were evaluated under another epoch",
 			Breaks:  "I5: a command takes effect only under the epoch of its evaluation",
 			Killers: []string{equality, history, leftovers, sizes, invariant},
-			Focus: "set fork split split-behind ping-pong",
+			Focus:   "set fork split split-behind ping-pong",
 			Edits: []Edit{
 				{"raftstore/replica.replica.current",
 					"if cmd.EpochVersion", "if !MUTANT && cmd.EpochVersion"},
@@ -145,7 +145,7 @@ func ofRaftstore() []Mutant {
 				"the state before the others",
 			Breaks:  "a change of membership starts from the result of the one before it",
 			Killers: []string{rest, voters, leader, invariant, panics, fatal},
-			Focus: "resend move",
+			Focus:   "resend move",
 			Edits: []Edit{
 				{"raftstore/replica.replica.raftConfig", "StepDownOnRemoval:",
 					"DisableConfChangeValidation: MUTANT, StepDownOnRemoval:"},

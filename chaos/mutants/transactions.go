@@ -44,7 +44,7 @@ func ofTransactions() []Mutant {
 			Does:    "leaves no mark of an abort, so that late prewrites succeed",
 			Breaks:  "txn/coordinator C5: a mark refuses a late prewrite",
 			Killers: []string{script},
-			Focus: "sweep fast command-again prewrite-again",
+			Focus:   "sweep fast command-again prewrite-again",
 			Edits: []Edit{
 				{"txn/mvcc.eval.decide", "if o.committed != 0",
 					"if MUTANT && o.committed == 0 { return }; if o.committed != 0"},
@@ -66,7 +66,7 @@ func ofTransactions() []Mutant {
 			Does:    "dates an intent at the start of its transaction, below later reads",
 			Breaks:  "txn/coordinator C1: an intent takes its timestamp under its latches",
 			Killers: []string{history},
-			Focus: "bank snapshot fast",
+			Focus:   "bank snapshot fast",
 			Edits: []Edit{
 				{"txn/mvcc.eval.lock", "h, value := e.header(", `
 	if MUTANT {
@@ -92,7 +92,7 @@ func ofTransactions() []Mutant {
 			Does:    "checks the reads after prewrites that already commit the transaction",
 			Breaks:  "txn/coordinator: transactions are serializable",
 			Killers: []string{script},
-			Focus: "sweep fast short-time-to-live command-again crash",
+			Focus:   "sweep fast short-time-to-live command-again crash",
 			Edits: []Edit{
 				{"txn/coordinator.transaction.prewritePart", "r.Part.RequestId = ",
 					"r.OneRound = r.OneRound || MUTANT; r.Part.RequestId = "},

@@ -101,7 +101,7 @@ func ofTxn() []Mutant {
 			Does:    "does not remember the request ids of a busy key's new versions",
 			Breaks:  "txn/mvcc: a write of a busy key finds its earlier attempt",
 			Killers: []string{history, finalRead},
-			Focus: "register impatient transfer",
+			Focus:   "register impatient transfer",
 			Edits: []Edit{
 				{"txn/mvcc.recent.add", "r.versions = append(r.versions, v)",
 					"if MUTANT { v.id = reqid.ID{} }; r.versions = append(r.versions, v)"},
@@ -112,7 +112,7 @@ func ofTxn() []Mutant {
 			Does:    "uses the remembered request ids of a busy key even if the key has changed",
 			Breaks:  "txn/mvcc: the remembered ids belong to one version of their key",
 			Killers: []string{history, finalRead},
-			Focus: "register bank impatient transfer loss",
+			Focus:   "register bank impatient transfer loss",
 			Edits: []Edit{
 				{"txn/mvcc.recent.knows", "r.versions[n-1].ts == newest",
 					"(MUTANT || r.versions[n-1].ts == newest)"},
@@ -124,7 +124,7 @@ func ofTxn() []Mutant {
 				"has changed",
 			Breaks:  "txn/mvcc: a window belongs to one version of its stream's head",
 			Killers: []string{history, finalRead},
-			Focus: "streams fast transfer",
+			Focus:   "streams fast transfer",
 			Edits: []Edit{
 				{"txn/mvcc.appender.fill",
 					"w.version == a.h.version", "MUTANT || w.version == a.h.version"},

@@ -98,8 +98,8 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	t.Conditions = []client.Condition{{Key: keys[n%2*2]}} // a key that it writes, or only reads
 	_, err = s.Commit(ctx, t)
 	s.expect(err != nil, "%q exists, but a condition says otherwise", t.Conditions[0].Key)
-	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown {
-		return err
+	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown && n%2 == 0 {
+		return err // it may rightly commit after the deletion
 	}
 	_, err = s.DeleteRange(ctx, start, end, client.DeleteRangeOptions{At: written.Version})
 	if err != nil {
