@@ -189,7 +189,8 @@ func (c *command) await(ctx context.Context, w *waiter, met *mvcc.LockedError) e
 	}
 	short, cancel := c.e.cfg.Wait.WithTimeout(ctx, patience)
 	defer cancel()
-	if c.e.cfg.Wait.Await(short, w.wake) != nil && ctx.Err() == nil && met.Start != 0 {
+	// Recover also if the caller has left: all callers may have deadlines below lockPatience.
+	if c.e.cfg.Wait.Await(short, w.wake) != nil && met.Start != 0 {
 		c.looks = min(c.looks+1, 10)
 		c.e.cfg.Recover(ctx, c.Tenant, met)
 	}

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // counting counts how often commands start.
@@ -51,5 +53,29 @@ func TestCommandsRestWhileTheyWaitForATransaction(t *testing.T) {
 			t.Errorf("each read started %d times", n)
 		}
 		c.Drain()
+	})
+}
+
+// Callers with a deadline below 50 ms never ended the transaction of a failed coordinator, so they never got an answer.
+func TestImpatientCallersEndAFailedTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		dead := w.coordinator(&dying{world: w, answered: true, left: 3}) // after the prewrites
+		_, _ = dead.Commit(t.Context(), tenant, write(1, "abc", "1"))
+		dead.Drain()
+		time.Sleep(4 * time.Second)
+		get, err := mvcc.Parse(mvcc.Request{Tenant: tenant, Message: &vipkvpb.GetRequest{Key: []byte("b")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			_, err = w.Send(ctx, get)
+			cancel()
+		}
+		if err != nil {
+			t.Errorf("the second read: %v", err)
+		}
+		w.whole.Drain()
 	})
 }
