@@ -72,7 +72,7 @@ sim: ## simulate a cluster with SEEDS=200 different seeds
 mutants: ## check that the simulator finds deliberate bugs
 	./tools/mutants-once.sh
 
-mutants-full: ## the same with 20 runs for each bug (MUTANTS=A,B: only these); writes docs/mutants.md (an hour)
+mutants-full: ## the same with 20 runs for each bug (MUTANTS=A,B: only these); writes docs/mutants.md (15 min)
 	./tools/mutants.sh 20 300 $(MUTANTS)
 
 nullcipher: ## check that the search for plaintext finds it in a build that does not encrypt

@@ -14,6 +14,7 @@
 //		Does:    "writes even if a condition does not hold",
 //		Breaks:  "txn/mvcc: a conditional write happens under its condition",
 //		Killers: []string{history, finalRead},
+//		Focus:   "counter",
 //		Edits: []Edit{
 //			{"txn/mvcc.eval.condition", "actual != c.Version", "actual != c.Version && !MUTANT"},
 //		},

@@ -92,7 +92,7 @@ func ofTransactions() []Mutant {
 			Does:    "checks the reads after prewrites that already commit the transaction",
 			Breaks:  "txn/coordinator: transactions are serializable",
 			Killers: []string{script},
-			Focus:   "sweep fast short-time-to-live command-again crash",
+			Focus:   "sweep crash",
 			Edits: []Edit{
 				{"txn/coordinator.transaction.prewritePart", "r.Part.RequestId = ",
 					"r.OneRound = r.OneRound || MUTANT; r.Part.RequestId = "},

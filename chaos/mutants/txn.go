@@ -124,7 +124,7 @@ func ofTxn() []Mutant {
 				"has changed",
 			Breaks:  "txn/mvcc: a window belongs to one version of its stream's head",
 			Killers: []string{history, finalRead},
-			Focus:   "streams fast transfer",
+			Focus:   "messenger transfer",
 			Edits: []Edit{
 				{"txn/mvcc.appender.fill",
 					"w.version == a.h.version", "MUTANT || w.version == a.h.version"},
