@@ -18,14 +18,16 @@ func (c *cluster) mayLose(s *store) (why string) {
 	lost := 1
 	for _, o := range c.stores {
 		switch {
-		case o.lost || o.rotten:
+		case o.lost:
 			lost++
+		case o.rotten: // the driver may still move any replica there
+			return fmt.Sprintf("store %d has damage that is not detected yet", o.id)
 		case !o.up || o.paused || !o.front.joined: // the configurations that it knows can't be seen
 			return fmt.Sprintf("store %d is not running", o.id)
 		}
 	}
 	switch {
-	case s.lost || s.rotten:
+	case s.lost:
 		return fmt.Sprintf("store %d is lost already", s.id)
 	case lost > lostMax:
 		return "enough stores were lost"
@@ -48,7 +50,7 @@ func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 	var all, left [2]int
 	for _, p := range d.Replicas {
 		o := c.stores[p.StoreId-1]
-		whole := o != s && !o.lost && !o.rotten
+		whole := o != s && !o.lost
 		for half, other := range []internalpb.ReplicaRole{
 			internalpb.ReplicaRole_VOTER_INCOMING, internalpb.ReplicaRole_VOTER_OUTGOING} {
 			if p.Role != internalpb.ReplicaRole_VOTER && p.Role != other {

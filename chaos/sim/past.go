@@ -38,7 +38,9 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 		s.c.count.collects++
 		after := s.visible(state)
 		for _, key := range slices.Sorted(maps.Keys(before[i])) {
-			if ts := before[i][key]; after[key] != ts && !sets(b, key, after[key]) {
+			ts := before[i][key]
+			deleted := after[key] == 0 && deletes(b, key, ts, proto.Timestamp(state.Past.GetSafePoint()))
+			if after[key] != ts && !sets(b, key, after[key]) && !deleted {
 				s.c.k.broken(Past,
 					"store %d: range %d: garbage collection changed the version of %q from %s to %s",
 					s.id, state.Desc.RangeId, key, ts, after[key])
@@ -60,6 +62,18 @@ func sets(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	version := keys.Version([]byte(key), ts)
 	for op := range b.Ops {
 		if op.Kind == storage.OpSet && bytes.Equal(op.Key, version) {
+			return true
+		}
+	}
+	return false
+}
+
+// deletes is like sets, for a tombstone or an expired value with a timestamp in (after, safe].
+func deletes(b *storage.Batch, key string, after, safe proto.Timestamp) bool {
+	for op := range b.Ops {
+		k, ts, err := keys.ParseData(op.Key)
+		if err == nil && op.Kind == storage.OpSet && string(k) == key && after < ts && ts <= safe &&
+			!exists(op.Value, safe.Physical()) {
 			return true
 		}
 	}
