@@ -91,8 +91,8 @@ func ofTransactions() []Mutant {
 			Name:    "check-after-commit",
 			Does:    "checks the reads after prewrites that already commit the transaction",
 			Breaks:  "txn/coordinator: transactions are serializable",
-			Killers: []string{script},
-			Focus:   "sweep crash",
+			Killers: []string{script, history},
+			Focus:   "write-skew sweep short-time-to-live crash",
 			Edits: []Edit{
 				{"txn/coordinator.transaction.prewritePart", "r.Part.RequestId = ",
 					"r.OneRound = r.OneRound || MUTANT; r.Part.RequestId = "},
