@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -51,11 +50,11 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 		found: map[*history.Op]*foundWrite{}}
 	for i := range d.Keys {
 		k := &d.Keys[i]
-		a.at(a.keys, space{k.Tenant, k.Key}).dump(k.Tenant, k.Versions)
+		entry(a.keys, space{k.Tenant, k.Key}).dump(k.Tenant, k.Versions)
 	}
 	for i := range d.Streams {
 		k := &d.Streams[i]
-		a.at(a.streams, space{k.Tenant, k.Key}).dump("", k.Versions)
+		entry(a.streams, space{k.Tenant, k.Key}).dump("", k.Versions)
 	}
 	for i := range ops {
 		a.collect(&ops[i])
@@ -94,13 +93,6 @@ type foundWrite struct {
 	value   string // the stored value, or the number of a record
 }
 
-func (a *audit) at(m map[space]*audited, k space) *audited {
-	if m[k] == nil {
-		m[k] = &audited{}
-	}
-	return m[k]
-}
-
 // dump sets the versions. It strips the tenant's own canary, which workloads put before each value.
 func (k *audited) dump(tenant string, versions []DumpVersion) {
 	k.versions = slices.Clone(versions)
@@ -119,7 +111,7 @@ func (k *audited) find(version uint64) int {
 func (a *audit) collect(o *history.Op) {
 	if o.Kind == history.Append {
 		a.f.saw(o)
-		s := a.at(a.streams, spaceOf(o))
+		s := entry(a.streams, spaceOf(o))
 		s.writes = append(s.writes, keyWrite{spaceOf(o), o.Arg, o.Version, o})
 		return
 	}
@@ -128,7 +120,7 @@ func (a *audit) collect(o *history.Op) {
 		a.f.saw(o)
 	}
 	for _, w := range writes {
-		k := a.at(a.keys, w.key)
+		k := entry(a.keys, w.key)
 		k.writes = append(k.writes, w)
 	}
 }
@@ -141,12 +133,8 @@ func (a *audit) mayBeGone(k *audited, version uint64) bool {
 }
 
 func (a *audit) checkKey(name space, k *audited) {
-	slices.SortStableFunc(k.versions, func(a, b DumpVersion) int {
-		return cmp.Compare(a.Version, b.Version)
-	})
-	slices.SortStableFunc(k.writes, func(a, b keyWrite) int {
-		return cmp.Compare(a.op.Invoke, b.op.Invoke)
-	})
+	sortBy(k.versions, func(v DumpVersion) uint64 { return v.Version })
+	sortBy(k.writes, func(w keyWrite) int64 { return w.op.Invoke })
 	for i := 1; i < len(k.versions); i++ {
 		if k.versions[i].Version == k.versions[i-1].Version {
 			a.f.found("duplicate-version", nil, "%s holds version %d twice", name, k.versions[i].Version)
@@ -332,11 +320,7 @@ func addDecimal(a, b string) string {
 
 // checkWhole checks that a transaction of unknown outcome took effect on all of its keys or on none.
 func (a *audit) checkWhole() {
-	var ops []*history.Op
-	for o := range maps.Keys(a.found) {
-		ops = append(ops, o)
-	}
-	for _, o := range byTime(ops, invokedAt) {
+	for _, o := range byTime(slices.Collect(maps.Keys(a.found)), invokedAt) {
 		for _, w := range writesOf(o) {
 			k := a.keys[w.key]
 			version := a.found[o].version

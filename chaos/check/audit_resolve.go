@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -119,21 +118,13 @@ func latestBy(ops []history.Op) func(o *history.Op, version uint64) int64 {
 			facts[s.key] = append(facts[s.key], peak{o.Return, s.version, o})
 		}
 	}
-	for _, list := range facts {
-		slices.SortStableFunc(list, func(a, b peak) int { return cmp.Compare(a.value, b.value) })
-		for i := len(list) - 2; i >= 0; i-- {
-			list[i].at = min(list[i].at, list[i+1].at)
-		}
-	}
 	return func(o *history.Op, version uint64) int64 {
 		by := end
 		for _, w := range writesOf(o) {
-			list := facts[w.key]
-			i, _ := slices.BinarySearchFunc(list, version, func(k peak, v uint64) int {
-				return cmp.Compare(k.value, v)
-			})
-			if i < len(list) {
-				by = min(by, list[i].at)
+			for _, fact := range facts[w.key] {
+				if fact.value >= version {
+					by = min(by, fact.at)
+				}
 			}
 		}
 		if by < o.Invoke {

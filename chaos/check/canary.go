@@ -26,17 +26,16 @@ func CanaryValue(tenant, unique string) string {
 	return canaryMark + tenant + ":" + CanaryToken(tenant) + ":" + unique
 }
 
-// CanaryTenant returns the tenant of the first complete canary in a value.
-func CanaryTenant(value string) (tenant string, ok bool) {
+// Canaries returns the tenants of all complete canaries in a text.
+func Canaries(text string) (tenants []string) {
 	for {
-		_, rest, found := strings.Cut(value, canaryMark)
-		if !found {
-			return "", false
+		var found bool
+		if _, text, found = strings.Cut(text, canaryMark); !found {
+			return tenants
 		}
-		tenant, after, _ := strings.Cut(rest, ":")
+		tenant, after, _ := strings.Cut(text, ":")
 		if strings.HasPrefix(after, CanaryToken(tenant)+":") {
-			return tenant, true
+			tenants = append(tenants, tenant)
 		}
-		value = rest
 	}
 }

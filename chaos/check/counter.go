@@ -34,7 +34,7 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 	var t tally
 	var reads []sumRead
 	for _, o := range ops {
-		amount, told, ok := counterNumbers(o)
+		amount, received, ok := counterNumbers(o)
 		if !ok {
 			f.found("not-a-number", evidence(o),
 				"Counter %s does not hold a number", name)
@@ -44,7 +44,7 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 			t.add(o, amount)
 		}
 		if o.Type == history.OK {
-			reads = append(reads, sumRead{o, told})
+			reads = append(reads, sumRead{o, received})
 		}
 	}
 	t.sort()
@@ -59,7 +59,7 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 				"Counter %s: the sum is %d, but at most %d had been requested", name, r.sum, high)
 		}
 	}
-	if t.negative == 0 {
+	if len(t.losses.started) == 0 {
 		checkRising(name, reads, f)
 	}
 	for i := len(reads) - 1; i >= 0; i-- {
@@ -72,15 +72,15 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 
 // followsAll tells whether r is a read that must include all acknowledged additions: each of them either ended before r
 // began, or has a version at or below the version that r saw.
-func followsAll(r *history.Op, told []sumRead) bool {
-	return r.Kind == history.Count && !slices.ContainsFunc(told, func(s sumRead) bool {
+func followsAll(r *history.Op, received []sumRead) bool {
+	return r.Kind == history.Count && !slices.ContainsFunc(received, func(s sumRead) bool {
 		o := s.op
 		return o.Kind == history.Incr && o.Return > r.Invoke && (o.Version == 0 || o.Version > r.Version)
 	})
 }
 
 // counterNumbers returns an operation's addend and the sum that it received.
-func counterNumbers(o *history.Op) (amount, told int64, ok bool) {
+func counterNumbers(o *history.Op) (amount, received int64, ok bool) {
 	var err error
 	if o.Kind == history.Incr {
 		if amount, err = strconv.ParseInt(o.Arg, 10, 64); err != nil {
@@ -88,34 +88,22 @@ func counterNumbers(o *history.Op) (amount, told int64, ok bool) {
 		}
 	}
 	if o.Type == history.OK && (o.Result != "" || o.Kind == history.Incr) {
-		told, err = strconv.ParseInt(o.Result, 10, 64)
+		received, err = strconv.ParseInt(o.Result, 10, 64)
 	}
-	return amount, told, err == nil
+	return amount, received, err == nil
 }
 
 // checkRising checks counters without negative additions: an operation that begins after another has ended does not
 // receive a smaller sum, and no two additions return the same sum.
 func checkRising(name space, reads []sumRead, f *findings) {
-	byEnd, byStart := slices.Clone(reads), slices.Clone(reads)
-	slices.SortStableFunc(byEnd, func(a, b sumRead) int {
-		return cmp.Compare(a.op.Return, b.op.Return)
-	})
-	slices.SortStableFunc(byStart, func(a, b sumRead) int {
-		return cmp.Compare(a.op.Invoke, b.op.Invoke)
-	})
-	var highest *sumRead
-	next := 0
-	for _, r := range byStart {
-		for ; next < len(byEnd) && byEnd[next].op.Return < r.op.Invoke; next++ {
-			if highest == nil || byEnd[next].sum > highest.sum {
-				highest = &byEnd[next]
-			}
-		}
-		if highest != nil && r.sum < highest.sum {
-			f.found("went-back", evidence(highest.op, r.op),
-				"Counter %s went back from %d to %d", name, highest.sum, r.sum)
-		}
+	var sums peaks
+	for _, r := range reads {
+		sums.add(r.op.Return, uint64(max(0, r.sum)), r.op) // a negative sum is a lost increment
 	}
+	sums.checkRises(func(from, to peak) {
+		f.found("went-back", evidence(from.op, to.op),
+			"Counter %s went back from %d to %d", name, from.value, to.value)
+	})
 	ends := map[int64]*history.Op{}
 	for _, r := range reads {
 		if r.op.Kind != history.Incr || r.op.Arg == "0" {
@@ -132,7 +120,6 @@ func checkRising(name space, reads []sumRead, f *findings) {
 // tally bounds a sum at any moment, from additions of which some have an unknown outcome.
 type tally struct {
 	gains, losses amounts
-	negative      int // number of negative additions
 }
 
 // amounts holds the additions of one sign. started lists them all by their start time; ended lists the acknowledged
@@ -155,7 +142,6 @@ func (t *tally) add(o *history.Op, amount int64) {
 	a := &t.gains
 	if amount < 0 {
 		a = &t.losses
-		t.negative++
 	}
 	a.started = append(a.started, timed{o.Invoke, amount, o})
 	if o.Type == history.OK {

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -101,10 +102,7 @@ func (s space) String() string {
 }
 
 func (s space) compare(t space) int {
-	if c := strings.Compare(s.tenant, t.tenant); c != 0 {
-		return c
-	}
-	return strings.Compare(s.key, t.key)
+	return cmp.Or(strings.Compare(s.tenant, t.tenant), strings.Compare(s.key, t.key))
 }
 
 func spaceOf(o *history.Op) space { return space{o.Tenant, o.Key} }
@@ -125,6 +123,19 @@ func group(ops []history.Op, f *findings, kinds ...history.Kind) map[space][]*hi
 // sorted returns the keys of a map in order.
 func sorted[V any](m map[space]V) []space {
 	return slices.SortedFunc(maps.Keys(m), space.compare)
+}
+
+// entry returns m[k], which it creates if necessary.
+func entry[K comparable, V any](m map[K]*V, k K) *V {
+	if m[k] == nil {
+		m[k] = new(V)
+	}
+	return m[k]
+}
+
+// sortBy sorts a list by a key, and keeps the order of items with equal keys.
+func sortBy[T any, K cmp.Ordered](list []T, key func(T) K) {
+	slices.SortStableFunc(list, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
 }
 
 // mayHaveHappened is true unless the operation was refused.

@@ -72,7 +72,7 @@ func TestGuard(t *testing.T) {
 		"180 operations were acknowledged, at least 999": {999, bitten},
 		"had no effect: the process lived":               {0, fault},
 	} {
-		v := (&check.Guard{MinOK: c.ops}).Check(steady(), []history.Fault{c.fault})
+		v := check.Guard(steady(), []history.Fault{c.fault}, c.ops)
 		if want == "" && v.Outcome != check.Pass {
 			t.Error(v.Err())
 		}
@@ -80,7 +80,7 @@ func TestGuard(t *testing.T) {
 			t.Errorf("want %s, got %s: %s", want, v.Outcome, v.Reason)
 		}
 	}
-	if v := (&check.Guard{}).Check(nil, nil); v.Outcome != check.Pass {
+	if v := check.Guard(nil, nil, 0); v.Outcome != check.Pass {
 		t.Error("nothing was asked for:", v.Err())
 	}
 }

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -42,75 +43,51 @@ func namesOf(sights []sight) string {
 	return strings.Join(names, "\x00")
 }
 
-// checkForks gives each read a rank for each key, by the age of the value that it saw. The reads agree on one order
-// if, sorted by the sum of their ranks, no read has a smaller rank than the one before it.
+// checkForks checks that the reads agree on one order. They do if, sorted by the versions that they saw, no read has an
+// older version of any key than the read before it.
 func checkForks(reads []*history.Op, f *findings) {
 	seen := make([][]sight, len(reads))
 	for i, o := range reads {
 		seen[i] = txnSights(o)
-		slices.SortFunc(seen[i], func(a, b sight) int { return a.key.compare(b.key) })
-	}
-	places := make([]*place, len(reads))
-	for i := range places {
-		places[i] = &place{op: reads[i], ranks: make([]int, len(seen[i]))}
+		sortBy(seen[i], func(s sight) string { return s.key.key })
 	}
 	for k := range seen[0] {
-		rank, ok := rankColumn(seen, k)
-		for i := range places {
-			if ok {
-				places[i].ranks[k] = rank(&seen[i][k])
-				places[i].sum += places[i].ranks[k]
-			}
+		if slices.ContainsFunc(seen, func(read []sight) bool { return !read[k].known }) {
+			inferVersions(seen, k)
 		}
 	}
-	slices.SortStableFunc(places, func(a, b *place) int { return a.sum - b.sum })
-	for i := 1; i < len(places); i++ {
-		a, b := places[i-1], places[i]
+	slices.SortStableFunc(seen, func(a, b []sight) int {
+		return slices.CompareFunc(a, b, func(x, y sight) int { return cmp.Compare(x.version, y.version) })
+	})
+	for i := 1; i < len(seen); i++ {
+		a, b := seen[i-1], seen[i]
 		newer, older := -1, -1
-		for k := range a.ranks {
-			if b.ranks[k] > a.ranks[k] {
+		for k := range a {
+			if a[k].version > b[k].version {
 				newer = k
-			} else if b.ranks[k] < a.ranks[k] {
+			} else if a[k].version < b[k].version {
 				older = k
 			}
 		}
 		if newer >= 0 && older >= 0 {
-			x, y := seen[0][newer].key.key, seen[0][older].key.key
-			f.found("long-fork", evidence(a.op, b.op),
-				"The first read has %s newer and %s older, the second the reverse", y, x)
+			f.found("long-fork", evidence(a[0].op, b[0].op),
+				"The first read has %s newer and %s older, the second the reverse", a[newer].key, a[older].key)
 		}
 	}
 }
 
-// place is a read with its rank for each key.
-type place struct {
-	op    *history.Op
-	ranks []int
-	sum   int
-}
-
-// rankColumn ranks the values of key k that the reads saw. ok is false if versions are missing and the reads saw
-// more than one value.
-func rankColumn(seen [][]sight, k int) (rank func(*sight) int, ok bool) {
-	var versions []uint64
-	known, value := true, ""
-	ok = true
-	for i := range seen {
-		s := &seen[i][k]
-		known = known && s.known
-		versions = append(versions, s.version)
-		if s.value != "" {
-			ok = ok && (value == "" || value == s.value)
-			value = s.value
+// inferVersions makes up the versions of key k in all reads: 1 for its only value, and 0 for no value. If the reads saw
+// several values, their order is not known, and all get the version 0.
+func inferVersions(seen [][]sight, k int) {
+	values := map[string]bool{}
+	for _, read := range seen {
+		values[read[k].value] = true
+	}
+	delete(values, "")
+	for _, read := range seen {
+		read[k].version = 0
+		if len(values) == 1 && read[k].value != "" {
+			read[k].version = 1
 		}
 	}
-	if !known {
-		return func(s *sight) int { return len(s.value[:min(len(s.value), 1)]) }, ok
-	}
-	slices.Sort(versions)
-	versions = slices.Compact(versions)
-	return func(s *sight) int {
-		i, _ := slices.BinarySearch(versions, s.version)
-		return i
-	}, true
 }

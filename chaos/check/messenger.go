@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 	"strconv"
@@ -26,7 +27,10 @@ func NewMessenger() Checker {
 			}
 		}
 		for _, name := range sorted(m.streams) {
-			m.checkHeads(name, m.streams[name])
+			m.streams[name].heads.checkRises(func(from, to peak) {
+				f.found("stale-read", evidence(from.op, to.op),
+					"Stream %s: it had %d records, and now %d", name, from.value, to.value)
+			})
 		}
 	}}
 }
@@ -40,22 +44,16 @@ type messenger struct {
 // streamFacts holds the appends to one stream, and the results of the reads that were checked so far.
 type streamFacts struct {
 	*elements
-	acked peaks                  // record numbers, by the time of their acknowledgement
-	asked []int64                // start times of appends that may have taken effect
-	shown map[uint64]*history.Op // a read that returned each record number
-	ids   map[uint64]string      // the record id that this read returned
-	heads []headRead
-}
-
-// headRead is a read with the number that it reported for the stream's last record.
-type headRead struct {
-	op   *history.Op
-	last uint64
+	numbers peaks                  // record numbers, by the time of their acknowledgement
+	asked   []int64                // start times of appends that may have taken effect
+	shown   map[uint64]*history.Op // a read that returned each record number
+	ids     map[uint64]string      // the record id that this read returned
+	heads   peaks                  // the numbers that reads reported for the last record
 }
 
 // cursor holds the values of one cursor that clients requested and received.
 type cursor struct {
-	told  peaks // values that clients received, by the time of the response
+	got   peaks // values that clients received, by the time of the response
 	asked peaks // values that clients requested, by the time of the request
 }
 
@@ -74,27 +72,24 @@ func (m *messenger) gather(ops []history.Op) {
 		t := m.stream(name)
 		t.elements = newElements(as, history.Append)
 		for _, e := range t.all {
-			if e.acked != nil {
-				t.acked.add(e.acked.Return, uint64(e.number), e.acked)
+			if e.acknowledged != nil {
+				t.numbers.add(e.acknowledged.Return, uint64(e.number), e.acknowledged)
 			}
 			if !e.failed {
 				t.asked = append(t.asked, e.first.Invoke)
 			}
 		}
-		t.acked.sort()
+		t.numbers.sort()
 		slices.Sort(t.asked)
 	}
 	for _, c := range m.cursors {
-		c.told.sort()
+		c.got.sort()
 		c.asked.sort()
 	}
 }
 
 func (m *messenger) gatherCursor(o *history.Op) {
-	if m.cursors[spaceOf(o)] == nil {
-		m.cursors[spaceOf(o)] = &cursor{}
-	}
-	c := m.cursors[spaceOf(o)]
+	c := entry(m.cursors, spaceOf(o))
 	asked, err := strconv.ParseUint(o.Arg, 10, 64)
 	if err != nil {
 		m.f.found("malformed", evidence(o), "The requested cursor is not a number")
@@ -103,8 +98,8 @@ func (m *messenger) gatherCursor(o *history.Op) {
 	if o.Type != history.Fail {
 		c.asked.add(o.Invoke, asked, o)
 	}
-	if told, err := strconv.ParseUint(o.Result, 10, 64); o.Type == history.OK && err == nil {
-		c.told.add(o.Return, told, o)
+	if got, err := strconv.ParseUint(o.Result, 10, 64); o.Type == history.OK && err == nil {
+		c.got.add(o.Return, got, o)
 	}
 }
 
@@ -127,14 +122,14 @@ func (m *messenger) judge(o *history.Op) {
 	case history.Advance:
 		m.f.saw(o)
 		was, err1 := strconv.ParseUint(o.Expect, 10, 64)
-		told, err2 := strconv.ParseUint(o.Result, 10, 64)
+		got, err2 := strconv.ParseUint(o.Result, 10, 64)
 		if err1 != nil || err2 != nil {
 			m.f.found("malformed", evidence(o), "A cursor is not a number")
 			return
 		}
 		m.checkCursor(spaceOf(o), was, o)
-		m.checkCursor(spaceOf(o), told, o)
-		if asked, _ := strconv.ParseUint(o.Arg, 10, 64); told < asked {
+		m.checkCursor(spaceOf(o), got, o)
+		if asked, _ := strconv.ParseUint(o.Arg, 10, 64); got < asked {
 			m.f.found("cursor-went-back", evidence(o), "The cursor is less than the value just requested")
 		}
 	case history.Inbox:
@@ -175,21 +170,21 @@ func (m *messenger) checkPull(o *history.Op) {
 		}
 	}
 	m.checkHead(name, t, head, o)
-	acked, by := t.acked.before(o.Invoke)
+	newest, by := t.numbers.before(o.Invoke)
 	end := next - 1 // the last number in the list, or Arg if the list is empty
-	missing := end < acked && len(o.List) < o.Limit
+	missing := end < newest && len(o.List) < o.Limit
 	if o.Backward {
-		missing = head < acked || next > 0 && len(o.List) < o.Limit
+		missing = head < newest || next > 0 && len(o.List) < o.Limit
 	}
 	if missing {
 		m.f.found("lost-record", evidence(by, o),
-			"Stream %s: a read ends before record %d, which was there", name, acked)
+			"Stream %s: a read ends before record %d, which was there", name, newest)
 	}
 }
 
 // checkHead checks that a stream has no more records than may have been appended.
 func (m *messenger) checkHead(name space, t *streamFacts, last uint64, o *history.Op) {
-	t.heads = append(t.heads, headRead{o, last})
+	t.heads.add(o.Return, last, o)
 	asked := sort.Search(len(t.asked), func(i int) bool { return t.asked[i] > o.Return })
 	if last > uint64(asked) {
 		m.f.found("phantom-head", evidence(o),
@@ -203,7 +198,7 @@ func (m *messenger) checkShown(name space, t *streamFacts, e history.Entry, o *h
 		return
 	}
 	if w := t.byID[e.ID]; w.number != 0 && uint64(w.number) != e.Number {
-		m.f.found("wrong-number", evidence(w.acked, o),
+		m.f.found("wrong-number", evidence(w.acknowledged, o),
 			"Stream %s: %s is record %d, but was acknowledged as %d", name, e.ID, e.Number, w.number)
 	}
 	if first := t.shown[e.Number]; first != nil && t.ids[e.Number] != e.ID {
@@ -215,34 +210,16 @@ func (m *messenger) checkShown(name space, t *streamFacts, e history.Entry, o *h
 	t.shown[e.Number], t.ids[e.Number] = o, e.ID
 }
 
-// checkHeads checks that no read finds a shorter stream than a read that had ended before it began.
-func (m *messenger) checkHeads(name space, t *streamFacts) {
-	var seen peaks
-	for _, h := range t.heads {
-		seen.add(h.op.Return, h.last, h.op)
-	}
-	seen.sort()
-	for _, h := range t.heads {
-		if most, by := seen.before(h.op.Invoke); h.last < most {
-			m.f.found("stale-read", evidence(by, h.op),
-				"Stream %s: it had %d records, and now %d", name, most, h.last)
-		}
-	}
-}
-
 // checkCursor checks the value of a cursor that a client received; 0 if the cursor does not exist.
-func (m *messenger) checkCursor(name space, told uint64, o *history.Op) {
-	c := m.cursors[name]
-	if c == nil {
-		c = &cursor{}
-	}
-	if least, by := c.told.before(o.Invoke); told < least {
+func (m *messenger) checkCursor(name space, got uint64, o *history.Op) {
+	c := cmp.Or(m.cursors[name], &cursor{})
+	if least, by := c.got.before(o.Invoke); got < least {
 		m.f.found("cursor-went-back", evidence(by, o),
-			"Cursor %s: it was %d, and is %d", name, least, told)
+			"Cursor %s: it was %d, and is %d", name, least, got)
 	}
-	if most, by := c.asked.before(o.Return + 1); told > most {
+	if most, by := c.asked.before(o.Return + 1); got > most {
 		m.f.found("phantom-cursor", evidence(by, o),
-			"Cursor %s: it is %d, but no client requested more than %d", name, told, most)
+			"Cursor %s: it is %d, but no client requested more than %d", name, got, most)
 	}
 }
 
@@ -259,9 +236,9 @@ func (m *messenger) checkInbox(o *history.Op) {
 		m.checkCursor(name, u.Cursor, o)
 		stream := space{o.Tenant, o.Arg + u.Name}
 		t := m.stream(stream)
-		if acked, by := t.acked.before(o.Invoke); u.Last < acked {
+		if newest, by := t.numbers.before(o.Invoke); u.Last < newest {
 			m.f.found("lost-record", evidence(by, o),
-				"Stream %s: it ends before record %d, which was there", stream, acked)
+				"Stream %s: it ends before record %d, which was there", stream, newest)
 		}
 		m.checkHead(stream, t, u.Last, o)
 		if u.Last < u.Cursor {

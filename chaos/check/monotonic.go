@@ -14,21 +14,16 @@ import (
 // Anomalies: went-back, not-own-write (older than a write of the client itself).
 func NewMonotonic() Checker {
 	return checker{"monotonic", func(ops []history.Op, f *findings) {
-		m := monotonic{map[space][]keyWrite{}, map[space]ranks{}, map[session]*sight{}, f}
+		m := monotonic{keyHistories(ops), map[session]*sight{}, f}
 		var order []*history.Op
 		for i := range ops {
-			o := &ops[i]
-			for _, w := range writesOf(o) {
-				m.writes[w.key] = append(m.writes[w.key], w)
-			}
-			if o.Type == history.OK && !o.Past {
+			if o := &ops[i]; o.Type == history.OK && !o.Past {
 				order = append(order, o)
 			}
 		}
 		for _, o := range byTime(order, invokedAt) {
 			m.step(o)
 		}
-		checkGrowth(ops, f)
 	}}
 }
 
@@ -36,17 +31,20 @@ func NewMonotonic() Checker {
 type session struct {
 	client int
 	key    space
+	stream bool // key is the name of a stream
 }
 
 type monotonic struct {
-	writes map[space][]keyWrite
-	ranks  map[space]ranks
+	keys   map[space]*keyHistory
 	newest map[session]*sight // newest value that the client saw or wrote
 	f      *findings
 }
 
 func (m *monotonic) step(o *history.Op) {
 	sights, writes := sightsOf(o), writesOf(o)
+	if o.Kind == history.Stream { // the length of a stream serves as its version
+		sights = []sight{{key: spaceOf(o), version: uint64(len(o.List)), known: true, op: o}}
+	}
 	if len(sights)+len(writes) == 0 {
 		return
 	}
@@ -61,48 +59,20 @@ func (m *monotonic) step(o *history.Op) {
 
 // see compares s with the newest state of the key that its client knows. own is true if the client wrote s itself.
 func (m *monotonic) see(s *sight, own bool) {
-	at := session{s.op.Client, s.key}
+	at := session{s.op.Client, s.key, s.op.Kind == history.Stream}
 	had := m.newest[at]
 	if had != nil && had.op.Return >= s.op.Invoke && had.op != s.op {
 		return // concurrent operations of one client have no order
 	}
-	r, ok := m.ranks[s.key]
-	if !ok {
-		r = ranksOf(m.writes[s.key])
-		m.ranks[s.key] = r
-	}
-	switch {
-	case had == nil || own || r.older(had, s):
+	switch k := entry(m.keys, s.key); {
+	case had == nil || own || k.older(had, s):
 		m.newest[at] = s
-	case r.older(s, had):
+	case k.older(s, had):
 		name, what := "went-back", "a version it had seen"
 		if slices.ContainsFunc(writesOf(had.op), func(w keyWrite) bool { return w.key == s.key }) {
 			name, what = "not-own-write", "its own write"
 		}
 		m.f.found(name, evidence(had.op, s.op),
 			"%s: a client saw something older than %s", s.key, what)
-	}
-}
-
-// checkGrowth checks that a stream never becomes shorter for a client.
-func checkGrowth(ops []history.Op, f *findings) {
-	longest := map[session]*history.Op{}
-	var order []*history.Op
-	for i := range ops {
-		if ops[i].Kind == history.Stream && ops[i].Type == history.OK {
-			order = append(order, &ops[i])
-		}
-	}
-	for _, o := range byTime(order, invokedAt) {
-		f.saw(o)
-		at := session{o.Client, spaceOf(o)}
-		had := longest[at]
-		switch {
-		case had == nil || len(o.List) > len(had.List):
-			longest[at] = o
-		case len(o.List) < len(had.List) && had.Return < o.Invoke:
-			f.found("went-back", evidence(had, o),
-				"Stream %s: a client saw fewer records than before", at.key)
-		}
 	}
 }

@@ -39,3 +39,15 @@ func (p peaks) before(t int64) (value uint64, op *history.Op) {
 	}
 	return p[i-1].value, p[i-1].op
 }
+
+// checkRises calls fell for each value of p that is less than the value of an operation that had ended before its own
+// operation began. The times in p must be those at which the operations ended.
+func (p peaks) checkRises(fell func(from, to peak)) {
+	highest := slices.Clone(p)
+	highest.sort()
+	for _, to := range p {
+		if most, by := highest.before(to.op.Invoke); to.value < most {
+			fell(peak{by.Return, most, by}, to)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"sort"
@@ -31,7 +30,7 @@ func NewPresence() Checker {
 
 func checkPresence(name space, ops []*history.Op, c *storeClock, f *findings) {
 	byValue := map[string]*history.Op{}
-	var acked []*history.Op   // in the order of their versions
+	var written []*history.Op // in the order of their versions
 	var unknown []*history.Op // writes of unknown outcome
 	for _, o := range ops {
 		if o.Kind != history.Touch {
@@ -39,27 +38,25 @@ func checkPresence(name space, ops []*history.Op, c *storeClock, f *findings) {
 		}
 		byValue[o.Arg] = o
 		if o.Type == history.OK && o.Version != 0 {
-			acked = append(acked, o)
+			written = append(written, o)
 		} else if o.Type == history.Info {
 			unknown = append(unknown, o)
 		}
 	}
-	slices.SortStableFunc(acked, func(a, b *history.Op) int {
-		return cmp.Compare(a.Version, b.Version)
-	})
+	sortBy(written, func(o *history.Op) uint64 { return o.Version })
 	for _, o := range ops {
 		if o.Kind == history.Peek && o.Type == history.OK {
-			p := peek{o, byValue[o.Result], lastAcknowledged(acked, o.Invoke), unknown}
+			p := peek{o, byValue[o.Result], lastAcknowledged(written, o.Invoke), unknown}
 			p.check(name, c, f)
 		}
 	}
 }
 
-// lastAcknowledged returns the newest value acknowledged before t. acked is sorted by version.
-func lastAcknowledged(acked []*history.Op, t int64) *history.Op {
-	for i := len(acked) - 1; i >= 0; i-- {
-		if acked[i].Return < t {
-			return acked[i]
+// lastAcknowledged returns the newest value acknowledged before t. written is sorted by version.
+func lastAcknowledged(written []*history.Op, t int64) *history.Op {
+	for i := len(written) - 1; i >= 0; i-- {
+		if written[i].Return < t {
+			return written[i]
 		}
 	}
 	return nil
@@ -110,11 +107,11 @@ func expiry(touch *history.Op) int64 {
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
 	ended peaks // timestamps, by the end of their operations
-	begun []outlook
+	begun []laterMinimum
 }
 
-// outlook is the least timestamp of all operations that began at or after a moment.
-type outlook struct {
+// laterMinimum is the least timestamp of all operations that began at or after a moment.
+type laterMinimum struct {
 	at    int64
 	least uint64
 }
@@ -131,10 +128,10 @@ func clockOf(ops []history.Op) *storeClock {
 			continue
 		}
 		c.ended.add(o.Return, at, o)
-		c.begun = append(c.begun, outlook{o.Invoke, at})
+		c.begun = append(c.begun, laterMinimum{o.Invoke, at})
 	}
 	c.ended.sort()
-	slices.SortStableFunc(c.begun, func(a, b outlook) int { return int(a.at - b.at) })
+	sortBy(c.begun, func(m laterMinimum) int64 { return m.at })
 	for i := len(c.begun) - 2; i >= 0; i-- {
 		c.begun[i].least = min(c.begun[i].least, c.begun[i+1].least)
 	}

@@ -139,50 +139,28 @@ func nameRegister(last *history.Op, all []*history.Op) (name, what string) {
 	return "stale-read", "a read saw a value that had been replaced"
 }
 
-type registerInput struct {
-	kind        history.Kind
-	arg, expect string
-}
-
-// registerOutput is the response that the client received. unknown: there was none.
-type registerOutput struct {
-	unknown bool
-	value   string // of a read
-	swapped bool   // of a compare-and-set
-}
-
-func registerStep(state, input, output any) (bool, any) {
-	s, in, out := state.(string), input.(registerInput), output.(registerOutput)
-	switch in.kind {
-	case history.Read:
-		return out.value == s, s
-	case history.Write:
-		return true, in.arg
-	case history.CAS:
-		if out.unknown {
-			if s == in.expect {
-				return true, in.arg
-			}
-			return true, s
-		}
-		if out.swapped != (s == in.expect) {
-			return false, s
-		}
-		if out.swapped {
-			return true, in.arg
-		}
-		return true, s
+// registerStep is porcupine's model of a register. The input is the operation. The output is true if the client got a
+// response.
+func registerStep(state, input, output any) (legal bool, next any) {
+	o, answered := input.(*history.Op), output.(bool)
+	switch {
+	case o.Kind == history.Read:
+		return o.Result == state, state
+	case o.Kind == history.Write:
+		return true, o.Arg
+	case o.Expect == state:
+		return !answered || o.Result == "true", o.Arg
 	}
-	return false, s
+	return !answered || o.Result != "true", state
 }
 
 func registerModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
 		Step: registerStep,
-		DescribeOperation: func(input, output any) string {
-			in, out := input.(registerInput), output.(registerOutput)
-			return fmt.Sprintf("%s(%s %s) -> %+v", in.kind, in.expect, in.arg, out)
+		DescribeOperation: func(input, _ any) string {
+			o := input.(*history.Op)
+			return fmt.Sprintf("%s(%s %s) -> %s %s", o.Kind, o.Expect, o.Arg, o.Type, o.Result)
 		},
 	}
 }
@@ -202,17 +180,11 @@ func registerOperations(ops []*history.Op, until int64) []porcupine.Operation {
 // registerOperation returns false for refused operations, for reads without a response, and for operations that
 // begin after until.
 func registerOperation(o *history.Op, until int64) (porcupine.Operation, bool) {
-	in := registerInput{o.Kind, o.Arg, o.Expect}
-	op := porcupine.Operation{ClientId: o.Client, Input: in, Call: o.Invoke, Return: o.Return}
-	open := o.Type == history.Info || o.Return > until
-	switch {
-	case o.Type == history.Fail, open && o.Kind == history.Read, o.Invoke > until:
-		return op, false
-	case open:
+	answered := o.Type == history.OK && o.Return <= until
+	op := porcupine.Operation{
+		ClientId: o.Client, Input: o, Output: answered, Call: o.Invoke, Return: o.Return}
+	if !answered {
 		op.Return = math.MaxInt64
-		op.Output = registerOutput{unknown: true}
-	default:
-		op.Output = registerOutput{value: o.Result, swapped: o.Result == "true"}
 	}
-	return op, true
+	return op, mayHaveHappened(o) && o.Invoke <= until && (answered || o.Kind != history.Read)
 }

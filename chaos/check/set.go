@@ -14,7 +14,7 @@ func NewSets() Checker {
 		for _, name := range sorted(sets) {
 			s := newElements(sets[name], history.Add)
 			for _, r := range s.reads {
-				s.checkSetRead(name, r, f)
+				s.checkRead(name, r, f)
 			}
 			s.checkSeen(name, f)
 			s.checkFinal(name, f)
@@ -22,28 +22,12 @@ func NewSets() Checker {
 	}}
 }
 
-func (s *elements) checkSetRead(name space, r *history.Op, f *findings) {
-	at := map[string]int{}
-	for i, id := range r.List {
-		if at[id] != 0 {
-			f.found("duplicate-element", evidence(firstOf(s.byID[id]), r),
-				"Set %s: %s is there twice", name, id)
-			continue
-		}
-		at[id] = i + 1
-		s.checkPresent(name, r, id, f)
-	}
-	s.checkMissing(name, r, at, f)
-}
-
 // checkSeen checks that an element of unknown outcome, once a read has seen it, is in every read that begins later.
 func (s *elements) checkSeen(name space, f *findings) {
 	firstSeen := map[string]*history.Op{} // the read that saw the element and ended first
 	for _, r := range s.reads {
 		for _, id := range r.List {
-			if e := firstSeen[id]; e == nil || r.Return < e.Return {
-				firstSeen[id] = r
-			}
+			firstSeen[id] = endedFirst(firstSeen[id], r)
 		}
 	}
 	for _, r := range s.reads {

@@ -24,7 +24,7 @@ func NewStreams() Checker {
 			s.checkRetries(name, streams[name], f)
 			s.checkNumbers(name, f)
 			for _, r := range s.reads {
-				s.checkStreamRead(name, r, f)
+				s.checkRead(name, r, f)
 			}
 			s.checkAgreement(name, f)
 			s.checkFinal(name, f)
@@ -34,19 +34,19 @@ func NewStreams() Checker {
 
 // element is one record of a stream or one element of a set, with the operations that tried to write it.
 type element struct {
-	id     string
-	first  *history.Op // the earliest attempt
-	acked  *history.Op // the earliest acknowledgement; nil: none
-	failed bool        // every attempt was refused
-	number int         // acknowledged record number; 0: none
+	id           string
+	first        *history.Op // the earliest attempt
+	acknowledged *history.Op // the earliest acknowledgement; nil: none
+	failed       bool        // every attempt was refused
+	number       int         // acknowledged record number; 0: none
 }
 
 // end returns the time from which the element certainly exists.
 func (e *element) end() int64 {
-	if e.acked == nil {
+	if e.acknowledged == nil {
 		return math.MaxInt64
 	}
-	return e.acked.Return
+	return e.acknowledged.Return
 }
 
 // elements are the writes to a stream or a set and all complete reads of it, in the order of their invocation.
@@ -79,13 +79,13 @@ func newElements(ops []*history.Op, write history.Kind) *elements {
 			e.first = o
 		}
 		e.failed = e.failed && o.Type == history.Fail
-		if o.Type == history.OK && (e.acked == nil || o.Return < e.acked.Return) {
-			e.acked = o
+		if o.Type == history.OK && (e.acknowledged == nil || o.Return < e.acknowledged.Return) {
+			e.acknowledged = o
 		}
 	}
 	for _, e := range s.all {
-		if e.acked != nil && write == history.Append {
-			e.number, _ = strconv.Atoi(e.acked.Result)
+		if e.acknowledged != nil && write == history.Append {
+			e.number, _ = strconv.Atoi(e.acknowledged.Result)
 		}
 	}
 	slices.SortStableFunc(s.all, func(a, b *element) int { return cmp.Compare(a.end(), b.end()) })
@@ -99,8 +99,8 @@ func (s *elements) checkRetries(name space, ops []*history.Op, f *findings) {
 		if o.Kind != history.Append || o.Type != history.OK {
 			continue
 		}
-		if e := s.byID[o.Arg]; o.Result != e.acked.Result {
-			f.found("two-numbers", evidence(e.acked, o),
+		if e := s.byID[o.Arg]; o.Result != e.acknowledged.Result {
+			f.found("two-numbers", evidence(e.acknowledged, o),
 				"Stream %s: %s was acknowledged under two numbers", name, e.id)
 		}
 	}
@@ -109,54 +109,46 @@ func (s *elements) checkRetries(name space, ops []*history.Op, f *findings) {
 // checkNumbers compares acknowledged numbers with each other and with real time.
 func (s *elements) checkNumbers(name space, f *findings) {
 	holder := map[int]*element{}
+	var numbers peaks
 	for _, e := range s.all {
-		if e.acked == nil {
+		if e.acknowledged == nil {
 			continue
 		}
 		if e.number < 1 {
-			f.found("wrong-number", evidence(e.acked),
-				"Stream %s: %q is not a valid record number", name, e.acked.Result)
+			f.found("wrong-number", evidence(e.acknowledged),
+				"Stream %s: %q is not a valid record number", name, e.acknowledged.Result)
 			continue
 		}
 		if other := holder[e.number]; other != nil {
-			f.found("wrong-number", evidence(other.acked, e.acked),
+			f.found("wrong-number", evidence(other.acknowledged, e.acknowledged),
 				"Stream %s: two records were acknowledged as %d", name, e.number)
 		}
 		holder[e.number] = e
+		numbers.add(e.end(), uint64(e.number), e.acknowledged)
 	}
-	byStart := slices.Clone(s.all)
-	slices.SortStableFunc(byStart, func(a, b *element) int {
-		return cmp.Compare(a.first.Invoke, b.first.Invoke)
-	})
-	var highest *element // among the elements that had ended
-	next := 0
-	for _, e := range byStart {
-		for ; next < len(s.all) && s.all[next].end() < e.first.Invoke; next++ {
-			if highest == nil || s.all[next].number > highest.number {
-				highest = s.all[next]
-			}
-		}
-		if e.number > 0 && highest != nil && highest.number > e.number {
-			f.found("wrong-order", evidence(highest.acked, e.acked),
+	numbers.sort()
+	for _, e := range s.all {
+		if highest, by := numbers.before(e.first.Invoke); e.number > 0 && int(highest) > e.number {
+			f.found("wrong-order", evidence(by, e.acknowledged),
 				"Stream %s: a record got a smaller number than one acknowledged before it", name)
 		}
 	}
 }
 
-// checkStreamRead checks a read of a whole stream. A record's position in the list is its number.
-func (s *elements) checkStreamRead(name space, r *history.Op, f *findings) {
+// checkRead checks a read of a whole stream or set. A record's position in the list is its number.
+func (s *elements) checkRead(name space, r *history.Op, f *findings) {
 	at := map[string]int{}
 	for i, id := range r.List {
 		number := i + 1
 		e := s.byID[id]
 		if at[id] != 0 {
-			f.found("duplicate-record", evidence(firstOf(e), r),
-				"Stream %s: %s is there twice, as %d and %d", name, id, at[id], number)
+			f.found("duplicate-"+s.noun, evidence(firstOf(e), r),
+				"%s: %s is there twice, as %d and %d", name, id, at[id], number)
 			continue
 		}
 		at[id] = number
 		if s.checkPresent(name, r, id, f) && e.number != 0 && e.number != number {
-			f.found("wrong-number", evidence(e.acked, r),
+			f.found("wrong-number", evidence(e.acknowledged, r),
 				"Stream %s: %s is record %d, but was acknowledged as %d", name, id, number, e.number)
 		}
 	}
@@ -202,10 +194,10 @@ func (s *elements) checkMissing(name space, r *history.Op, at map[string]int, f 
 		later := s.reads[slices.Index(s.reads, r)+1:]
 		i := slices.IndexFunc(later, func(l *history.Op) bool { return slices.Contains(l.List, e.id) })
 		if i >= 0 {
-			f.found("stale-read", evidence(e.acked, r, later[i]),
+			f.found("stale-read", evidence(e.acknowledged, r, later[i]),
 				"%s: %s had been acknowledged and is not there; a later read has it", name, e.id)
 		} else {
-			f.found("lost-"+s.noun, evidence(e.acked, r),
+			f.found("lost-"+s.noun, evidence(e.acknowledged, r),
 				"%s: %s had been acknowledged and is not there", name, e.id)
 		}
 		return // one anomaly per read is enough
@@ -221,7 +213,9 @@ func (s *elements) checkAgreement(name space, f *findings) {
 	longest := slices.MaxFunc(s.reads, func(a, b *history.Op) int {
 		return cmp.Compare(len(a.List), len(b.List))
 	})
+	var lengths peaks
 	for _, r := range s.reads {
+		lengths.add(r.Return, uint64(len(r.List)), r)
 		if r != longest && !slices.Equal(r.List, longest.List[:len(r.List)]) {
 			i := 0
 			for r.List[i] == longest.List[i] {
@@ -232,20 +226,10 @@ func (s *elements) checkAgreement(name space, f *findings) {
 				name, i+1, r.List[i], longest.List[i])
 		}
 	}
-	ended := byTime(s.reads, endedAt)
-	var most *history.Op // the longest read that had ended
-	next := 0
-	for _, r := range s.reads {
-		for ; next < len(ended) && ended[next].Return < r.Invoke; next++ {
-			if most == nil || len(ended[next].List) > len(most.List) {
-				most = ended[next]
-			}
-		}
-		if most != nil && len(r.List) < len(most.List) {
-			f.found("stale-read", evidence(most, r),
-				"Stream %s: a read saw fewer records than one before it", name)
-		}
-	}
+	lengths.checkRises(func(from, to peak) {
+		f.found("stale-read", evidence(from.op, to.op),
+			"Stream %s: a read saw fewer records than one before it", name)
+	})
 }
 
 // checkFinal makes the verdict void unless there is a final read: one that contains every acknowledged write that had
@@ -253,7 +237,7 @@ func (s *elements) checkAgreement(name space, f *findings) {
 func (s *elements) checkFinal(name space, f *findings) {
 	for i := len(s.reads) - 1; i >= 0; i-- {
 		if r := s.reads[i]; !slices.ContainsFunc(s.all, func(e *element) bool {
-			return e.acked != nil && e.end() > r.Invoke && !slices.Contains(r.List, e.id)
+			return e.acknowledged != nil && e.end() > r.Invoke && !slices.Contains(r.List, e.id)
 		}) {
 			return
 		}

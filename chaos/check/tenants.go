@@ -1,8 +1,6 @@
 package check
 
 import (
-	"strings"
-
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
@@ -17,30 +15,26 @@ func NewTenants() Checker {
 		for i := range ops {
 			o := &ops[i]
 			f.saw(o)
-			for _, text := range told(o) {
-				for _, t := range canaries(text) {
+			for _, text := range received(o) {
+				for _, t := range Canaries(text) {
 					if t != o.Tenant {
 						f.found("foreign-value", evidence(o),
 							"Tenant %s received a value of tenant %s", o.Tenant, t)
 					}
 				}
-				heard[o.Tenant] = heard[o.Tenant] || text != "" && o.Type == history.OK
+				if text != "" && o.Type == history.OK {
+					heard[o.Tenant] = true
+				}
 			}
 		}
-		n := 0
-		for _, ok := range heard {
-			if ok {
-				n++
-			}
-		}
-		if n < 2 {
+		if n := len(heard); n < 2 {
 			f.tooLittle("%d tenants received values: two are needed", n)
 		}
 	}}
 }
 
-// told returns all texts that the client received.
-func told(o *history.Op) []string {
+// received returns all texts that the client received.
+func received(o *history.Op) []string {
 	out := append([]string{o.Result, o.Err}, o.List...)
 	if o.Kind == history.CAS {
 		out = append(out, o.Expect) // it was read
@@ -51,18 +45,4 @@ func told(o *history.Op) []string {
 		out = append(out, m.List...)
 	}
 	return out
-}
-
-// canaries returns the tenants whose canaries are in a text.
-func canaries(text string) (tenants []string) {
-	for {
-		i := strings.Index(text, canaryMark)
-		if i < 0 {
-			return tenants
-		}
-		if t, ok := CanaryTenant(text); ok && strings.HasPrefix(text[i:], CanaryValue(t, "")) {
-			tenants = append(tenants, t)
-		}
-		text = text[i+len(canaryMark):]
-	}
 }

@@ -97,9 +97,9 @@ func (t *timestamps) timeline(k space) *timeline {
 func (t *timestamps) collect(ops []history.Op) (any bool) {
 	for i := range ops {
 		o := &ops[i]
-		told := o.Version != 0 || o.At != 0 ||
+		stamped := o.Version != 0 || o.At != 0 ||
 			slices.ContainsFunc(o.Txn, func(m history.Mop) bool { return m.Version != 0 })
-		if told && o.Type == history.OK {
+		if stamped && o.Type == history.OK {
 			any = true
 			t.f.saw(o)
 		}
@@ -116,9 +116,7 @@ func (t *timestamps) collect(ops []history.Op) (any bool) {
 		}
 	}
 	for _, l := range t.keys {
-		slices.SortStableFunc(l.versions, func(a, b stamp) int {
-			return cmp.Compare(a.version, b.version)
-		})
+		sortBy(l.versions, func(s stamp) uint64 { return s.version })
 	}
 	return any
 }

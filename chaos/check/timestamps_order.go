@@ -1,8 +1,6 @@
 package check
 
 import (
-	"cmp"
-	"slices"
 	"strconv"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -66,9 +64,8 @@ func (t *timestamps) checkStreams(ops []history.Op) {
 		return n
 	}
 	for _, k := range sorted(records) {
-		r := slices.SortedStableFunc(slices.Values(records[k]), func(a, b *history.Op) int {
-			return cmp.Compare(number(a), number(b))
-		})
+		r := records[k]
+		sortBy(r, number)
 		for i := 1; i < len(r); i++ {
 			a, b := r[i-1], r[i]
 			same := number(a) == number(b)

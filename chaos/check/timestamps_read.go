@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -43,23 +42,14 @@ func (t *timestamps) checkSights(o *history.Op) {
 	}
 }
 
-// conditional tells whether o writes only if the versions that it found are still the newest.
-func conditional(o *history.Op) bool {
-	switch o.Kind {
-	case history.CAS, history.Incr, history.Txn, history.Advance:
-		return true
-	}
-	return false
-}
-
 // checkConditions checks that no other write came between the versions that a conditional operation found and its
-// commit.
+// commit. Other writes have neither sights nor a read timestamp.
 func (t *timestamps) checkConditions(o *history.Op) {
 	version := t.versionOf(o)
-	if version == 0 || !conditional(o) {
+	if version == 0 {
 		return
 	}
-	if o.At != 0 && version <= o.At {
+	if version <= o.At {
 		t.f.found("early-commit", evidence(o),
 			"A transaction committed at or below the timestamp of its reads")
 	}
@@ -155,11 +145,9 @@ func (t *timestamps) checkSets(ops []history.Op) {
 		}
 	}
 	for _, k := range sorted(sets) {
-		scans := slices.SortedStableFunc(slices.Values(sets[k]), func(a, b *history.Op) int {
-			return cmp.Compare(a.At, b.At)
-		})
+		sortBy(sets[k], func(o *history.Op) uint64 { return o.At })
 		names := slices.Sorted(maps.Keys(adds[k]))
-		for _, scan := range scans {
+		for _, scan := range sets[k] {
 			t.checkScan(scan, adds[k], names)
 		}
 	}

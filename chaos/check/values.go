@@ -2,7 +2,6 @@ package check
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strconv"
 
@@ -154,52 +153,78 @@ func txnSights(o *history.Op) []sight {
 	return out
 }
 
-// ranks orders the values of one key where their order is certain. Versions decide. Without them, only values that
-// were written once can be compared, and only if their writes did not overlap.
-type ranks struct {
-	byValue map[string]*keyWrite
-	twice   map[string]bool
-	unsure  bool // the value of some write is not known
+// keyHistory holds the writes of one key that may have taken effect.
+type keyHistory struct {
+	all      []keyWrite
+	versions []keyWrite // the acknowledged writes with a known version, in order
+	// earliest[i] is the operation that was acknowledged first among versions[i] and all newer ones.
+	earliest []*history.Op
+	// byValue has the writer of each value, or nil if the value was written more than once. It is empty if the value
+	// of some write is not known.
+	byValue map[string]*history.Op
 }
 
-func ranksOf(writes []keyWrite) ranks {
-	r := ranks{byValue: map[string]*keyWrite{}, twice: map[string]bool{}}
-	for i := range writes {
-		w := &writes[i]
-		if w.op.Type == history.Fail {
-			continue
+// keyHistories returns the history of each key that was written.
+func keyHistories(ops []history.Op) map[space]*keyHistory {
+	keys := map[space]*keyHistory{}
+	for i := range ops {
+		for _, w := range writesOf(&ops[i]) {
+			if k := entry(keys, w.key); mayHaveHappened(w.op) {
+				k.all = append(k.all, w)
+			}
 		}
-		if w.value == "" {
-			r.unsure = true
-			continue
-		}
-		if r.byValue[w.value] != nil {
-			r.twice[w.value] = true
-		}
-		r.byValue[w.value] = w
 	}
-	return r
+	for _, k := range keys {
+		k.index()
+	}
+	return keys
 }
 
-// older tells whether b certainly replaced a.
-func (r *ranks) older(a, b *sight) bool {
+// index derives the other fields from k.all.
+func (k *keyHistory) index() {
+	k.byValue = map[string]*history.Op{}
+	for _, w := range k.all {
+		if _, twice := k.byValue[w.value]; twice {
+			k.byValue[w.value] = nil
+		} else {
+			k.byValue[w.value] = w.op
+		}
+		if w.version != 0 && w.op.Type == history.OK {
+			k.versions = append(k.versions, w)
+		}
+	}
+	if _, unknown := k.byValue[""]; unknown {
+		clear(k.byValue)
+	}
+	sortBy(k.versions, func(w keyWrite) uint64 { return w.version })
+	k.earliest = make([]*history.Op, len(k.versions)+1)
+	for i, w := range slices.Backward(k.versions) {
+		k.earliest[i] = endedFirst(k.earliest[i+1], w.op)
+	}
+}
+
+// older tells whether b certainly replaced a. Versions decide. Without them, only values that were written once can be
+// compared, and only if their writes did not overlap.
+func (k *keyHistory) older(a, b *sight) bool {
 	if a.known && b.known {
 		return a.version < b.version
 	}
 	if !a.valued || !b.valued || a.value == b.value || b.value == "" {
 		return false
 	}
-	if a.value == "" {
-		return true
-	}
-	if r.unsure || r.twice[a.value] || r.twice[b.value] {
-		return false
-	}
-	wa, wb := r.byValue[a.value], r.byValue[b.value]
-	return wa != nil && wb != nil && before(wa.op, wb.op)
+	wa, wb := k.byValue[a.value], k.byValue[b.value]
+	return a.value == "" || wa != nil && wb != nil && before(wa, wb)
 }
 
-// byTime sorts operations by invokedAt or endedAt. By endedAt, operations of unknown outcome come last.
+// endedFirst returns the operation that ended first. a may be nil.
+func endedFirst(a, b *history.Op) *history.Op {
+	if a == nil || b.Return < a.Return {
+		return b
+	}
+	return a
+}
+
+// byTime sorts operations by a time, such as invokedAt.
 func byTime(ops []*history.Op, at func(*history.Op) int64) []*history.Op {
 	return slices.SortedStableFunc(slices.Values(ops), func(a, b *history.Op) int {
 		return cmp.Compare(at(a), at(b))
@@ -207,10 +232,3 @@ func byTime(ops []*history.Op, at func(*history.Op) int64) []*history.Op {
 }
 
 func invokedAt(o *history.Op) int64 { return o.Invoke }
-
-func endedAt(o *history.Op) int64 {
-	if o.Type != history.OK {
-		return math.MaxInt64
-	}
-	return o.Return
-}

@@ -59,7 +59,7 @@ func live(t *testing.T, seed uint64, infos int, names ...string) (w world) {
 		time.Sleep(time.Millisecond) // so that the final reads do not begin at the moment at which a write ended
 		must(l.Final(t.Context()))
 		w.ops = l.Ops()
-		dump, err := judge.ReadDump(t.Context(), cfg.Stores, w.ops, judge.DumpOptions{})
+		dump, err := judge.ReadDump(t.Context(), cfg.Stores, w.ops, "")
 		must(err)
 		w.dump = *dump
 		for i := range w.dump.Keys {

@@ -22,14 +22,10 @@ func FuzzReadAll(f *testing.F) {
 			return
 		}
 		var buf bytes.Buffer
-		w := history.NewWriter(&buf)
 		for i := range ops {
-			if err := w.Write(&ops[i]); err != nil {
-				t.Fatalf("a history that was read cannot be written: %v", err)
-			}
 			_ = ops[i].String()
 		}
-		if err := w.Flush(); err != nil {
+		if err := history.WriteAll(&buf, ops); err != nil {
 			t.Fatal(err)
 		}
 		again, err := history.ReadAll(&buf)

@@ -1,11 +1,7 @@
 package history
 
 import (
-	"bufio"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 )
 
@@ -150,48 +146,4 @@ func (o *Op) Validate() error {
 		return fmt.Errorf("client %d: an operation returns at %d, before it is invoked at %d", o.Client, o.Return, o.Invoke)
 	}
 	return nil
-}
-
-// Writer writes a history. It is not safe for concurrent use.
-type Writer struct {
-	w   *bufio.Writer
-	enc *json.Encoder
-}
-
-// NewWriter returns a writer to w. Flush must be called at the end.
-func NewWriter(w io.Writer) *Writer {
-	b := bufio.NewWriter(w)
-	return &Writer{w: b, enc: json.NewEncoder(b)}
-}
-
-// Write appends one operation.
-func (w *Writer) Write(o *Op) error {
-	if err := o.Validate(); err != nil {
-		return fmt.Errorf("write history: %w", err)
-	}
-	return w.enc.Encode(o)
-}
-
-// Flush hands everything written to the underlying writer.
-func (w *Writer) Flush() error { return w.w.Flush() }
-
-// ReadAll reads a whole history. Unknown fields and invalid operations are errors.
-func ReadAll(r io.Reader) ([]Op, error) {
-	dec := json.NewDecoder(r)
-	dec.DisallowUnknownFields()
-	var ops []Op
-	for {
-		var o Op
-		err := dec.Decode(&o)
-		if errors.Is(err, io.EOF) {
-			return ops, nil
-		}
-		if err == nil {
-			err = o.Validate()
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read history: operation %d: %w", len(ops)+1, err)
-		}
-		ops = append(ops, o)
-	}
 }

@@ -24,13 +24,7 @@ func TestRoundTrip(t *testing.T) {
 			Type: history.OK},
 	}
 	var buf bytes.Buffer
-	w := history.NewWriter(&buf)
-	for i := range ops {
-		if err := w.Write(&ops[i]); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := w.Flush(); err != nil {
+	if err := history.WriteAll(&buf, ops); err != nil {
 		t.Fatal(err)
 	}
 	if n := strings.Count(buf.String(), "\n"); n != len(ops) {

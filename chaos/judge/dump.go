@@ -13,15 +13,6 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// DumpOptions are the options of ReadDump.
-type DumpOptions struct {
-	// Prefix selects the keys to read. Only the history's workloads may have written below it.
-	Prefix string
-	// NewestOnly reads only the newest version of each key. Otherwise each older version takes one more call. It
-	// must be set if the store has collected old versions.
-	NewestOnly bool
-}
-
 // Each read is tried up to dumpAttempts times, with a pause between.
 const (
 	dumpAttempts = 20
@@ -34,10 +25,7 @@ func again[T any](ctx context.Context, read func() (T, error)) (result T, err er
 		if result, err = read(); err == nil || ctx.Err() != nil {
 			return result, err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(dumpPause):
-		}
+		time.Sleep(dumpPause)
 	}
 	return result, err
 }
@@ -46,11 +34,12 @@ func again[T any](ctx context.Context, read func() (T, error)) (result T, err er
 const recordsPage = 1000
 
 // ReadDump reads the final state of all tenants in a history, for check.Audit. stores has a store for each tenant.
-// All clients must have stopped, and no operation may be in progress.
+// All clients must have stopped, and no operation may be in progress. It reads all versions of the keys with the
+// prefix, so only the history's workloads may have written such keys, and no version may have been collected.
 func ReadDump(
-	ctx context.Context, stores map[string]workload.Store, ops []history.Op, o DumpOptions,
+	ctx context.Context, stores map[string]workload.Store, ops []history.Op, prefix string,
 ) (*check.Dump, error) {
-	d := &check.Dump{NewestOnly: o.NewestOnly}
+	d := &check.Dump{}
 	streams := map[string]map[string]bool{}
 	for i := range ops {
 		tenant := ops[i].Tenant
@@ -66,7 +55,7 @@ func ReadDump(
 		if s == nil {
 			return nil, fmt.Errorf("read the final state: there is no store for tenant %q", tenant)
 		}
-		if err := dumpKeys(ctx, s, tenant, o, d); err != nil {
+		if err := dumpKeys(ctx, s, tenant, prefix, d); err != nil {
 			return nil, fmt.Errorf("read the final state of tenant %q: %w", tenant, err)
 		}
 		for _, name := range slices.Sorted(maps.Keys(streams[tenant])) {
@@ -82,11 +71,11 @@ func ReadDump(
 }
 
 func dumpKeys(
-	ctx context.Context, s workload.Store, tenant string, o DumpOptions, d *check.Dump,
+	ctx context.Context, s workload.Store, tenant, prefix string, d *check.Dump,
 ) error {
 	scan := client.ScanOptions{}
-	if o.Prefix != "" {
-		scan.Start, scan.End = []byte(o.Prefix), client.PrefixEnd([]byte(o.Prefix))
+	if prefix != "" {
+		scan.Start, scan.End = []byte(prefix), client.PrefixEnd([]byte(prefix))
 	}
 	for {
 		page, err := again(ctx, func() (client.ScanPage, error) {
@@ -99,10 +88,8 @@ func dumpKeys(
 			item := &page.Items[i]
 			k := check.DumpKey{Tenant: tenant, Key: string(item.Key)}
 			k.Versions = append(k.Versions, versionOf(item))
-			if !o.NewestOnly {
-				if err := olderVersions(ctx, s, &k); err != nil {
-					return err
-				}
+			if err := olderVersions(ctx, s, &k); err != nil {
+				return err
 			}
 			d.Keys = append(d.Keys, k)
 		}

@@ -53,13 +53,7 @@ func TestGarbageIsJudged(t *testing.T) {
 func FuzzAll(f *testing.F) {
 	for seed := range uint64(100) {
 		var file bytes.Buffer
-		w := history.NewWriter(&file)
-		for _, o := range garbage(rand.New(rand.NewPCG(seed, 1))) {
-			if err := w.Write(&o); err != nil {
-				f.Fatal(err)
-			}
-		}
-		if err := w.Flush(); err != nil {
+		if err := history.WriteAll(&file, garbage(rand.New(rand.NewPCG(seed, 1)))); err != nil {
 			f.Fatal(err)
 		}
 		f.Add(file.Bytes())

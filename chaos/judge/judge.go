@@ -17,9 +17,8 @@ import (
 type Options struct {
 	// Level of isolation. Default cycle.StrictSerializable.
 	Level cycle.Level
-	// Guard says how much activity a run needs for its verdicts to count. Default: one acknowledged operation, and a
-	// visible effect of each fault.
-	Guard *check.Guard
+	// MinOK is the number of operations that must succeed for the verdicts to count. Default 1.
+	MinOK int
 	// Dump is the final state of the store. All compares the history with it and uses it to resolve unknown
 	// outcomes. nil: not known.
 	Dump *check.Dump
@@ -31,11 +30,7 @@ type Options struct {
 
 // All judges a history: first by the guard, then all operations together, then each workload by itself.
 func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
-	guard := o.Guard
-	if guard == nil {
-		guard = &check.Guard{MinOK: 1}
-	}
-	verdicts := []check.Verdict{guard.Check(ops, faults)}
+	verdicts := []check.Verdict{check.Guard(ops, faults, max(1, o.MinOK))}
 	if o.Dump != nil {
 		var v check.Verdict
 		v, ops = check.Audit(ops, o.Dump)
@@ -146,7 +141,7 @@ func fitting(t traits, o Options) (checkers []check.Checker) {
 	if t.snapshot {
 		o.Level = cycle.SnapshotIsolation
 	}
-	add(t.lists, cycle.New(cycle.Options{Level: o.Level}))
+	add(t.lists, cycle.New(o.Level))
 	add(t.sharedReads && !t.lists, check.NewLongFork())
 	add(t.sharedReads && !t.lists || t.any(history.Set), check.NewCausalReverse())
 	add(t.any(history.Write, history.CAS, history.Incr, history.Stream, history.Txn),

@@ -45,7 +45,7 @@ func live(t *testing.T, f workloadtest.Faults, seed uint64) (ops []history.Op, d
 			t.Fatal(err)
 		}
 		ops = l.Ops()
-		if dump, err = judge.ReadDump(t.Context(), stores, ops, judge.DumpOptions{Prefix: "p/"}); err != nil {
+		if dump, err = judge.ReadDump(t.Context(), stores, ops, "p/"); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -58,13 +58,7 @@ func TestAllWorkloadsPass(t *testing.T) {
 	for seed := range uint64(3) {
 		ops, dump := live(t, workloadtest.Faults{LostAnswer: 0.02, Late: 0.02, Refused: 0.02}, seed)
 		var file bytes.Buffer
-		w := history.NewWriter(&file)
-		for i := range ops {
-			if err := w.Write(&ops[i]); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := w.Flush(); err != nil {
+		if err := history.WriteAll(&file, ops); err != nil {
 			t.Fatal(err)
 		}
 		ops, err := history.ReadAll(&file)

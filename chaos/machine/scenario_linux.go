@@ -96,7 +96,7 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (r *report.Run, err error
 	if err := work.Final(final); err != nil {
 		return r, err
 	}
-	dump, err := judge.ReadDump(final, stores, work.Ops(), judge.DumpOptions{Prefix: prefix})
+	dump, err := judge.ReadDump(final, stores, work.Ops(), prefix)
 	if err == nil {
 		conclude(r, work.Ops(), dump)
 	}
@@ -148,8 +148,7 @@ func (c *Cluster) hurt(ctx context.Context, s Scenario, work *load.Load, r *repo
 
 // conclude judges the history, and whether enough happened for a verdict.
 func conclude(r *report.Run, ops []history.Op, dump *check.Dump) {
-	guard := &check.Guard{MinOK: okAtLeast}
-	r.Verdicts = judge.All(ops, r.Faults, judge.Options{Dump: dump, Guard: guard})
+	r.Verdicts = judge.All(ops, r.Faults, judge.Options{Dump: dump, MinOK: okAtLeast})
 	r.Facts = append(r.Facts, report.Fact{Name: "in all", Value: load.Count(ops, 0, 0).String()})
 }
 

@@ -108,7 +108,7 @@ func TestSmoke(t *testing.T) {
 	}
 	must(t, judge.Err(judge.All(ops, nil, judge.Options{})))
 	// The final state of the cluster, all versions of all keys, also settles the unknown outcomes.
-	dump, err := judge.ReadDump(within(t, smokePatience), stores, ops, judge.DumpOptions{Prefix: "smoke/"})
+	dump, err := judge.ReadDump(within(t, smokePatience), stores, ops, "smoke/")
 	must(t, err)
 	t.Logf("the final state has %d keys and %d streams", len(dump.Keys), len(dump.Streams))
 	must(t, judge.Err(judge.All(ops, nil, judge.Options{Dump: dump})))

@@ -32,13 +32,9 @@ type chart struct {
 
 type frame struct{ Left, Top, Width, Height, Right, Bottom int }
 
-func framed(height int) frame {
-	return frame{left, top, plotWidth, height, left + plotWidth, top + height}
-}
-
 func newChart(title string, height int, a axis, bands []band) chart {
-	return chart{Title: title, Height: top + height + bottom, Plot: framed(height), X: a.ticks(),
-		Bands: bands}
+	plot := frame{left, top, plotWidth, height, left + plotWidth, top + height}
+	return chart{Title: title, Height: top + height + bottom, Plot: plot, X: a.ticks(), Bands: bands}
 }
 
 type tick struct {
@@ -154,83 +150,51 @@ func span(ns int64) string {
 	return fmt.Sprintf("%s%d:%02d", sign, s/60, s%60)
 }
 
-// digits formats a number with up to three significant digits.
+// digits formats a number from 1 to 1,000 with up to three significant digits.
 func digits(f float64) string {
-	decimals := 0
-	for limit := 100.0; f < limit && decimals < 2; limit /= 10 {
-		decimals++
+	if f >= 999.5 {
+		return "1000"
 	}
-	s := strconv.FormatFloat(f, 'f', decimals, 64)
-	if strings.Contains(s, ".") {
-		s = strings.TrimRight(strings.TrimRight(s, "0"), ".")
-	}
-	return s
+	return strconv.FormatFloat(f, 'g', 3, 64)
 }
 
-// logScale is a vertical axis between two powers of ten.
-type logScale struct {
-	low, high float64 // exponents
-	f         frame
-}
-
-func newLogScale(least, most int64, f frame) logScale {
+// logScale gives c a logarithmic vertical axis that covers the durations from least to most. It returns the function
+// that converts a duration to its coordinate.
+func (c *chart) logScale(least, most int64) (y func(ns int64) float64) {
 	exponent := func(ns int64) float64 { return math.Log10(float64(max(ns, 1000))) }
-	s := logScale{math.Floor(exponent(least)), math.Ceil(exponent(most)), f}
-	if s.high-s.low < 1 {
-		s.high = s.low + 1
-	}
-	return s
-}
-
-func (s logScale) y(ns int64) float64 {
-	share := (math.Log10(float64(max(ns, 1))) - s.low) / (s.high - s.low)
-	return float64(s.f.Bottom) - float64(s.f.Height)*min(1, max(0, share))
-}
-
-func (s logScale) ticks() []tick {
-	var out []tick
-	for e := s.low; e <= s.high; e++ {
+	low := math.Floor(exponent(least))
+	high := max(low+1, math.Ceil(exponent(most)))
+	y = func(ns int64) float64 { return c.y((exponent(ns) - low) / (high - low)) }
+	for e := low; e <= high; e++ {
 		ns := int64(math.Round(math.Pow(10, e)))
-		out = append(out, tick{num(s.y(ns)), span(ns)})
+		c.Y = append(c.Y, tick{num(y(ns)), span(ns)})
 	}
-	return out
+	return y
 }
 
-// linear is a vertical axis that begins at 0.
-type linear struct {
-	most float64
-	step float64
-	f    frame
-}
-
-func newLinear(most float64, f frame) linear {
+// linearScale is like logScale, for a linear axis from 0 to most.
+func (c *chart) linearScale(most float64) (y func(float64) float64) {
 	step := roundUp(max(most, 1) / 4)
-	return linear{math.Ceil(max(most, 1)/step) * step, step, f}
-}
-
-func (l linear) y(v float64) float64 {
-	return float64(l.f.Bottom) - float64(l.f.Height)*v/l.most
-}
-
-func (l linear) ticks() []tick {
-	var out []tick
-	for v := 0.0; v <= l.most*(1+1e-9); v += l.step {
-		out = append(out, tick{num(l.y(v)), strconv.FormatFloat(v, 'f', -1, 64)})
+	most = math.Ceil(max(most, 1)/step) * step
+	y = func(v float64) float64 { return c.y(v / most) }
+	for v := 0.0; v <= most*(1+1e-9); v += step {
+		c.Y = append(c.Y, tick{num(y(v)), strconv.FormatFloat(v, 'f', -1, 64)})
 	}
-	return out
+	return y
 }
 
-// line builds a path through points. A NaN interrupts it.
+// y returns the coordinate at a fraction of the plot's height.
+func (c *chart) y(fraction float64) float64 {
+	return float64(c.Plot.Bottom) - float64(c.Plot.Height)*min(1, max(0, fraction))
+}
+
+// line builds a path through points.
 type line struct {
 	b    strings.Builder
 	down bool // the pen is down: the next point continues the line
 }
 
 func (l *line) to(x, y float64) {
-	if math.IsNaN(y) {
-		l.down = false
-		return
-	}
 	if l.down {
 		l.b.WriteByte('L')
 	} else {

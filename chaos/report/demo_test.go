@@ -81,7 +81,6 @@ func demo(n int, broken bool) *report.Run {
 	}
 	run.Budgets = []report.Budget{{"gap.kill.max", "3s", "1.36s", true}, {"gap.disk-stall.max", "3s", "2.87s", true},
 		{"errors.max", "5%", "1.92%", true}}
-	run.Probes = []report.Probe{{"raftstore.split", 3}, {"raftstore.snapshot-refused", 0}, {"replica.prevote-lost", 41}}
 	run.Skipped = []report.Skipped{{"isolate", "node 1", "range 4 would have lost its quorum"}}
 	if broken {
 		run.Budgets[1].OK, run.Budgets[1].Value = false, "4.31s"
@@ -105,7 +104,7 @@ func tangled() check.Verdict {
 		{Client: 2, Workload: "append", Kind: history.Txn, Type: history.OK, Invoke: 60 * second, Return: 60*second + 9e6,
 			Txn: []history.Mop{mop(history.PartRead, "x", "", "1", "2", "3"), mop(history.PartRead, "y", "", "9")}},
 	}
-	return cycle.New(cycle.Options{}).Check(ops)
+	return cycle.New("").Check(ops)
 }
 
 // TestDemo writes a demo report into the directory -out, if it is set.

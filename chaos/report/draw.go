@@ -37,7 +37,6 @@ type lane struct {
 	Color int
 	Y     int
 	TextY int
-	Count int
 }
 
 func newDrawing(r *Run, s *summary) *drawing {
@@ -58,7 +57,6 @@ func (d *drawing) arrange() {
 			d.lanes = append(d.lanes, lane{Name: f.Name, Color: n % colors, Y: top + n*laneHeight,
 				TextY: top + n*laneHeight + laneHeight - 6})
 		}
-		d.lanes[n].Count++
 		end := f.End
 		if end == 0 {
 			end = d.a.to
@@ -118,15 +116,15 @@ func (d *drawing) latency() chart {
 		t := op.Return - op.Invoke
 		least, most = min(least, t), max(most, t)
 	}
-	y := newLogScale(least, most, c.Plot)
-	c.Y = y.ticks()
+	y := c.logScale(least, most)
 	var ok, info, fail strings.Builder
-	drawn := d.sample()
+	drawn, n := d.sample(), 0
 	for i, op := range d.s.byReturn {
 		if !drawn[i] {
 			continue
 		}
-		x, v := num(d.a.x(op.Invoke)), num(y.y(op.Return-op.Invoke))
+		n++
+		x, v := num(d.a.x(op.Invoke)), num(y(op.Return-op.Invoke))
 		switch op.Type {
 		case history.OK:
 			fmt.Fprintf(&ok, "M%s %sh0", x, v)
@@ -143,12 +141,6 @@ func (d *drawing) latency() chart {
 		{"ok", fmt.Sprintf("ok (%d)", d.s.counts.OK)},
 		{"fail", fmt.Sprintf("× failed without effect (%d)", d.s.counts.Fail)},
 		{"info", fmt.Sprintf("+ outcome unknown (%d)", d.s.counts.Info)},
-	}
-	n := 0
-	for _, b := range drawn {
-		if b {
-			n++
-		}
 	}
 	if n < len(drawn) {
 		c.Note = fmt.Sprintf("%d of %d operations are drawn: an even sample and the slowest ones.",
@@ -216,14 +208,13 @@ func (d *drawing) rate() chart {
 	for i := range by {
 		most = max(most, perSecond(max(by[i].OK, by[i].Fail, by[i].Info)))
 	}
-	y := newLinear(most, c.Plot)
-	c.Y = y.ticks()
+	y := c.linearScale(most)
 	var ok, fail, info line
 	for i := range by {
 		x := d.middle(i, size)
-		ok.to(x, y.y(perSecond(by[i].OK)))
-		fail.to(x, y.y(perSecond(by[i].Fail)))
-		info.to(x, y.y(perSecond(by[i].Info)))
+		ok.to(x, y(perSecond(by[i].OK)))
+		fail.to(x, y(perSecond(by[i].Fail)))
+		info.to(x, y(perSecond(by[i].Info)))
 	}
 	c.Paths = []path{
 		{"line ok", ok.b.String()}, {"line info", info.b.String()}, {"line fail", fail.b.String()},
@@ -252,8 +243,7 @@ func (d *drawing) quantiles() chart {
 			least, most = min(least, all[i].P50), max(most, all[i].Max)
 		}
 	}
-	y := newLogScale(least, most, c.Plot)
-	c.Y = y.ticks()
+	y := c.logScale(least, most)
 	var p50, p99, top line
 	for i := range all {
 		x := d.middle(i, size)
@@ -261,9 +251,9 @@ func (d *drawing) quantiles() chart {
 			p50.down, p99.down, top.down = false, false, false
 			continue
 		}
-		p50.to(x, y.y(all[i].P50))
-		p99.to(x, y.y(all[i].P99))
-		top.to(x, y.y(all[i].Max))
+		p50.to(x, y(all[i].P50))
+		p99.to(x, y(all[i].P99))
+		top.to(x, y(all[i].Max))
 	}
 	c.Paths = []path{
 		{"line most", top.b.String()}, {"line high", p99.b.String()}, {"line half", p50.b.String()},

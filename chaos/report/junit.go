@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode"
 
 	"github.com/vipkv/vipkv/chaos/check"
 )
@@ -18,13 +17,8 @@ type junitSuite struct {
 	Errors   int         `xml:"errors,attr"`
 	Time     string      `xml:"time,attr"` // seconds
 	Began    string      `xml:"timestamp,attr"`
-	Facts    []junitFact `xml:"properties>property,omitempty"`
+	Facts    []Fact      `xml:"properties>property,omitempty"`
 	Cases    []junitCase `xml:"testcase"`
-}
-
-type junitFact struct {
-	Name  string `xml:"name,attr"`
-	Value string `xml:"value,attr"`
 }
 
 type junitCase struct {
@@ -41,24 +35,21 @@ type junitResult struct {
 
 // JUnit writes the outcome as JUnit XML. The last case is the run itself.
 func JUnit(w io.Writer, r *Run) error {
-	s := junitSuite{Name: clean(r.Name), Time: fmt.Sprintf("%.3f", r.Ended.Sub(r.Began).Seconds()),
-		Began: r.Began.UTC().Format("2006-01-02T15:04:05")}
-	for _, f := range r.Facts {
-		s.Facts = append(s.Facts, junitFact{clean(f.Name), clean(f.Value)})
-	}
+	s := junitSuite{Name: r.Name, Time: fmt.Sprintf("%.3f", r.Ended.Sub(r.Began).Seconds()),
+		Began: r.Began.UTC().Format("2006-01-02T15:04:05"), Facts: r.Facts}
 	for i := range r.Verdicts {
 		s.add(verdictCase(&r.Verdicts[i]))
 	}
 	for _, b := range r.Budgets {
-		c := junitCase{Class: "budget", Name: clean(b.Name)}
+		c := junitCase{Class: "budget", Name: b.Name}
 		if !b.OK {
-			c.Failure = &junitResult{Message: clean(fmt.Sprintf("%s, the limit is %s", b.Value, b.Limit))}
+			c.Failure = &junitResult{Message: fmt.Sprintf("%s, the limit is %s", b.Value, b.Limit)}
 		}
 		s.add(c)
 	}
 	outcome, reasons := r.Conclude()
 	c := junitCase{Class: "run", Name: "outcome"}
-	result := &junitResult{Message: string(outcome), Text: clean(strings.Join(reasons, "\n"))}
+	result := &junitResult{Message: string(outcome), Text: strings.Join(reasons, "\n")}
 	switch outcome {
 	case Pass:
 	case Fail:
@@ -67,15 +58,10 @@ func JUnit(w io.Writer, r *Run) error {
 		c.Error = result
 	}
 	s.add(c)
-	if _, err := io.WriteString(w, xml.Header); err != nil {
-		return err
+	text, err := xml.MarshalIndent(s, "", "  ") // replaces the characters that XML does not allow
+	if err == nil {
+		_, err = fmt.Fprintf(w, "%s%s\n", xml.Header, text)
 	}
-	enc := xml.NewEncoder(w)
-	enc.Indent("", "  ")
-	if err := enc.Encode(s); err != nil {
-		return err
-	}
-	_, err := io.WriteString(w, "\n")
 	return err
 }
 
@@ -91,7 +77,7 @@ func (s *junitSuite) add(c junitCase) {
 }
 
 func verdictCase(v *check.Verdict) junitCase {
-	c := junitCase{Class: clean("check." + v.Checker), Name: clean(title(v))}
+	c := junitCase{Class: "check." + v.Checker, Name: title(v)}
 	switch v.Outcome {
 	case check.Pass:
 	case check.Fail:
@@ -99,19 +85,9 @@ func verdictCase(v *check.Verdict) junitCase {
 		for i := range v.Anomalies {
 			fmt.Fprintf(&text, "%s: %s\n\n", v.Anomalies[i].Name, v.Anomalies[i].Text)
 		}
-		c.Failure = &junitResult{clean(v.Reason), clean(text.String())}
+		c.Failure = &junitResult{v.Reason, text.String()}
 	default:
-		c.Error = &junitResult{Message: clean(string(v.Outcome) + ": " + v.Reason)}
+		c.Error = &junitResult{Message: string(v.Outcome) + ": " + v.Reason}
 	}
 	return c
-}
-
-// clean replaces characters that XML does not allow.
-func clean(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '\n' || r == '\t' || r != unicode.ReplacementChar && unicode.IsGraphic(r) {
-			return r
-		}
-		return '\uFFFD'
-	}, s)
 }

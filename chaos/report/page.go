@@ -38,17 +38,15 @@ type page struct {
 	Charts    []chart
 	Strip     strip
 	Anomalies []anomaly
-	// Untold, MoreFault, MoreEvent and MoreGroup count the items that were cut from the list above each of them.
-	Untold    int
-	FaultRows []faultRow
-	MoreFault int
-	EventRows []Fact
-	MoreEvent int
-	Groups    []groupRow
-	MoreGroup int
-	Missed    []Probe // probes that the run never reached
-	Hit       []Probe
-	Style     template.CSS
+	// The fields More* count the items that were cut from each list.
+	MoreAnomalies int
+	FaultRows     []faultRow
+	MoreFaults    int
+	EventRows     []Fact
+	MoreEvents    int
+	Groups        []groupRow
+	MoreGroups    int
+	Style         template.CSS
 }
 
 type anomaly struct {
@@ -159,16 +157,12 @@ func (p *page) anomalies() {
 		v := &p.Verdicts[i]
 		for _, a := range v.Anomalies {
 			if len(p.Anomalies) == anomaliesMax {
-				p.Untold++
+				p.MoreAnomalies++
 				continue
 			}
 			one := anomaly{Checker: title(v), Name: a.Name, Text: a.Text, Open: len(p.Anomalies) < 3}
-			for j := range a.Ops {
-				if j == anomalyOps {
-					one.MoreOps = len(a.Ops) - j
-					break
-				}
-				one.Ops = append(one.Ops, clip(a.Ops[j].String()))
+			for _, op := range firstOf(a.Ops, anomalyOps, &one.MoreOps) {
+				one.Ops = append(one.Ops, clip(op.String()))
 			}
 			p.Anomalies = append(p.Anomalies, one)
 		}
@@ -176,12 +170,7 @@ func (p *page) anomalies() {
 }
 
 func (p *page) tables(d *drawing) {
-	for i := range d.bands {
-		if i == faultsMax {
-			p.MoreFault = len(d.bands) - i
-			break
-		}
-		f := &p.Faults[i]
+	for i, f := range firstOf(p.Faults, faultsMax, &p.MoreFaults) {
 		took := "not undone"
 		if f.End > 0 {
 			took = span(f.End - f.Start)
@@ -189,35 +178,20 @@ func (p *page) tables(d *drawing) {
 		p.FaultRows = append(p.FaultRows, faultRow{
 			d.bands[i].Color, f.Name, f.Target, d.a.clock(f.Start), took, f.Evidence, f.Bit})
 	}
-	for i, e := range p.Events {
-		if i == eventsMax {
-			p.MoreEvent = len(p.Events) - i
-			break
-		}
+	for _, e := range firstOf(p.Events, eventsMax, &p.MoreEvents) {
 		p.EventRows = append(p.EventRows, Fact{d.a.clock(e.At), e.Text})
 	}
-	for i, g := range d.s.groups {
-		if i == groupsMax {
-			p.MoreGroup = len(d.s.groups) - i
-			break
-		}
+	for _, g := range firstOf(d.s.groups, groupsMax, &p.MoreGroups) {
 		share := fmt.Sprintf("%.2f %%", 100*float64(g.OK)/float64(g.all()))
 		p.Groups = append(p.Groups, groupRow{g.Name, share, span(g.Gap), d.a.clock(g.GapAt), g.all()})
 	}
-	for _, b := range p.Run.Probes {
-		if b.Hits == 0 {
-			p.Missed = append(p.Missed, b)
-		} else {
-			p.Hit = append(p.Hit, b)
-		}
-	}
+}
+
+// firstOf returns the first n items at most, and sets more to the number of the others.
+func firstOf[T any](items []T, n int, more *int) []T {
+	*more = max(0, len(items)-n)
+	return items[:len(items)-*more]
 }
 
 // Title returns the names of a verdict's checker and workload.
 func (p *page) Title(v check.Verdict) string { return title(&v) }
-
-// When returns the time at which the run began.
-func (p *page) When() string { return p.Began.UTC().Format("2006-01-02 15:04:05 UTC") }
-
-// Dated tells whether the time at which the run began is known.
-func (p *page) Dated() bool { return !p.Began.IsZero() }

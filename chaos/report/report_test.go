@@ -81,7 +81,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	for _, want := range []string{"81723", "G-single-realtime", "so T1 comes before T2", "1204 packets", "4.31s",
-		"raftstore.snapshot-refused", "-seed 81723", "range 4 would have lost its quorum", "range 2 was split",
+		"-seed 81723", "range 4 would have lost its quorum", "range 2 was split",
 		"linearizable of register", "range-8", "5 of 6"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the page does not say %q", want)
@@ -113,7 +113,7 @@ func hostile(evil string) *report.Run {
 		Type: history.Info, Return: 5e9}
 	return &report.Run{
 		Name: evil, Aborted: evil, Problems: []string{evil}, Doubts: []string{evil}, Reproduce: []string{evil},
-		Facts: []report.Fact{{evil, evil}}, Events: []report.Event{{1, evil}}, Probes: []report.Probe{{evil, 0}, {evil, 2}},
+		Facts: []report.Fact{{evil, evil}}, Events: []report.Event{{1, evil}},
 		Budgets: []report.Budget{{evil, evil, evil, false}}, Skipped: []report.Skipped{{evil, evil, evil}},
 		Ops:    []history.Op{op, op},
 		Faults: []history.Fault{{Name: evil, Target: evil, Evidence: evil, End: 4e9}},

@@ -25,7 +25,6 @@ type Run struct {
 	Events   []Event         `json:"events,omitempty"`
 	Verdicts []check.Verdict `json:"verdicts,omitempty"`
 	Budgets  []Budget        `json:"budgets,omitempty"`
-	Probes   []Probe         `json:"probes,omitempty"`
 
 	// Problems are further reasons why the run failed, Doubts further reasons why it is void. Aborted is the reason
 	// why it was ended early.
@@ -40,8 +39,8 @@ type Run struct {
 
 // Fact is a property of a run.
 type Fact struct {
-	Name  string `json:"name"`
-	Value string `json:"value"`
+	Name  string `json:"name" xml:"name,attr"`
+	Value string `json:"value" xml:"value,attr"`
 }
 
 // Skipped is a planned fault that was not injected.
@@ -63,12 +62,6 @@ type Budget struct {
 	Limit string `json:"limit"`
 	Value string `json:"value"`
 	OK    bool   `json:"ok"`
-}
-
-// Probe is a rare event that a run should reach, and the number of times it did.
-type Probe struct {
-	Name string `json:"name"`
-	Hits int    `json:"hits"`
 }
 
 // Outcome is the result of a run.

@@ -2,6 +2,7 @@ package report
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -40,25 +41,10 @@ func writeFile(path string, r *Run, write func(io.Writer, *Run) error) error {
 		return err
 	}
 	w := bufio.NewWriter(f)
-	err = write(w, r)
-	if err == nil {
-		err = w.Flush()
-	}
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
-	return err
+	return cmp.Or(write(w, r), w.Flush(), f.Close())
 }
 
-func writeHistory(w io.Writer, r *Run) error {
-	h := history.NewWriter(w)
-	for i := range r.Ops {
-		if err := h.Write(&r.Ops[i]); err != nil {
-			return err
-		}
-	}
-	return h.Flush()
-}
+func writeHistory(w io.Writer, r *Run) error { return history.WriteAll(w, r.Ops) }
 
 func writeFaults(w io.Writer, r *Run) error { return history.WriteFaults(w, r.Faults) }
 

@@ -239,13 +239,7 @@ func save(t *testing.T, r *Result) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := history.NewWriter(f)
-	for i := range r.History {
-		if err := w.Write(&r.History[i]); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := w.Flush(); err != nil {
+	if err := history.WriteAll(f, r.History); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Close(); err != nil {

@@ -59,7 +59,7 @@ func newChaosCheck(a *app) *cobra.Command {
 
 func (k *chaosCheck) run(file string) error {
 	o := judge.Options{Level: cycle.Level(k.level), RegisterLimit: k.limit, HTML: k.html,
-		Guard: &check.Guard{MinOK: k.minOK}}
+		MinOK: k.minOK}
 	switch o.Level {
 	case cycle.StrictSerializable, cycle.Serializable, cycle.SnapshotIsolation:
 	default:

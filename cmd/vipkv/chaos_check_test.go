@@ -14,18 +14,13 @@ import (
 func historyFile(t *testing.T, read string) string {
 	t.Helper()
 	var b strings.Builder
-	w := history.NewWriter(&b)
-	for _, o := range []history.Op{
+	ops := []history.Op{
 		{Client: 1, Workload: "register", Kind: history.Write, Key: "a", Arg: "v1", Return: 1e6, Type: history.OK},
 		{Client: 1, Workload: "register", Kind: history.Write, Key: "a", Arg: "v2", Invoke: 2e6, Return: 3e6, Type: history.OK},
 		{Client: 2, Workload: "register", Kind: history.Read, Key: "a", Result: read, Invoke: 4e6, Return: 5e6,
 			Type: history.OK},
-	} {
-		if err := w.Write(&o); err != nil {
-			t.Fatal(err)
-		}
 	}
-	if err := w.Flush(); err != nil {
+	if err := history.WriteAll(&b, ops); err != nil {
 		t.Fatal(err)
 	}
 	return writeFile(t, "history.ndjson", b.String())

@@ -108,7 +108,7 @@ func levels() []cycle.Level {
 }
 
 func judge(level cycle.Level, ops []history.Op) check.Verdict {
-	return cycle.New(cycle.Options{Level: level}).Check(ops)
+	return cycle.New(level).Check(ops)
 }
 
 func names(v check.Verdict) []string {
@@ -201,16 +201,16 @@ func TestOtherKeys(t *testing.T) {
 	}
 }
 
-// TestEachBoundsWhatIsTold: of a thousand cycles only a few are described, and the summary says that there are
+// TestFewAreDescribed: of a thousand cycles only a few are described, and the summary says that there are
 // more.
-func TestEachBoundsWhatIsTold(t *testing.T) {
+func TestFewAreDescribed(t *testing.T) {
 	var ops []history.Op
 	for i := range 1000 {
 		ops = append(ops, parse(strings.ReplaceAll(
 			"c1 0-9 ok: a xN 1, r yN [1]\n c2 0-9 ok: a yN 1, r xN [1]", "N", fmt.Sprint(i)))...)
 	}
-	v := cycle.New(cycle.Options{Each: 3, Level: cycle.Serializable}).Check(ops)
-	if len(v.Anomalies) != 3 || len(names(v)) != 1 || !strings.Contains(v.Reason, "more than 3") {
+	v := cycle.New(cycle.Serializable).Check(ops)
+	if len(v.Anomalies) != 5 || len(names(v)) != 1 || !strings.Contains(v.Reason, "more than 5") {
 		t.Fatalf("%s\n%s", v.Reason, tell(nil, v))
 	}
 }

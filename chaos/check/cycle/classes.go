@@ -29,21 +29,12 @@ func classes() []class {
 // cycles finds the cycles that the level forbids.
 func (c checker) cycles(h *transactions, f *findings) {
 	kinds := data
-	if c.o.Level == StrictSerializable {
+	if c.level == StrictSerializable {
 		kinds |= process | realtime
 	}
-	s := &sweep{h: h, f: f, g: h.graph(kinds), effort: c.o.Effort, each: c.o.Each}
-	whole := view{g: s.g, kinds: kinds, apart: c.o.Level == SnapshotIsolation}
+	s := &sweep{h: h, f: f, g: h.graph(kinds)}
+	whole := view{g: s.g, kinds: kinds, apart: c.level == SnapshotIsolation}
 	sets, _ := whole.components()
-	if len(sets) > 0 {
-		s.in = make([]bool, s.g.nodes)
-		for _, set := range sets {
-			for _, state := range set {
-				s.in[state/2] = true
-			}
-		}
-		s.search = newSearch(s.g)
-	}
 	for _, when := range []kind{0, process, process | realtime} {
 		if when&^kinds != 0 {
 			break
@@ -52,7 +43,7 @@ func (c checker) cycles(h *transactions, f *findings) {
 			if when == 0 && k.name == "G-single" {
 				h.lostUpdates(f)
 			}
-			if c.o.Level == SnapshotIsolation && k.name == "G2-item" || len(sets) == 0 {
+			if c.level == SnapshotIsolation && k.name == "G2-item" || len(sets) == 0 {
 				continue
 			}
 			s.class(k, when)
@@ -62,19 +53,15 @@ func (c checker) cycles(h *transactions, f *findings) {
 
 // sweep searches for the cycles of one class after another.
 type sweep struct {
-	h      *transactions
-	f      *findings
-	g      *graph
-	in     []bool // marks the nodes that lie on some cycle
-	search *search
-	effort int // Options.Effort
-	each   int // Options.Each
+	h *transactions
+	f *findings
+	g *graph
 }
 
 // class reports one cycle of class k in each component for which no worse anomaly was reported. when holds the kinds of
 // time edges (process, realtime) that the cycle may use in addition to those of k.
 func (s *sweep) class(k class, when kind) {
-	v := &view{g: s.g, kinds: k.kinds | when, apart: k.apart, in: s.in}
+	v := &view{g: s.g, kinds: k.kinds | when, apart: k.apart}
 	sets, of := v.components()
 	skip := make([]bool, len(sets))
 	for _, c := range s.f.covered {
@@ -95,11 +82,11 @@ func (s *sweep) class(k class, when kind) {
 		if skip[i] {
 			continue
 		}
-		if found > s.each {
+		if found > describedMax {
 			s.f.covered = append(s.f.covered, s.some(set))
 			continue
 		}
-		cycle := s.search.shortest(&rest, set, of, first, s.effort)
+		cycle := rest.shortest(set, of, first)
 		if cycle == nil {
 			continue
 		}
@@ -194,9 +181,7 @@ func (h *transactions) tell(cycle []hop) string {
 			keys[e.key] = true
 		}
 	}
-	for i, t := range order {
-		b.WriteString(h.describe(i+1, t, keys))
-	}
+	b.WriteString(h.introduce(order, keys))
 	for _, e := range cycle {
 		fmt.Fprintf(&b, "%s, so T%d comes before T%d.\n",
 			h.reason(e, number), number[e.from], number[e.to])

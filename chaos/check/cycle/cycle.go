@@ -1,6 +1,7 @@
 package cycle
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,36 +21,24 @@ const (
 	StrictSerializable Level = "strict-serializable"
 )
 
-// Options are the options of New.
-type Options struct {
-	Level Level // default StrictSerializable
-	// Each is the number of anomalies of one name that are described. Further ones are only counted. Default 5.
-	Each int
-	// Effort bounds the edges visited to find one short cycle. Default 1,000,000. It does not change the outcome.
-	Effort int
+const (
+	// describedMax is the number of anomalies of one name that are described. Further ones are only counted.
+	describedMax = 5
+	// effortMax bounds the edges visited to find one short cycle.
+	effortMax = 1_000_000
+)
+
+// New returns the checker for a level; "" means StrictSerializable. It panics if the level is unknown.
+func New(level Level) check.Checker {
+	if !slices.Contains([]Level{"", SnapshotIsolation, Serializable, StrictSerializable}, level) {
+		panic(fmt.Sprintf("cycle: unknown level %q", level))
+	}
+	return checker{cmp.Or(level, StrictSerializable)}
 }
 
-// New returns the checker. It panics if the level is unknown.
-func New(o Options) check.Checker {
-	switch o.Level {
-	case "":
-		o.Level = StrictSerializable
-	case SnapshotIsolation, Serializable, StrictSerializable:
-	default:
-		panic(fmt.Sprintf("cycle: unknown level %q", o.Level))
-	}
-	if o.Each <= 0 {
-		o.Each = 5
-	}
-	if o.Effort <= 0 {
-		o.Effort = 1_000_000
-	}
-	return checker{o}
-}
+type checker struct{ level Level }
 
-type checker struct{ o Options }
-
-func (c checker) Name() string { return "cycle-" + string(c.o.Level) }
+func (c checker) Name() string { return "cycle-" + string(c.level) }
 
 func (c checker) Check(ops []history.Op) check.Verdict {
 	v := check.Verdict{Checker: c.Name()}
@@ -62,7 +51,7 @@ func (c checker) Check(ops []history.Op) check.Verdict {
 		v.Outcome, v.Reason = check.Void, err.Error()
 		return v
 	}
-	f := &findings{h: h, each: c.o.Each, count: map[string]int{}}
+	f := &findings{h: h, count: map[string]int{}}
 	h.order(f)
 	h.internal(f)
 	h.lists(f)
@@ -70,8 +59,8 @@ func (c checker) Check(ops []history.Op) check.Verdict {
 
 	switch {
 	case len(f.names) > 0:
-		v.Outcome, v.Reason = check.Fail, fmt.Sprintf("not %s: %s", c.o.Level, f.summary())
-		v.Anomalies = f.told
+		v.Outcome, v.Reason = check.Fail, fmt.Sprintf("not %s: %s", c.level, f.summary())
+		v.Anomalies = f.described
 	case !h.shown():
 		v.Outcome, v.Reason = check.Void, "no read shows an append"
 	default:
@@ -82,11 +71,10 @@ func (c checker) Check(ops []history.Op) check.Verdict {
 
 // findings collects anomalies, with a description of the first few of each name.
 type findings struct {
-	h     *transactions
-	each  int             // Options.Each
-	names []string        // in the order in which they were found
-	count map[string]int  // number of anomalies by name
-	told  []check.Anomaly // the anomalies that have a description
+	h         *transactions
+	names     []string        // in the order in which they were found
+	count     map[string]int  // number of anomalies by name
+	described []check.Anomaly // the anomalies that have a description
 	// covered has the sets of transactions of all anomalies found so far, described or not. A component that
 	// contains such a set is not searched for milder cycles.
 	covered [][]int32
@@ -106,18 +94,26 @@ func (f *findings) add(name string, txns []int32, tell func() string) {
 	for _, t := range txns {
 		a.Ops = append(a.Ops, *f.h.txns[t].op)
 	}
-	f.told = append(f.told, a)
+	f.described = append(f.described, a)
+}
+
+// addOn adds an anomaly of one list. Its description is that of txns, as T1, T2 and so on, and the formatted text.
+func (f *findings) addOn(l *list, name string, txns []int32, format string, args ...any) {
+	f.add(name, txns, func() string {
+		keys := map[int32]bool{int32(slices.Index(f.h.keys, l)): true}
+		return f.h.introduce(txns, keys) + fmt.Sprintf(format, args...)
+	})
 }
 
 // full tells whether there are more anomalies of a name than are described.
-func (f *findings) full(name string) bool { return f.count[name] > f.each }
+func (f *findings) full(name string) bool { return f.count[name] > describedMax }
 
 func (f *findings) summary() string {
 	parts := make([]string, len(f.names))
 	for i, n := range f.names {
 		parts[i] = fmt.Sprintf("%d %s", f.count[n], n)
 		if f.full(n) {
-			parts[i] = fmt.Sprintf("more than %d %s", f.each, n)
+			parts[i] = fmt.Sprintf("more than %d %s", describedMax, n)
 		}
 	}
 	return strings.Join(parts, ", ")

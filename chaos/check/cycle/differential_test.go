@@ -171,7 +171,7 @@ func TestAgainstEveryOrder(t *testing.T) {
 			outcomes := map[string]int{}
 			for seed := range uint64(c.runs) {
 				ops := small(rand.New(rand.NewPCG(seed, 7)), c.size)
-				v := cycle.New(cycle.Options{Level: c.level}).Check(ops)
+				v := cycle.New(c.level).Check(ops)
 				want := explained(ops, c.level)
 				complete := c.level != cycle.SnapshotIsolation || hidden(ops) <= 1
 				switch {

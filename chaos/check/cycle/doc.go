@@ -37,10 +37,10 @@
 // acknowledged append that no read shows; a final read of every list ensures it.
 //
 // It reports one cycle for each strongly connected set of transactions, under the worst name found there. The cycle
-// is the shortest one unless Options.Effort ran out. A transaction of unknown outcome counts as committed once a read
+// is the shortest one unless effortMax ran out. A transaction of unknown outcome counts as committed once a read
 // shows one of its appends; its own reads are not used. Of failed transactions only the appends are used.
 //
-// Cost: linear in the size of the history, except for the search for short cycles, which Options.Effort bounds.
+// Cost: linear in the size of the history, except for the search for short cycles, which effortMax bounds.
 // Memory is some 2 KiB a transaction, so keep a history under a few million transactions.
 //
 // How to test it: go test ./chaos/check/cycle compares it with trying every order on small random histories, and plants

@@ -35,100 +35,70 @@ type edge struct {
 // graph holds the order constraints between transactions. Auxiliary nodes keep its size linear in that of the
 // history where many transactions precede many others.
 type graph struct {
-	txns  int32   // number of transactions
-	nodes int32   // number of nodes, including auxiliary ones
-	start []int32 // the edges from n are edges[start[n]:start[n+1]]
-	edges []edge
+	txns  int32    // number of transactions
+	edges [][]edge // by the node at which they start
 }
 
-func (g *graph) from(n int32) []edge { return g.edges[g.start[n]:g.start[n+1]] }
-
-// builder collects the edges of a graph. edges[i] starts at the node from[i].
-type builder struct {
-	nodes int32
-	from  []int32
-	edges []edge
+// node adds an auxiliary node.
+func (g *graph) node() int32 {
+	g.edges = append(g.edges, nil)
+	return int32(len(g.edges) - 1)
 }
 
-func (b *builder) node() int32 {
-	b.nodes++
-	return b.nodes - 1
-}
-
-func (b *builder) edge(from int32, e edge) {
+func (g *graph) edge(from int32, e edge) {
 	if from != e.to {
-		b.from, b.edges = append(b.from, from), append(b.edges, e)
+		g.edges[from] = append(g.edges[from], e)
 	}
 }
 
 // graph builds the constraints of the given kinds.
 func (h *transactions) graph(kinds kind) *graph {
-	b := &builder{nodes: int32(len(h.txns))}
+	g := &graph{txns: int32(len(h.txns)), edges: make([][]edge, len(h.txns))}
 	for k := range h.keys {
-		h.dependencies(b, int32(k))
+		h.dependencies(g, int32(k))
 	}
 	if kinds&process != 0 {
-		h.sessions(b)
+		h.sessions(g)
 	}
 	if kinds&realtime != 0 {
-		h.clock(b)
-	}
-	g := &graph{txns: int32(len(h.txns)), nodes: b.nodes, start: make([]int32, b.nodes+1),
-		edges: make([]edge, len(b.edges))}
-	for _, n := range b.from {
-		g.start[n+1]++
-	}
-	for n := range b.nodes {
-		g.start[n+1] += g.start[n]
-	}
-	next := slices.Clone(g.start)
-	for i, n := range b.from {
-		g.edges[next[n]] = b.edges[i]
-		next[n]++
+		h.clock(g)
 	}
 	return g
 }
 
 // dependencies adds the edges of one list.
-func (h *transactions) dependencies(b *builder, key int32) {
+func (h *transactions) dependencies(g *graph, key int32) {
 	l := h.keys[key]
-	n := int32(len(l.versions))
-	previous := int32(-1)
-	for i := range n {
-		if l.before[i] != i {
-			continue
+	end := ending{g: g, l: l, key: key}
+	end.build()
+	// precede adds an edge from t to the writer of l.valid[i] or, after the last one, to the appends that no read shows.
+	precede := func(t int32, i int, shown, unshown kind) {
+		if i < len(l.valid) {
+			g.edge(t, edge{l.writer(l.valid[i]), key, l.valid[i], shown})
+		} else {
+			end.follow(t, unshown)
 		}
-		if previous >= 0 {
-			b.edge(l.writer(previous), edge{l.writer(i), key, i, ww})
-		}
-		previous = i
 	}
-	end := ending{b: b, l: l, key: key}
-	if last := l.last(); last >= 0 {
-		end.follow(l.writer(last), tail)
+	for i, at := range l.valid {
+		precede(l.writer(at), i+1, ww, tail)
 	}
-	for i := range l.reads {
-		r := &l.reads[i]
+	for _, r := range l.reads {
 		if r.bad || !r.first {
 			continue
 		}
-		out := int32(h.outside(r))
-		if out > 0 && l.before[out-1] >= 0 {
-			at := l.before[out-1]
-			b.edge(l.writer(at), edge{r.txn, key, at, wr})
+		seen, _ := slices.BinarySearch(l.valid, int32(h.outside(&r)))
+		if seen > 0 {
+			at := l.valid[seen-1]
+			g.edge(l.writer(at), edge{r.txn, key, at, wr})
 		}
-		if out < n && l.after[out] < n {
-			b.edge(r.txn, edge{l.writer(l.after[out]), key, l.after[out], rw})
-			continue
-		}
-		end.follow(r.txn, rw)
+		precede(r.txn, seen, rw, rw)
 	}
 }
 
 // ending represents the transactions with appends that no read shows. They come after all appends in versions, but
 // their order among themselves is unknown.
 type ending struct {
-	b   *builder
+	g   *graph
 	l   *list
 	key int32
 	// up[i] has edges to the transactions 0..i of unshown, down[i] to those from i on.
@@ -137,37 +107,28 @@ type ending struct {
 
 func (e *ending) build() {
 	for i, t := range e.l.unshown {
-		e.up, e.down = append(e.up, e.b.node()), append(e.down, e.b.node())
-		e.b.edge(e.up[i], edge{to: t, kind: pass})
-		e.b.edge(e.down[i], edge{to: t, kind: pass})
+		e.up, e.down = append(e.up, e.g.node()), append(e.down, e.g.node())
+		e.g.edge(e.up[i], edge{to: t, kind: pass})
+		e.g.edge(e.down[i], edge{to: t, kind: pass})
 		if i > 0 {
-			e.b.edge(e.up[i], edge{to: e.up[i-1], kind: pass})
-			e.b.edge(e.down[i-1], edge{to: e.down[i], kind: pass})
+			e.g.edge(e.up[i], edge{to: e.up[i-1], kind: pass})
+			e.g.edge(e.down[i-1], edge{to: e.down[i], kind: pass})
 		}
 	}
 }
 
 // follow adds edges from t to all transactions of unshown except t itself.
 func (e *ending) follow(t int32, k kind) {
-	n := len(e.l.unshown)
-	if n == 0 {
-		return
-	}
-	if e.up == nil {
-		e.build()
-	}
 	at := int32(len(e.l.versions))
 	i, self := slices.BinarySearch(e.l.unshown, t)
-	switch {
-	case !self:
-		e.b.edge(t, edge{e.down[0], e.key, at, k})
-	default:
-		if i > 0 {
-			e.b.edge(t, edge{e.up[i-1], e.key, at, k})
-		}
-		if i+1 < n {
-			e.b.edge(t, edge{e.down[i+1], e.key, at, k})
-		}
+	if i > 0 {
+		e.g.edge(t, edge{e.up[i-1], e.key, at, k})
+	}
+	if self {
+		i++
+	}
+	if i < len(e.down) {
+		e.g.edge(t, edge{e.down[i], e.key, at, k})
 	}
 }
 
@@ -187,12 +148,12 @@ func (h *transactions) byInvoke() []int32 {
 
 // sessions adds edges between the successive transactions of each client. A transaction of unknown outcome precedes
 // no other: it may still take effect later.
-func (h *transactions) sessions(b *builder) {
+func (h *transactions) sessions(g *graph) {
 	last := map[int]int32{}
 	for _, t := range h.byInvoke() {
 		op := h.txns[t].op
 		if before, ok := last[op.Client]; ok && h.txns[before].op.Return <= op.Invoke {
-			b.edge(before, edge{to: t, kind: process})
+			g.edge(before, edge{to: t, kind: process})
 		}
 		if op.Type == history.OK {
 			last[op.Client] = t
@@ -202,7 +163,7 @@ func (h *transactions) sessions(b *builder) {
 
 // clock adds edges from every transaction to those invoked after it had returned. They lead through a chain of
 // nodes, one for each return, to keep the graph small.
-func (h *transactions) clock(b *builder) {
+func (h *transactions) clock(g *graph) {
 	calls := h.byInvoke()
 	var returns []int32
 	for _, t := range calls {
@@ -216,16 +177,16 @@ func (h *transactions) clock(b *builder) {
 	chain, n := int32(-1), 0
 	for _, t := range calls {
 		for n < len(returns) && h.txns[returns[n]].op.Return < h.txns[t].op.Invoke {
-			next := b.node()
-			b.edge(returns[n], edge{to: next, kind: realtime})
+			next := g.node()
+			g.edge(returns[n], edge{to: next, kind: realtime})
 			if chain >= 0 {
-				b.edge(chain, edge{to: next, kind: pass})
+				g.edge(chain, edge{to: next, kind: pass})
 			}
 			chain = next
 			n++
 		}
 		if chain >= 0 {
-			b.edge(chain, edge{to: t, kind: pass})
+			g.edge(chain, edge{to: t, kind: pass})
 		}
 	}
 }

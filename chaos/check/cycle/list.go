@@ -21,8 +21,7 @@ type list struct {
 	// transaction appended it or it is a duplicate.
 	versions []string
 	owner    []int32
-	before   []int32 // before[i]: the last index up to i with a committed owner, or -1
-	after    []int32 // after[i]: the first index from i on with a committed owner, or len(versions)
+	valid    []int32 // the indexes of versions with a committed owner, ascending
 	unshown  []int32 // transactions, ascending, with a committed append that is not in versions
 
 	// turn is the transaction that transactions.internal is checking. The fields below describe that transaction.
@@ -59,13 +58,13 @@ func (h *transactions) outside(r *read) int { return len(h.seen(r)) - int(r.own)
 func (h *transactions) order(f *findings) {
 	for _, l := range h.keys {
 		l.choose(h)
-		told := map[string]bool{}
-		h.reportFaults(f, l, nil, told)
+		reported := map[string]bool{}
+		h.reportFaults(f, l, nil, reported)
 		for i := range l.reads {
 			r := &l.reads[i]
 			if got := h.seen(r); len(got) > len(l.versions) || !slices.Equal(got, l.versions[:len(got)]) {
 				r.bad = true
-				h.reportFaults(f, l, r, told)
+				h.reportFaults(f, l, r, reported)
 			}
 		}
 		l.index(h)
@@ -150,26 +149,12 @@ func (h *transactions) show(t int32) {
 	}
 }
 
-// arrange fills in before, after, more and unshown. It needs to know which transactions committed.
+// arrange fills in valid, more and unshown. It needs to know which transactions committed.
 func (l *list) arrange(h *transactions) {
-	n := len(l.versions)
-	l.before, l.after = make([]int32, n), make([]int32, n)
-	committed := func(i int) bool {
-		return l.owner[i] >= 0 && h.txns[l.writer(int32(i))].committed
-	}
-	last := int32(-1)
-	for i := range n {
-		if committed(i) {
-			last = int32(i)
+	for i, e := range l.owner {
+		if e >= 0 && h.txns[l.appends[e].txn].committed {
+			l.valid = append(l.valid, int32(i))
 		}
-		l.before[i] = last
-	}
-	next := int32(n)
-	for i := n - 1; i >= 0; i-- {
-		if committed(i) {
-			next = int32(i)
-		}
-		l.after[i] = next
 	}
 	for i := range l.appends {
 		e := &l.appends[i]
@@ -185,14 +170,6 @@ func (l *list) arrange(h *transactions) {
 
 // writer returns the transaction that appended versions[at].
 func (l *list) writer(at int32) int32 { return l.appends[l.owner[at]].txn }
-
-// last returns the last index of versions with a committed owner, or -1.
-func (l *list) last() int32 {
-	if len(l.before) == 0 {
-		return -1
-	}
-	return l.before[len(l.before)-1]
-}
 
 // of returns the appends of one transaction, which are adjacent in appends.
 func (l *list) of(t int32) []element {
@@ -260,7 +237,7 @@ func (h *transactions) checkOwnSteps(f *findings, l *list, r *read) {
 		return
 	}
 	r.bad = true
-	f.add("internal", []int32{r.txn}, func() string { return h.tellOne(r, l, what) })
+	f.addOn(l, "internal", []int32{r.txn}, "T1 read %s of %s, %s.", show(got), l, what)
 }
 
 // showsLater tells whether a list that t read has an element that t appends only later.

@@ -1,36 +1,34 @@
 package cycle
 
-import (
-	"fmt"
-)
-
-// reportFaults reports why read r is not a prefix of versions; with r nil, it reports faults in versions itself. told
-// has the elements reported before, which it skips.
-func (h *transactions) reportFaults(f *findings, l *list, r *read, told map[string]bool) {
+// reportFaults reports why read r is not a prefix of versions; with r nil, it reports faults in versions itself.
+// reported has the elements reported before, which it skips.
+func (h *transactions) reportFaults(f *findings, l *list, r *read, reported map[string]bool) {
 	got := l.versions
 	if r != nil {
 		got = h.seen(r)
 	}
 	value, name := h.fault(l, got)
-	switch {
-	case name != "":
-		if told[value] {
-			return
-		}
-		told[value] = true
-		times := 1
-		if name == "duplicate-elements" {
-			times = 2
-		}
-		h.tellFault(f, l, h.witness(l, r, value, times), value, name)
-	case r != nil:
+	if name == "" && r != nil {
 		other := h.against(l, got)
-		f.add("incompatible-order", []int32{r.txn, other.txn}, func() string {
-			return h.introduce(l, r.txn, other.txn) + fmt.Sprintf(
-				"T1 read %s of %s, and T2 read %s: neither is the beginning of the other.",
-				show(got), l, show(h.seen(other)))
-		})
+		f.addOn(l, "incompatible-order", []int32{r.txn, other.txn},
+			"T1 read %s of %s, and T2 read %s: neither is the beginning of the other.",
+			show(got), l, show(h.seen(other)))
 	}
+	if name == "" || reported[value] {
+		return
+	}
+	reported[value] = true
+	var writer []int32
+	times, why := 1, "but no transaction appended %s."
+	switch name {
+	case "duplicate-elements":
+		times, why = 2, "which has %s twice, but it was appended once."
+	case "G1a":
+		writer, why = []int32{l.appends[l.byValue[value]].txn}, "but T2 appended %s, and failed."
+	}
+	r = h.witness(l, r, value, times)
+	f.addOn(l, name, append([]int32{r.txn}, writer...),
+		"T1 read %s of %s, "+why, show(h.seen(r)), l, quote(value))
 }
 
 // witness returns the read to show in a report: r, or if r is nil, the shortest read that has value the given
@@ -77,33 +75,11 @@ func (h *transactions) against(l *list, got []string) *read {
 	return best
 }
 
-func (h *transactions) tellFault(f *findings, l *list, r *read, value, name string) {
-	got := h.seen(r)
-	switch name {
-	case "garbage-read":
-		f.add(name, []int32{r.txn}, func() string {
-			return h.introduce(l, r.txn) + fmt.Sprintf(
-				"T1 read %s of %s, but no transaction appended %s.", show(got), l, quote(value))
-		})
-	case "duplicate-elements":
-		f.add(name, []int32{r.txn}, func() string {
-			return h.introduce(l, r.txn) + fmt.Sprintf(
-				"T1 read %s of %s, which has %s twice, but it was appended once.", show(got), l, quote(value))
-		})
-	case "G1a":
-		w := l.appends[l.byValue[value]].txn
-		f.add(name, []int32{r.txn, w}, func() string {
-			return h.introduce(l, r.txn, w) + fmt.Sprintf(
-				"T1 read %s of %s, but T2 appended %s, and failed.", show(got), l, quote(value))
-		})
-	}
-}
-
 // lists reports the anomalies of single lists: appends out of order (see misordered), and reads that end between two
 // appends of one transaction.
 func (h *transactions) lists(f *findings) {
 	for _, l := range h.keys {
-		told := h.misordered(f, l)
+		reported := h.misordered(f, l)
 		for i := range l.reads {
 			r := &l.reads[i]
 			n := h.outside(r)
@@ -111,47 +87,38 @@ func (h *transactions) lists(f *findings) {
 				continue
 			}
 			e := &l.appends[l.owner[n-1]]
-			if e.more && e.txn != r.txn && h.txns[e.txn].committed && !told[e.txn] {
-				told[e.txn] = true
-				h.tellHalf(f, l, r, e)
+			if e.more && e.txn != r.txn && h.txns[e.txn].committed && !reported[e.txn] {
+				reported[e.txn] = true
+				all := l.of(e.txn)
+				f.covered = append(f.covered, []int32{r.txn, e.txn})
+				f.addOn(l, "G1b", []int32{r.txn, e.txn},
+					"T1 read %s of %s, which ends with the %s of T2, but T2 had appended %s when it ended.",
+					show(h.seen(r)), l, quote(e.value), quote(all[len(all)-1].value))
 			}
 		}
 	}
 }
 
-// tellHalf reports G1b: the read r ends with e, but the transaction of e appended more to the list.
-func (h *transactions) tellHalf(f *findings, l *list, r *read, e *element) {
-	f.covered = append(f.covered, []int32{r.txn, e.txn})
-	f.add("G1b", []int32{r.txn, e.txn}, func() string {
-		all := l.of(e.txn)
-		return h.introduce(l, r.txn, e.txn) + fmt.Sprintf(
-			"T1 read %s of %s, which ends with the %s of T2, but T2 had appended %s when it ended.",
-			show(h.seen(r)), l, quote(e.value), quote(all[len(all)-1].value))
-	})
-}
-
 // misordered finds transactions with appends to one list that are out of order, or lack an earlier one, and returns
 // them.
 func (h *transactions) misordered(f *findings, l *list) map[int32]bool {
-	told := map[int32]bool{}
+	reported := map[int32]bool{}
 	for i := 1; i < len(l.appends); i++ {
 		a, b := &l.appends[i-1], &l.appends[i]
-		if a.txn != b.txn || !h.txns[a.txn].committed || a.stray || b.stray || b.at < 0 || told[a.txn] {
+		if a.txn != b.txn || !h.txns[a.txn].committed || a.stray || b.stray || b.at < 0 {
 			continue
 		}
-		if a.at >= 0 && a.at < b.at {
+		if reported[a.txn] || a.at >= 0 && a.at < b.at {
 			continue
 		}
-		told[a.txn] = true
+		reported[a.txn] = true
 		r := h.witness(l, nil, b.value, 1)
 		f.covered = append(f.covered, []int32{r.txn, a.txn})
-		f.add("incompatible-order", []int32{r.txn, a.txn}, func() string {
-			return h.introduce(l, r.txn, a.txn) + fmt.Sprintf(
-				"T1 read %s of %s, but T2 appended %s before %s.",
-				show(h.seen(r)), l, quote(a.value), quote(b.value))
-		})
+		f.addOn(l, "incompatible-order", []int32{r.txn, a.txn},
+			"T1 read %s of %s, but T2 appended %s before %s.",
+			show(h.seen(r)), l, quote(a.value), quote(b.value))
 	}
-	return told
+	return reported
 }
 
 // lostUpdates finds pairs of transactions that read the same state of a list and both appended to it.
@@ -170,12 +137,10 @@ func (h *transactions) lostUpdates(f *findings) {
 				continue
 			}
 			f.covered = append(f.covered, []int32{first, r.txn})
-			f.add("lost-update", []int32{first, r.txn}, func() string {
-				return h.introduce(l, first, r.txn) + fmt.Sprintf(
-					"T1 and T2 both read %s of %s and both appended to it: "+
-						"whichever came first, the other did not see it.",
-					show(l.versions[:n]), l)
-			})
+			f.addOn(l, "lost-update", []int32{first, r.txn},
+				"T1 and T2 both read %s of %s and both appended to it: "+
+					"whichever came first, the other did not see it.",
+				show(l.versions[:n]), l)
 		}
 	}
 }

@@ -23,20 +23,14 @@ func quote(s string) string {
 
 // show formats a list. Of a long one it shows only the end.
 func show(list []string) string {
-	var b strings.Builder
-	b.WriteByte('[')
+	var words []string
 	if n := len(list) - longest; n > 0 {
-		fmt.Fprintf(&b, "(%d more) ", n)
-		list = list[n:]
+		words, list = []string{fmt.Sprintf("(%d more)", n)}, list[n:]
 	}
-	for i, v := range list {
-		if i > 0 {
-			b.WriteByte(' ')
-		}
-		b.WriteString(quote(v))
+	for _, v := range list {
+		words = append(words, quote(v))
 	}
-	b.WriteByte(']')
-	return b.String()
+	return "[" + strings.Join(words, " ") + "]"
 }
 
 func (l *list) String() string {
@@ -79,24 +73,12 @@ func (h *transactions) describe(number int, t int32, keys map[int32]bool) string
 		at(x.op.Invoke), at(x.op.Return), outcome, strings.Join(steps, ", "))
 }
 
-// introduce describes transactions by their steps on one list, as T1, T2 and so on.
-func (h *transactions) introduce(l *list, txns ...int32) string {
-	keys := map[int32]bool{}
-	for i, k := range h.keys {
-		if k == l {
-			keys[int32(i)] = true
-		}
-	}
-	var b strings.Builder
+// introduce describes transactions by their steps on the given lists, as T1, T2 and so on.
+func (h *transactions) introduce(txns []int32, keys map[int32]bool) (text string) {
 	for i, t := range txns {
-		b.WriteString(h.describe(i+1, t, keys))
+		text += h.describe(i+1, t, keys)
 	}
-	return b.String()
-}
-
-// tellOne describes a transaction that contradicts itself.
-func (h *transactions) tellOne(r *read, l *list, what string) string {
-	return h.introduce(l, r.txn) + fmt.Sprintf("T1 read %s of %s, %s.", show(h.seen(r)), l, what)
+	return text
 }
 
 // reason describes why an edge exists.
