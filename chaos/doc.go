@@ -6,7 +6,7 @@
 //	history   the file format for the clients' operations, their results, and the injected faults
 //	workload  the operations of the clients and the promises that they check; workload/load runs them in real time
 //	nemesis   the names of all faults
-//	observe   the health, ranges and leaders of a cluster of real nodes, and waits for conditions on them
+//	observe   the clients, health, ranges and leaders of a cluster of real nodes, and waits for conditions on them
 //	check     checks a history; check/cycle finds cycles of transactions; judge selects the checkers for a file
 //	mutants   the seeded bugs that the checkers must find
 //	report    writes a page for people, and JSON and JUnit files for programs
@@ -20,7 +20,8 @@
 //	machine   real processes on machines made of namespaces, loop devices and control groups (netns, disk, limits,
 //	          sandbox): power losses, one-way cuts, stalls; failover uses it to measure how long writes wait
 //	soak      real processes for hours, to find leaks of memory and other resources
-//	live      an existing cluster, with drivers that inject the faults: vipkv chaos run
+//	live      an existing cluster, with drivers that inject the faults: vipkv chaos run. Its Session also runs
+//	          and judges the workloads of bubble, proc, machine and soak
 //
 // No node imports the harness. The fault points that it uses (package proto/fault, and the environment variables of a
 // build with the tag chaos) are not in the release binary; a test checks that. An operation of unknown outcome stays

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -50,7 +49,7 @@ type Options struct {
 
 // Cluster is a few nodes in this process. Only one goroutine may use it; its clients are safe for concurrent use.
 type Cluster struct {
-	observe.View
+	*observe.View
 	Net *Network
 
 	opts    Options
@@ -59,9 +58,7 @@ type Cluster struct {
 	// identities numbers the identity directories, so that each gets a new name.
 	identities int
 	members    []*member
-	ghosts     []*life          // nodes that lost power; Close waits for them
-	open       []*client.Client // every client that Open has returned, for Close
-	admin      *client.Client   // nil until Admin is first called
+	unpowered  []*life // nodes that lost power; Close waits for them
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
@@ -103,7 +100,7 @@ func NewEmpty(o Options) (*Cluster, error) {
 		o.Log = io.Discard
 	}
 	c := &Cluster{opts: o}
-	c.View = observe.New(c, startWithin)
+	c.View = observe.New(c, o.Dir, startWithin)
 	if o.Beside == nil {
 		c.Net = NewNetwork(o.Seed)
 	} else {
@@ -122,8 +119,6 @@ func (c *Cluster) keyfile() string {
 	}
 	return filepath.Join(c.opts.Dir, "keyfile")
 }
-
-func (c *Cluster) adminFile() string { return filepath.Join(c.opts.Dir, "admin.credential") }
 
 func (c *Cluster) addrOf(n int) string { return fmt.Sprintf("127.0.%d.%d", c.block, n) }
 
@@ -151,8 +146,6 @@ func (c *Cluster) Start(n int) error {
 		return fmt.Errorf("invite node %d: %w", n, err)
 	}
 	l := c.launch(n, n == 1)
-	t := time.NewTimer(startWithin)
-	defer t.Stop()
 	select {
 	case <-l.ready:
 		c.members[n-1].alive = l
@@ -160,7 +153,7 @@ func (c *Cluster) Start(n int) error {
 	case err := <-l.done:
 		l.cancel()
 		return fmt.Errorf("node %d: %w", n, err)
-	case <-t.C:
+	case <-time.After(startWithin):
 		l.cancel()
 		return fmt.Errorf("node %d does not serve after %v: %w", n, startWithin, <-l.done)
 	}
@@ -178,8 +171,8 @@ func (c *Cluster) launch(n int, init bool) *life {
 	cfg.Ready = func(a node.Addresses) { l.ready <- a }
 	cfg.Init = init
 	// If the credential file exists, the cluster has been created already.
-	if _, err := os.Stat(c.adminFile()); init && errors.Is(err, os.ErrNotExist) {
-		cfg.AdminCredentialOut = c.adminFile()
+	if _, err := os.Stat(c.AdminFile); init && errors.Is(err, os.ErrNotExist) {
+		cfg.AdminCredentialOut = c.AdminFile
 	}
 	go func() { l.done <- node.Run(ctx, cfg) }() // cancel ends it; Stop or Close waits for it
 	return l
@@ -248,7 +241,7 @@ func (c *Cluster) PowerLoss(nodes ...int) {
 		m.dirs.Disk = disk.CrashClone()
 		if m.alive != nil {
 			m.alive.cancel()
-			c.ghosts = append(c.ghosts, m.alive)
+			c.unpowered = append(c.unpowered, m.alive)
 			m.alive = nil
 		}
 	}
@@ -276,68 +269,25 @@ func (c *Cluster) Isolate(n int, spareClients bool) {
 
 // Close closes all clients, stops all nodes, and returns their errors.
 func (c *Cluster) Close() error {
-	var errs []error
-	for _, cl := range c.open {
-		errs = append(errs, cl.Close())
-	}
-	c.open = nil
+	errs := []error{c.CloseClients()}
 	for n := range c.members {
 		if c.Running(n + 1) {
 			errs = append(errs, c.Stop(n+1))
 		}
 	}
-	for _, g := range c.ghosts {
+	for _, g := range c.unpowered {
 		<-g.done // the error does not matter: the node had lost its power
 	}
 	return errors.Join(errs...)
 }
 
-// Open returns a client that uses credential and knows the addresses of all nodes.
-func (c *Cluster) Open(credential string) (*client.Client, error) {
-	var endpoints []string
+// ClientOptions implements observe.Starter.
+func (c *Cluster) ClientOptions() client.Options {
+	o := client.Options{Dial: c.clients.Dial}
 	for n := range max(c.opts.Endpoints, len(c.members)) {
-		endpoints = append(endpoints, fmt.Sprintf("%s:%d", c.addrOf(n+1), clientPort))
+		o.Endpoints = append(o.Endpoints, fmt.Sprintf("%s:%d", c.addrOf(n+1), clientPort))
 	}
-	cl, err := client.Open(context.Background(), client.Options{
-		Endpoints: endpoints, Credential: credential, Dial: c.clients.Dial})
-	if err == nil {
-		c.open = append(c.open, cl)
-	}
-	return cl, err
-}
-
-// Admin returns the client with the admin credential.
-func (c *Cluster) Admin(ctx context.Context) (*client.Admin, error) {
-	if c.admin != nil {
-		return c.admin.Admin(), nil
-	}
-	var secret []byte
-	err := observe.WaitFor(ctx, startWithin, "the admin credential", func() (_ string, err error) {
-		if secret, err = os.ReadFile(c.adminFile()); err != nil {
-			return err.Error(), nil
-		}
-		return "", nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	if c.admin, err = c.Open(strings.TrimSpace(string(secret))); err != nil {
-		return nil, err
-	}
-	return c.admin.Admin(), nil
-}
-
-// Tenant creates a tenant and returns a client for it.
-func (c *Cluster) Tenant(ctx context.Context, name string) (*client.Client, error) {
-	a, err := c.Admin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	_, credential, err := a.CreateTenant(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return c.Open(credential)
+	return o
 }
 
 // WaitHealthy waits until exactly live nodes are live, and each range has a leader and all its replicas.

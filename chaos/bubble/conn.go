@@ -17,7 +17,7 @@ type conn struct {
 	local, remote *net.TCPAddr
 
 	err           error     // why this end no longer works; nil: it works
-	unacked       time.Time // when the oldest unacknowledged data was sent; zero: there is none
+	pendingSince  time.Time // when the oldest unacknowledged data was sent; zero: there is none
 	readDeadline  deadline
 	writeDeadline deadline
 }
@@ -28,7 +28,6 @@ type pipe struct {
 	parts []part
 	size  int       // bytes in parts, at most window
 	last  time.Time // arrival time of the newest part
-	fin   bool      // the writer has closed; no part follows
 }
 
 // part is the data of one segment. A part with fin set marks the end of the stream.
@@ -176,15 +175,15 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 
 // unacknowledgedLocked starts the timeout for unacknowledged data, unless it runs already.
 func (c *conn) unacknowledgedLocked() {
-	if !c.unacked.IsZero() {
+	if !c.pendingSince.IsZero() {
 		return
 	}
 	now := time.Now()
-	c.unacked = now
+	c.pendingSince = now
 	time.AfterFunc(userTimeout, func() { // fires once, so it need not be stopped
 		c.host.net.mu.Lock()
 		defer c.host.net.mu.Unlock()
-		if c.unacked.Equal(now) {
+		if c.pendingSince.Equal(now) {
 			c.breakLocked(errTimedOut())
 		}
 	})
@@ -212,7 +211,7 @@ func (c *conn) breakLocked(err error) {
 	if c.err == nil {
 		c.err = err
 	}
-	c.unacked = time.Time{}
+	c.pendingSince = time.Time{}
 	delete(c.host.net.conns, c)
 	c.in.cond.Broadcast()
 	c.out.cond.Broadcast()
@@ -232,10 +231,7 @@ func (c *conn) Close() error {
 		c.err = net.ErrClosed
 		return nil
 	}
-	if !c.out.fin {
-		c.out.fin = true
-		c.out.addLocked(part{fin: true, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
-	}
+	c.out.addLocked(part{fin: true, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
 	c.breakLocked(net.ErrClosed)
 	return nil
 }

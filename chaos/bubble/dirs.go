@@ -54,29 +54,7 @@ func (c *Cluster) Copy(n int) (Dirs, error) {
 		return Dirs{}, errors.New("cannot copy a plain disk: it does not track synced data")
 	}
 	to := Dirs{Disk: disk.CrashClone(), Identity: c.newIdentity()}
-	if err := to.Identity.Make(); err != nil {
-		return to, err
-	}
-	files, err := os.ReadDir(string(from.Identity))
-	if err != nil {
-		return to, err
-	}
-	for _, f := range files {
-		in := func(d identity.Dir) string { return filepath.Join(string(d), f.Name()) }
-		if err := copyPrivate(in(to.Identity), in(from.Identity)); err != nil {
-			return to, err
-		}
-	}
-	return to, nil
-}
-
-// copyPrivate copies a real file. Only the owner may read the copy.
-func copyPrivate(to, from string) error {
-	content, err := os.ReadFile(from)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(to, content, 0o600)
+	return to, proc.CopyDir(string(from.Identity), string(to.Identity))
 }
 
 // Stored counts the versions of a tenant's keys on a node that is not running.
@@ -174,12 +152,9 @@ func (c *Cluster) RestoreIdle(copies []Dirs) (r *Cluster, err error) {
 	if r, err = NewEmpty(o); err != nil {
 		return nil, err
 	}
-	if err := copyPrivate(r.adminFile(), c.adminFile()); err != nil {
-		return nil, err
-	}
+	r.AdminFile = c.AdminFile
 	onDisk, err := r.OnDisk(copies, func(i int) string {
-		return fmt.Sprintf("%s:%d", r.addrOf(i+1),
-			peerPort)
+		return fmt.Sprintf("%s:%d", r.addrOf(i+1), peerPort)
 	})
 	if err != nil {
 		return nil, err

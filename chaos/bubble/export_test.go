@@ -12,16 +12,6 @@ import (
 // Keyfile is the path of the cluster's keyfile.
 func (c *Cluster) Keyfile() string { return c.keyfile() }
 
-// CloseClients closes all clients, so that none sends requests while no node runs.
-func (c *Cluster) CloseClients() error {
-	var errs []error
-	for _, cl := range c.open {
-		errs = append(errs, cl.Close())
-	}
-	c.open, c.admin = nil, nil
-	return errors.Join(errs...)
-}
-
 // AgeHistory adds starts made-up entries to the start history in the data directory of a node that is not running.
 func AgeHistory(d Dirs, starts int) error {
 	e, err := engine.OpenPebble(dataDir, engine.Options{FS: d.Disk, CacheBytes: 8 << 20})

@@ -149,10 +149,10 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 func (n *Network) retransmitLocked() {
 	for c := range n.conns {
 		if n.pathLocked(c.host.addr, c.peer.host.addr) {
-			if c.peer.err != nil && (!c.unacked.IsZero() || len(c.out.parts) > 0) {
+			if c.peer.err != nil && (!c.pendingSince.IsZero() || len(c.out.parts) > 0) {
 				c.resetLocked()
 			}
-			c.unacked = time.Time{}
+			c.pendingSince = time.Time{}
 		}
 		c.in.cond.Broadcast()
 	}

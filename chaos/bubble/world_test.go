@@ -1,7 +1,6 @@
 package bubble_test
 
 import (
-	"context"
 	"os"
 	"runtime"
 	"slices"
@@ -12,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
-	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 )
@@ -21,7 +20,7 @@ import (
 type world struct {
 	*bubble.Cluster
 	t    *testing.T
-	load *load.Load
+	load *live.Session
 	live int // how many nodes must be live at the end
 }
 
@@ -50,15 +49,11 @@ func newWorld(t *testing.T, nodes int, o bubble.Options) *world {
 // startLoad starts workloads in a new tenant.
 func (w *world) startLoad(tenant string) {
 	w.t.Helper()
-	store, err := w.Tenant(w.t.Context(), tenant)
-	must(w.t, err)
-	cfg := load.Config{Stores: map[string]workload.Store{"": store}, Pace: 300 * time.Millisecond}
-	for _, name := range []string{"register", "streams", "set", "counter"} {
-		work, err := workload.New(name, workload.Options{Clients: 3})
-		must(w.t, err)
-		cfg.Workloads = append(cfg.Workloads, work)
-	}
-	w.load, err = load.Start(w.t.Context(), cfg)
+	var err error
+	w.load, err = live.Start(w.t.Context(), live.SessionConfig{
+		Name: tenant, Tenant: w.Tenant, Patience: time.Minute, Load: load.Config{Pace: 300 * time.Millisecond},
+		Workloads: []string{"register", "streams", "set", "counter"}, Options: workload.Options{Clients: 3},
+	})
 	must(w.t, err)
 }
 
@@ -67,13 +62,13 @@ func refused(o *history.Op) bool { return strings.Contains(o.Err, "condition 0 f
 
 // count counts the operations that returned after from, without the refused ones.
 func (w *world) count(from int64) load.Counts {
-	ops := slices.DeleteFunc(w.load.Ops(), func(o history.Op) bool { return refused(&o) })
-	return load.Count(ops, from, 0)
+	ops := slices.DeleteFunc(w.load.Ops(), func(o history.Op) bool { return refused(&o) || o.Return < from })
+	return load.Count(ops)
 }
 
-// during runs fault and requires at least acked acknowledged writes meanwhile. It returns the longest time without
-// one.
-func (w *world) during(what string, acked int, fault func()) time.Duration {
+// during runs fault and requires at least the given number of acknowledged writes meanwhile. It returns the
+// longest time without one.
+func (w *world) during(what string, writes int, fault func()) time.Duration {
 	w.t.Helper()
 	from := w.load.Now()
 	fault()
@@ -87,8 +82,8 @@ func (w *world) during(what string, acked int, fault func()) time.Duration {
 	}), from, to)
 	w.t.Logf("%s, %v: %v, longest gap %v", what, time.Duration(to-from).Round(time.Millisecond), c,
 		gap.Round(time.Millisecond))
-	if c.Acked < acked {
-		w.t.Errorf("%s: %d writes were acknowledged, at least %d are owed", what, c.Acked, acked)
+	if c.Writes < writes {
+		w.t.Errorf("%s: %d writes were acknowledged, at least %d are owed", what, c.Writes, writes)
 	}
 	return gap
 }
@@ -124,22 +119,16 @@ func (w *world) mend() {
 	must(w.t, w.WaitHealthy(w.t.Context(), w.live))
 }
 
-// finish stops the load when it has acked acknowledged writes, reads everything back, checks the history, and closes
+// finish stops the load when it has enough acknowledged writes, reads everything back, checks the history, and closes
 // the cluster.
-func (w *world) finish(acked int) {
+func (w *world) finish(writes int) {
 	w.t.Helper()
-	for until := time.Now().Add(time.Minute); w.count(0).Acked < acked && time.Now().Before(until); {
-		w.sleep(time.Second)
+	w.load.Report.AddProblem(w.load.Await(w.t.Context(), 0, 0, writes))
+	if err := w.load.Finish(w.t.Context()).Err(); err != nil {
+		w.t.Error(err)
 	}
-	w.load.Stop()
-	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
-	defer cancel()
-	must(w.t, w.load.Final(ctx))
 	c := w.count(0)
 	w.t.Logf("in all: %v; %d goroutines", c, runtime.NumGoroutine())
-	if c.Acked < acked {
-		w.t.Errorf("too little happened for a verdict: %d acknowledged writes of %d", c.Acked, acked)
-	}
 	for _, o := range w.load.Ops() {
 		if o.Type == history.Info || o.Type == history.Fail && !refused(&o) {
 			w.t.Logf("client %d at %v: %s of %s: %s: %s", o.Client, time.Duration(o.Invoke), o.Kind, o.Key,
@@ -148,9 +137,6 @@ func (w *world) finish(acked int) {
 	}
 	if c.Failed > c.OK/10 {
 		w.t.Errorf("%d operations failed, %d succeeded", c.Failed, c.OK)
-	}
-	if err := judge.Err(judge.All(w.load.Ops(), nil, judge.Options{})); err != nil {
-		w.t.Error(err)
 	}
 	must(w.t, w.Close())
 }

@@ -1,9 +1,9 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,6 +46,7 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 	if d.image, err = os.CreateTemp(filepath.Dir(dir), "disk-*.img"); err != nil {
 		return d, err
 	}
+	defer os.Remove(d.image.Name())
 	if err := d.image.Truncate(bytes); err != nil {
 		return d, err
 	}
@@ -53,9 +54,6 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 		return d, err
 	}
 	if d.loop, err = attach(d.image); err != nil {
-		return d, err
-	}
-	if err := os.Remove(d.image.Name()); err != nil {
 		return d, err
 	}
 	return d, d.mountIt()
@@ -107,15 +105,13 @@ func (d *Disk) mountIt() error {
 	return nil
 }
 
-func (d *Disk) unmount() error {
+// Detach unmounts the disk, which leaves an empty directory on another file system. No process may use the disk.
+func (d *Disk) Detach() error {
 	if err := unix.Unmount(d.mount, 0); err != nil {
 		return fmt.Errorf("unmount %s: %w", d.mount, err)
 	}
 	return nil
 }
-
-// Detach unmounts the disk, which leaves an empty directory on another file system. No process may use the disk.
-func (d *Disk) Detach() error { return d.unmount() }
 
 // Attach removes the files that were written to the directory since Detach, and mounts the disk again. No process may
 // be using the directory.
@@ -123,16 +119,7 @@ func (d *Disk) Attach() error {
 	if d.mounted() {
 		return fmt.Errorf("attach %s: it is mounted", d.mount)
 	}
-	written, err := os.ReadDir(d.mount)
-	if err != nil {
-		return err
-	}
-	for _, f := range written {
-		if err := os.RemoveAll(filepath.Join(d.mount, f.Name())); err != nil {
-			return err
-		}
-	}
-	return d.mountIt()
+	return cmp.Or(os.RemoveAll(d.mount), os.Mkdir(d.mount, 0o700), d.mountIt())
 }
 
 // Path returns the directory where the disk is mounted.
@@ -152,16 +139,13 @@ func (d *Disk) Close() error {
 	var errs []error
 	errs = append(errs, d.Thaw())
 	if d.mounted() {
-		errs = append(errs, d.unmount())
+		errs = append(errs, d.Detach())
 	}
 	if d.loop != nil {
 		errs = append(errs, d.loop.Close())
 	}
 	if d.image != nil {
 		errs = append(errs, d.image.Close())
-		if err := os.Remove(d.image.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err)
-		}
 	}
 	return errors.Join(errs...)
 }
@@ -177,7 +161,7 @@ func (d *Disk) mounted() bool {
 
 // Replace replaces the file system by an empty one. No process may use it.
 func (d *Disk) Replace() error {
-	if err := d.unmount(); err != nil {
+	if err := d.Detach(); err != nil {
 		return err
 	}
 	if err := format(d.loop.Name()); err != nil {

@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 )
 
 // PowerOff cuts the disk's power: all unsynced data is lost, and every call on the disk fails until PowerOn. Stop the
@@ -18,13 +16,7 @@ func (d *Disk) PowerOff() error {
 	if err != nil {
 		return fmt.Errorf("power loss: %w", err)
 	}
-	at, err := os.Open(d.mount)
-	if err != nil {
-		return fmt.Errorf("power loss: %w", err)
-	}
-	defer at.Close()
-	err = unix.IoctlSetPointerInt(int(at.Fd()), shutdownIoctl, shutdownNoFlush)
-	if err != nil {
+	if err := d.control(shutdownIoctl, shutdownNoFlush); err != nil {
 		return fmt.Errorf("power loss: shut the file system down: %w", err)
 	}
 	d.down = true
@@ -36,7 +28,7 @@ func (d *Disk) PowerOn() (evidence string, err error) {
 	if !d.down {
 		return "", errors.New("power on: the disk was not powered off")
 	}
-	if err := d.unmount(); err != nil {
+	if err := d.Detach(); err != nil {
 		return "", err
 	}
 	if err := d.mountIt(); err != nil {

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -20,13 +21,7 @@ func Probe() error {
 	if err != nil {
 		return err
 	}
-	err = d.Freeze(5 * time.Second)
-	if err == nil {
-		err = d.Thaw()
-	}
-	if err == nil {
-		err = d.PowerOff()
-	}
+	err = cmp.Or(d.Freeze(5*time.Second), d.Thaw(), d.PowerOff())
 	if err == nil {
 		_, err = d.PowerOn()
 	}

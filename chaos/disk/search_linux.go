@@ -20,11 +20,7 @@ func (d *Disk) Search(pattern []byte) (found int, err error) {
 	if err := d.sync(); err != nil {
 		return 0, err
 	}
-	size, err := d.image.Seek(0, io.SeekEnd)
-	if err != nil {
-		return 0, err
-	}
-	for at := int64(0); at < size; {
+	for at := int64(0); ; {
 		at, err = d.image.Seek(at, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {
 			return found, nil // the rest of the image is a hole
@@ -42,7 +38,6 @@ func (d *Disk) Search(pattern []byte) (found int, err error) {
 		}
 		found, at = found+n, end
 	}
-	return found, nil
 }
 
 // searchPart counts the occurrences of pattern in the bytes [from, to) of the image, which contain no hole.

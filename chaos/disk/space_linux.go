@@ -3,7 +3,6 @@ package disk
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -39,13 +38,7 @@ func (d *Disk) Fill() error {
 }
 
 // Empty frees the space that Fill took.
-func (d *Disk) Empty() error {
-	err := os.Remove(filepath.Join(d.mount, fillerName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
+func (d *Disk) Empty() error { return os.RemoveAll(filepath.Join(d.mount, fillerName)) }
 
 // Free returns how many bytes can be written.
 func (d *Disk) Free() (int64, error) {

@@ -40,7 +40,7 @@ func (d *Disk) Freeze(limit time.Duration) error {
 		return errors.Join(fmt.Errorf("start the watchdog: %w", err), out.Close())
 	}
 	d.ttl = out
-	if err := d.control(freezeIoctl); err != nil {
+	if err := d.control(freezeIoctl, 0); err != nil {
 		return errors.Join(fmt.Errorf("freeze: %w", err), d.Thaw())
 	}
 	return nil
@@ -51,7 +51,7 @@ func (d *Disk) Thaw() error {
 	if d.ttl == nil {
 		return nil
 	}
-	err := d.control(thawIoctl)
+	err := d.control(thawIoctl, 0)
 	if errors.Is(err, unix.EINVAL) {
 		err = nil // the watchdog has thawed the disk, or it was never frozen
 	}
@@ -61,11 +61,12 @@ func (d *Disk) Thaw() error {
 	return err
 }
 
-func (d *Disk) control(request uint) error {
+// control sends an ioctl to the file system.
+func (d *Disk) control(request uint, argument int) error {
 	at, err := os.Open(d.mount)
 	if err != nil {
 		return err
 	}
 	defer at.Close()
-	return unix.IoctlSetInt(int(at.Fd()), request, 0)
+	return unix.IoctlSetPointerInt(int(at.Fd()), request, argument)
 }

@@ -18,7 +18,7 @@ type Trial struct {
 	Open   bool  `json:"open,omitempty"`
 	Quiet  int64 `json:"quiet_ms"` // gap in the seconds before the fault
 	After  int64 `json:"after_ms"` // gap after the end of the fault
-	Acked  int   `json:"acked"`    // acknowledged writes
+	Writes int   `json:"acked"`    // acknowledged writes
 	Failed int   `json:"failed"`   // writes that the client gave up
 	// Errors counts the failed writes by error text.
 	Errors map[string]int `json:"errors,omitempty"`

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/check"
@@ -92,19 +91,16 @@ type Bench struct {
 // Prepare creates the tenant and its ranges.
 func Prepare(ctx context.Context, c *machine.Cluster, hold time.Duration, seed uint64) (
 	*Bench, error) {
-	key, err := c.NewTenant(ctx, tenant)
+	cl, err := c.DefaultClient(ctx, tenant)
 	if err != nil {
 		return nil, err
 	}
-	b := &Bench{Cluster: c, Hold: hold, rand: rand.New(rand.NewPCG(seed, 1))}
+	b := &Bench{Cluster: c, Hold: hold, client: cl, rand: rand.New(rand.NewPCG(seed, 1))}
 	for i := range ranges {
 		b.keys = append(b.keys, fmt.Appendf(nil, "key-%d", i))
 	}
 	if b.starts, err = c.SplitAndWait(ctx, tenant, b.keys...); err != nil {
-		return nil, err
-	}
-	if b.client, err = c.Open(ctx, key); err != nil {
-		return nil, err
+		return nil, errors.Join(err, cl.Close())
 	}
 	return b, b.settle(ctx)
 }
@@ -134,7 +130,7 @@ func (b *Bench) victims(ctx context.Context, m Mode) ([]int, error) {
 	if leader == 0 || oracle == 0 {
 		return nil, errors.New("no node leads a range that is written to, or the system range")
 	}
-	others := slices.DeleteFunc(b.Cluster.Nodes(), func(n int) bool { return n == leader })
+	others := b.Cluster.Others(leader)
 	other := others[b.rand.IntN(len(others))]
 	return map[aim][]int{atLeader: {leader}, atOracle: {oracle}, leaderToOther: {leader, other},
 		otherToLeader: {other, leader}, leaderToOracle: {leader, oracle}}[m.aim], nil
@@ -154,13 +150,12 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 		return t, err
 	}
 	from := probe.Now()
-	injection, err := b.Cluster.Inject(ctx, fault, nodes, b.rand)
-	if err != nil {
-		return t, err
-	}
-	b.hold(probe, m.Lasts)
-	end, open := probe.Now(), probe.Silence()
-	done, err := injection.Mend(ctx)
+	var end int64
+	var open time.Duration
+	done, err := b.Cluster.Inject(ctx, fault, nodes, b.rand, func() {
+		b.hold(probe, m.Lasts)
+		end, open = probe.Now(), probe.Silence()
+	})
 	if err != nil {
 		return t, err
 	}
@@ -170,8 +165,8 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	time.Sleep(rest)
 	stop := probe.Now()
 	writes := probe.Stop()
-	counts, gaps := load.Count(writes, 0, 0), check.Measure(writes, check.ByKey)
-	t.Acked, t.Failed, t.Errors = counts.Acked, counts.Failed+counts.Unknown, map[string]int{}
+	counts, gaps := load.Count(writes), check.Measure(writes, check.ByKey)
+	t.Writes, t.Failed, t.Errors = counts.Writes, counts.Failed+counts.Unknown, map[string]int{}
 	for i := range writes {
 		if writes[i].Err != "" {
 			t.Errors[writes[i].Err]++

@@ -1,16 +1,18 @@
 package limits
 
 import (
-	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -49,25 +51,17 @@ func New(name string) (*Group, error) {
 
 // own returns the directory of the control group that this program is in.
 func own(controller string) (string, error) {
-	f, err := os.Open("/proc/self/cgroup")
+	self, err := procfs.Self()
 	if err != nil {
 		return "", err
 	}
-	defer f.Close()
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		part := strings.SplitN(lines.Text(), ":", 3) // number:controllers:path
-		if len(part) != 3 {
-			continue
-		}
-		for c := range strings.SplitSeq(part[1], ",") {
-			if c == controller {
-				return filepath.Join(root, controller, part[2]), nil
-			}
+	groups, err := self.Cgroups()
+	for _, g := range groups {
+		if slices.Contains(g.Controllers, controller) {
+			return filepath.Join(root, controller, g.Path), nil
 		}
 	}
-	none := fmt.Errorf("no %s controller of control groups version 1", controller)
-	return "", errors.Join(lines.Err(), none)
+	return "", cmp.Or(err, fmt.Errorf("no %s controller of control groups version 1", controller))
 }
 
 // Enter moves the calling thread and the processes that it starts later into the groups. Call it only in
@@ -134,24 +128,13 @@ func (g *Group) write(controller, file, value string) error {
 	return nil
 }
 
-func (g *Group) read(controller, file string) (string, error) {
-	b, err := os.ReadFile(filepath.Join(g.dirs[controller], file))
-	if err != nil {
-		return "", fmt.Errorf("control group: %w", err)
-	}
-	return strings.TrimSpace(string(b)), nil
-}
-
-// field returns one number from a file with lines of the form "name number".
-func (g *Group) field(controller, file, name string) (uint64, error) {
-	text, err := g.read(controller, file)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.SplitSeq(text, "\n") {
-		if key, value, _ := strings.Cut(line, " "); key == name {
-			return strconv.ParseUint(value, 10, 64)
+// field returns one number from a file with lines of the form "name number". The name may be empty.
+func (g *Group) field(controller, file, name string) (n uint64, err error) {
+	text, err := os.ReadFile(filepath.Join(g.dirs[controller], file))
+	for line := range strings.Lines(string(text)) {
+		if _, err := fmt.Sscanf(line, strings.TrimSpace(name+" %d"), &n); err == nil {
+			return n, nil
 		}
 	}
-	return 0, fmt.Errorf("control group: no %s in %s", name, file)
+	return 0, cmp.Or(err, fmt.Errorf("control group: no %s in %s", name, file))
 }

@@ -30,21 +30,8 @@ func (g *Group) LimitMemory(bytes uint64) error {
 	return g.write("memory", "memory.limit_in_bytes", limit)
 }
 
-// Memory returns the bytes in use, and how often the group reached its limit.
-func (g *Group) Memory() (used, refused uint64, err error) {
-	text, err := g.read("memory", "memory.usage_in_bytes")
-	if err != nil {
-		return 0, 0, err
-	}
-	if used, err = strconv.ParseUint(text, 10, 64); err != nil {
-		return 0, 0, err
-	}
-	if text, err = g.read("memory", "memory.failcnt"); err != nil {
-		return 0, 0, err
-	}
-	refused, err = strconv.ParseUint(text, 10, 64)
-	return used, refused, err
-}
+// MemoryRefused returns how often the group has reached its limit of memory.
+func (g *Group) MemoryRefused() (uint64, error) { return g.field("memory", "memory.failcnt", "") }
 
 // Anonymous returns the group's memory without page cache, in bytes.
 func (g *Group) Anonymous() (uint64, error) { return g.field("memory", "memory.stat", "rss") }

@@ -65,7 +65,7 @@ func TestMemory(t *testing.T) {
 	if _, err := run(g, "head -c 100000000 /dev/zero | tail -c 100000000 >/dev/null"); err == nil {
 		t.Error("it got 100 MB with a limit of 16")
 	}
-	if _, refused, err := g.Memory(); err != nil || refused == 0 {
+	if refused, err := g.MemoryRefused(); err != nil || refused == 0 {
 		t.Errorf("it never ran against its limit: %v", err)
 	}
 	must(t, g.LimitMemory(0))

@@ -1,6 +1,8 @@
 package live
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,50 +13,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/report"
+	"github.com/vipkv/vipkv/chaos/workload/load"
 )
-
-// budget is one parsed entry of Plan.Budgets. Its limit is in nanoseconds, in percent, or a count, depending on the
-// name.
-type budget struct {
-	name  string
-	text  string // the limit as written in the plan
-	limit float64
-}
-
-// budgets parses the plan's budgets and sorts them by name.
-func (p *Plan) budgets() (out []budget, err error) {
-	for _, name := range slices.Sorted(maps.Keys(p.Budgets)) {
-		b := budget{name: name, text: p.Budgets[name]}
-		parts := strings.Split(name, ".")
-		switch {
-		case name == "gap.max", name == "recovery.max":
-			b.limit, err = limitTime(b.text)
-		case len(parts) == 3 && parts[0] == "gap" && parts[2] == "max":
-			if _, err = fault(parts[1]); err == nil {
-				b.limit, err = limitTime(b.text)
-			}
-		case name == "errors.max":
-			b.limit, err = percent(b.text)
-		case name == "ops.min":
-			b.limit, err = strconv.ParseFloat(b.text, 64)
-		default:
-			err = fmt.Errorf("want gap.max, gap.FAULT.max, recovery.max, errors.max or ops.min")
-		}
-		if err != nil {
-			return nil, fmt.Errorf("budget %s: %w", name, err)
-		}
-		out = append(out, b)
-	}
-	return out, nil
-}
-
-func limitTime(s string) (float64, error) {
-	d, err := time.ParseDuration(s)
-	if err == nil && d <= 0 {
-		err = fmt.Errorf("%s is not positive", s)
-	}
-	return float64(d), err
-}
 
 func percent(s string) (float64, error) {
 	number, ok := strings.CutSuffix(strings.TrimSpace(s), "%")
@@ -86,54 +46,56 @@ type measured struct {
 	probes   []history.Op
 	faults   []history.Fault
 	recovery time.Duration // longest time from an undo until the cluster was healthy
-	acked    int           // acknowledged operations of the workloads
+	ok       int           // acknowledged operations of the workloads
 }
 
-// judge checks each budget. A budget for which nothing was measured counts as broken.
-func (m *measured) judge(all []budget) (out []report.Budget) {
-	for _, b := range all {
-		r := report.Budget{Name: b.name, Limit: b.text}
-		switch {
-		case b.name == "gap.max":
-			gap := m.longest(nil)
-			r.Value = gap.Round(time.Millisecond).String()
-			r.OK = float64(gap) <= b.limit && len(m.probes) > 0
-		case strings.HasPrefix(b.name, "gap."):
-			name := strings.Split(b.name, ".")[1]
-			mine := func(f history.Fault) bool { return f.Name == name && f.Bit }
-			gap, n := m.longest(mine), 0
-			for _, f := range m.faults {
-				if mine(f) {
-					n++
-				}
-			}
-			r.Value = fmt.Sprintf("%v, of %d", gap.Round(time.Millisecond), n)
-			r.OK = float64(gap) <= b.limit && n > 0 && len(m.probes) > 0
-		case b.name == "recovery.max":
-			r.Value, r.OK = m.recovery.Round(time.Millisecond).String(), float64(m.recovery) <= b.limit
-		case b.name == "errors.max":
-			share := 100 * m.failed()
-			r.Value, r.OK = fmt.Sprintf("%.2f%%", share), share <= b.limit && len(m.probes) > 0
-		case b.name == "ops.min":
-			r.Value, r.OK = strconv.Itoa(m.acked), float64(m.acked) >= b.limit
+// judge checks the budgets of a plan, in the order of their names. It returns an error if one cannot be parsed.
+func (m *measured) judge(budgets map[string]string) (out []report.Budget, err error) {
+	for _, name := range slices.Sorted(maps.Keys(budgets)) {
+		b := report.Budget{Name: name, Limit: budgets[name]}
+		if b.Value, b.OK, err = m.compare(name, b.Limit); err != nil {
+			return nil, fmt.Errorf("budget %s: %w", name, err)
 		}
-		out = append(out, r)
+		out = append(out, b)
 	}
-	return out
+	return out, nil
 }
 
-// failed returns the share of the probes' writes that were not acknowledged.
-func (m *measured) failed() float64 {
-	if len(m.probes) == 0 {
-		return 1
+// compare returns the measured value of a budget, and whether it keeps the limit. A budget for which nothing was
+// measured counts as broken.
+func (m *measured) compare(name, limit string) (value string, kept bool, err error) {
+	probed := len(m.probes) > 0
+	switch parts := strings.Split(name, "."); {
+	case name == "gap.max":
+		value, kept, err = atMost(m.longest(nil), limit)
+		return value, kept && probed, err
+	case len(parts) == 3 && parts[0] == "gap" && parts[2] == "max":
+		_, unknown := fault(parts[1])
+		mine := func(f history.Fault) bool { return f.Name == parts[1] && f.Bit }
+		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), mine))
+		value, kept, err = atMost(m.longest(mine), limit)
+		return fmt.Sprintf("%s, of %d", value, n), kept && probed && n > 0, cmp.Or(unknown, err)
+	case name == "recovery.max":
+		return atMost(m.recovery, limit)
+	case name == "errors.max":
+		most, err := percent(limit)
+		all := max(1, len(m.probes))
+		failed := 100 * float64(all-load.Count(m.probes).OK) / float64(all)
+		return fmt.Sprintf("%.2f%%", failed), failed <= most && probed, err
+	case name == "ops.min":
+		least, err := strconv.ParseFloat(limit, 64)
+		return strconv.Itoa(m.ok), float64(m.ok) >= least, err
 	}
-	n := 0
-	for i := range m.probes {
-		if m.probes[i].Type != history.OK {
-			n++
-		}
+	return "", false, errors.New("want gap.max, gap.FAULT.max, recovery.max, errors.max or ops.min")
+}
+
+// atMost is compare for a duration.
+func atMost(d time.Duration, limit string) (value string, kept bool, err error) {
+	most, err := time.ParseDuration(limit)
+	if err == nil && most <= 0 {
+		err = fmt.Errorf("%s is not positive", limit)
 	}
-	return float64(n) / float64(len(m.probes))
+	return d.Round(time.Millisecond).String(), d <= most, err
 }
 
 // aftermath is how long after a fault's end a new gap still counts as caused by it.

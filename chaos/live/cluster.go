@@ -3,8 +3,8 @@ package live
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/observe"
@@ -49,12 +49,9 @@ type admin interface {
 // view is the state of the cluster at one moment, as the cluster reports it. It may be as old as the nodes' last
 // heartbeats.
 type view struct {
-	cluster   string // the cluster's id
-	version   string
-	nodes     []Node
-	ranges    observe.Ranges
-	placement uint64 // node of the placement driver; 0: none
-	status    *vipkvpb.StatusResponse
+	nodes  []Node
+	ranges observe.Ranges
+	status *vipkvpb.StatusResponse
 }
 
 // look reads the cluster's status and all its ranges. vars holds the plan's template variables, by node id.
@@ -63,12 +60,9 @@ func look(ctx context.Context, a admin, vars map[uint64]map[string]string) (*vie
 	if err != nil {
 		return nil, fmt.Errorf("status of the cluster: %w", err)
 	}
-	v := &view{cluster: s.ClusterId, version: s.Version, placement: s.PlacementLeaderNode, status: s}
+	v := &view{status: s}
 	for _, n := range s.Nodes {
-		host, _, _ := strings.Cut(n.ClientAddress, ":")
-		if i := strings.LastIndexByte(n.ClientAddress, ':'); i >= 0 {
-			host = strings.Trim(n.ClientAddress[:i], "[]")
-		}
+		host, _, _ := net.SplitHostPort(n.ClientAddress) // empty if the node has reported no address
 		v.nodes = append(v.nodes, Node{ID: n.Id, Store: n.StoreId, Host: host, Locality: n.Locality,
 			ClientAddress: n.ClientAddress, PeerAddress: n.PeerAddress, HTTPAddress: n.HttpAddress,
 			Vars: vars[n.Id], live: n.State == vipkvpb.NodeState_NODE_STATE_LIVE})
@@ -80,19 +74,9 @@ func look(ctx context.Context, a admin, vars map[uint64]map[string]string) (*vie
 	return v, nil
 }
 
-func (v *view) node(id uint64) (Node, bool) {
-	return find(v.nodes, func(n Node) bool { return n.ID == id })
-}
-
-func (v *view) nodeOfStore(store uint64) (Node, bool) {
-	return find(v.nodes, func(n Node) bool { return n.Store == store && store != 0 })
-}
-
-func find(nodes []Node, suits func(Node) bool) (n Node, ok bool) {
-	if i := slices.IndexFunc(nodes, suits); i >= 0 {
-		return nodes[i], true
-	}
-	return n, false
+// find returns the nodes that match.
+func (v *view) find(match func(Node) bool) []Node {
+	return slices.DeleteFunc(slices.Clone(v.nodes), func(n Node) bool { return !match(n) })
 }
 
 // unhealthy returns the first reason why the cluster is not healthy, or "".
@@ -103,7 +87,7 @@ func (v *view) unhealthy() string {
 		}
 	}
 	reason := observe.Unhealthy(v.status, len(v.nodes))
-	if reason == "" && v.placement == 0 {
+	if reason == "" && v.status.PlacementLeaderNode == 0 {
 		return "no node runs the placement driver"
 	}
 	return reason

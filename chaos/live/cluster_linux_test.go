@@ -209,10 +209,10 @@ func testCommands(t *testing.T, d *demo) {
 	seen, err := Run(t.Context(), d.cluster(), Plan{
 		Seed: 1, WarmUp: time.Second, Workloads: []string{"register", "canary"}, Ranges: -1, Nodes: vars,
 		Driver: DriverPlan{
-			Exec: &ExecPlan{map[string]Template{"restart": {
+			Exec: &Exec{Faults: map[string]Template{"restart": {
 				Do:   "kill -TERM {{.Vars.pid}}; while kill -0 {{.Vars.pid}} 2>&-; do sleep 0.1; done",
 				Undo: "true", Check: "! kill -0 {{.Vars.pid}} 2>&-"}}},
-			SSH: &SSHPlan{Command: []string{shim, "-oBatchMode=yes", "user@{{.Host}}"},
+			SSH: &Exec{Over: []string{shim, "-oBatchMode=yes", "user@{{.Host}}"},
 				Faults: map[string]Template{"pause": {
 					Do: "kill -STOP {{.Vars.pid}}", Undo: "kill -CONT {{.Vars.pid}}"}}},
 		},
@@ -241,7 +241,7 @@ func testHalfInjected(t *testing.T, d *demo) {
 	mark := filepath.Join(d.dir, "undone")
 	var progress bytes.Buffer
 	seen, err := Run(t.Context(), d.cluster(), Plan{WarmUp: 2 * time.Second, Workloads: []string{"set"},
-		Driver: DriverPlan{Exec: &ExecPlan{map[string]Template{"isolate": {Do: "echo no; exit 3", Undo: "touch " + mark}}}},
+		Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"isolate": {Do: "echo no; exit 3", Undo: "touch " + mark}}}},
 		Faults: FaultPlan{Script: []Step{{Fault: "isolate", Target: "node:1", Hold: 3 * time.Second}}},
 	}, Options{Journal: filepath.Join(d.dir, "half.journal"), Understood: true, Progress: &progress})
 	if err != nil {

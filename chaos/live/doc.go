@@ -3,18 +3,19 @@
 // defines the faults.
 //
 //	report, err := live.Run(ctx, live.Cluster{Endpoints: e, AdminCredential: key}, live.Plan{Suite: "smoke",
-//		Driver: live.DriverPlan{Processes: &live.ProcessesPlan{}}}, live.Options{Journal: "journal", Understood: true})
+//		Driver: live.DriverPlan{Processes: &live.Processes{}}}, live.Options{Journal: "journal", Understood: true})
 //
 // It reads and writes only the tenants of the run. It does not restart nodes by itself: after a kill, the plan's start
-// command or the user's own supervisor does. Package proc starts clusters for tests.
+// command or the user's own supervisor does. Package proc starts clusters for tests. Tests that inject their own
+// faults use only a Session, the part of a run that starts the workloads and judges their history.
 //
 // The life of one run. (1) Plan.Complete fills in defaults, schedule draws the faults from the seed; (2) look reads
 // the state of the cluster, which must be healthy; (3) OpenJournal refuses the run while faults of an earlier one are
 // pending, startGuard starts a process that heals the cluster if this one dies; (4) prepare creates the tenant and
 // splits its keys, startLoad starts workloads and probes; (5) for each fault, reserve chooses its nodes and waits
-// until no range would lose its quorum, begin journals the undo and injects the fault, bite looks for its effect, end
-// undoes it; (6) waitHealthy waits for the cluster, finalReads reads everything back; (7) conclude judges the
-// histories, the budgets, and whether the faults had an effect.
+// until no range would lose its quorum, begin journals the undo and injects the fault, inject looks for its effect,
+// end undoes it; (6) waitHealthy waits for the cluster; (7) conclude reads everything back, and judges the histories,
+// the budgets, and whether the faults had an effect.
 //
 // Invariants.
 //   - I1. A fault's undo is in the journal and synced before the fault is injected, and stays there until it is done.

@@ -1,7 +1,9 @@
 package live
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -22,10 +24,10 @@ type Template struct {
 
 // Exec injects faults by commands that the user writes, for everything that the harness has no driver for.
 type Exec struct {
-	Faults map[string]Template // by the name of the fault
+	Faults map[string]Template `yaml:"faults"` // by the name of the fault
 	// Over is a command that runs each fault command elsewhere, as a list of words, each a template. Empty: commands run
 	// here by sh. ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them by sh on the node's host.
-	Over []string
+	Over []string `yaml:"command"`
 }
 
 // Name returns "ssh" if Over is set, else "exec".
@@ -42,12 +44,10 @@ func (d *Exec) Can(fault string) bool { return d.Faults[fault].Do != "" }
 // Prepare renders the templates.
 func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 	t := d.Faults[a.Fault]
-	do, err := d.argv(a, "do", t.Do)
-	if err != nil {
-		return Injection{}, err
-	}
-	undo, err := d.argv(a, "undo", t.Undo)
-	if err != nil {
+	do, doErr := d.argv(a, "do", t.Do)
+	undo, undoErr := d.argv(a, "undo", t.Undo)
+	check, checkErr := d.argv(a, "check", t.Check)
+	if err := cmp.Or(doErr, undoErr, checkErr); err != nil {
 		return Injection{}, err
 	}
 	i := Injection{
@@ -57,10 +57,6 @@ func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 	}
 	if t.Check == "" {
 		return i, nil
-	}
-	check, err := d.argv(a, "check", t.Check)
-	if err != nil {
-		return Injection{}, err
 	}
 	i.Bit = func(ctx context.Context) (bool, string) {
 		out, err := command(ctx, check)
@@ -97,15 +93,18 @@ func (d *Exec) validate(vars map[string]string) error {
 	n := Node{ID: 1, Store: 1, Host: "127.0.0.1", ClientAddress: "127.0.0.1:1",
 		PeerAddress: "127.0.0.1:2", HTTPAddress: "127.0.0.1:3", Vars: vars,
 		Locality: map[string]string{"region": "r", "zone": "z", "rack": "k", "host": "h"}}
-	for _, fault := range slices.Sorted(maps.Keys(d.Faults)) {
-		t := d.Faults[fault]
-		if t.Do == "" || t.Undo == "" {
-			return fmt.Errorf("fault %s: do and undo must both be given", fault)
+	if len(d.Faults) == 0 {
+		return errors.New("it has no faults")
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.Faults)) {
+		if _, err := fault(name); err != nil {
+			return err
 		}
-		for what, text := range map[string]string{"do": t.Do, "undo": t.Undo, "check": t.Check} {
-			if _, err := d.argv(Aim{Fault: fault, Node: n}, what, text); err != nil {
-				return fmt.Errorf("fault %s: %w", fault, err)
-			}
+		if t := d.Faults[name]; t.Do == "" || t.Undo == "" {
+			return fmt.Errorf("fault %s: do and undo must both be given", name)
+		}
+		if _, err := d.Prepare(context.Background(), Aim{Fault: name, Node: n}); err != nil {
+			return fmt.Errorf("fault %s: %w", name, err)
 		}
 	}
 	return nil

@@ -21,7 +21,7 @@ func Heal(ctx context.Context, path string, log io.Writer) error {
 	if _, err := os.Stat(path); err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}
-	f, open, err := lockJournal(path)
+	j, open, err := lockJournal(path)
 	if err != nil {
 		return err
 	}
@@ -30,18 +30,18 @@ func Heal(ctx context.Context, path string, log io.Writer) error {
 	}
 	var errs []error
 	for i := len(open) - 1; i >= 0; i-- {
-		errs = append(errs, undoOne(ctx, f, &open[i], log))
+		errs = append(errs, undoOne(ctx, j, &open[i], log))
 	}
-	return errors.Join(append(errs, f.Close())...)
+	return errors.Join(append(errs, j.Close())...)
 }
 
-func undoOne(ctx context.Context, f *os.File, o *Open, log io.Writer) error {
+func undoOne(ctx context.Context, j *Journal, o *Open, log io.Writer) error {
 	if err := o.Undo.Do(ctx); err != nil {
 		fmt.Fprintf(log, "%s on %s is NOT undone: %v\n", o.Fault, o.Target, err)
 		return fmt.Errorf("undo %s on %s: %w", o.Fault, o.Target, err)
 	}
 	fmt.Fprintf(log, "%s on %s is undone: %s\n", o.Fault, o.Target, o.Undo.Text)
-	return appendLine(f, line{Closed: o.ID, How: "healed"})
+	return j.End(o.ID, "healed")
 }
 
 // Guard watches a run from another process. While the run lives, Guard undoes faults that are long overdue, in case
@@ -53,8 +53,6 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 		_, _ = io.Copy(io.Discard, parent)
 		close(gone)
 	}()
-	t := time.NewTicker(guardLook)
-	defer t.Stop()
 	undone := map[int]bool{}
 	for {
 		select {
@@ -62,7 +60,7 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 			return ctx.Err()
 		case <-gone:
 			return healLeft(ctx, path, log)
-		case <-t.C:
+		case <-time.After(guardLook):
 			if err := healOverdue(ctx, path, undone, log); err != nil {
 				fmt.Fprintf(log, "guard: %v\n", err)
 			}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -38,14 +40,18 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	var active []*injected
 	hold := time.Duration(0)
 	f.Bit = true
-	for _, a := range r.aims(v, s, nodes, rnd) {
-		i, err := r.begin(ctx, s, a)
+	targets := nodes
+	if len(nodes) == 0 { // a fault of a range or of the clients
+		targets = []Node{{}}
+	}
+	for _, n := range targets {
+		i, err := r.begin(ctx, s, v.aim(s, n, rnd))
 		if err == nil {
 			hold = s.Hold
 		} else {
 			f.Bit = false
 			f.Evidence = join(f.Evidence, err.Error())
-			r.say("%s on %v FAILED: %v", s.fault.Name, a.Node, err)
+			r.say("%s on %v FAILED: %v", s.fault.Name, n, err)
 		}
 		if i != nil {
 			active = append(active, i)
@@ -59,7 +65,10 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	r.say("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
 	until := time.Now().Add(hold) // undo at once if every injection failed
 	for _, i := range active {
-		i.bite(ctx, min(biteWithin, hold))
+		poll(ctx, min(effectWithin, hold), pollEvery, func() bool {
+			i.bit, i.why = i.Bit(ctx)
+			return i.bit
+		})
 	}
 	_ = pause(ctx, time.Until(until)) // if ctx ends, undo early
 	for _, i := range active {
@@ -74,7 +83,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	r.say("%s on %s is over: %s", s.fault.Name, f.Target, f.Evidence)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.faults = append(r.mu.faults, f)
+	r.work.Report.Faults = append(r.work.Report.Faults, f)
 }
 
 func join(a, b string) string {
@@ -84,15 +93,9 @@ func join(a, b string) string {
 	return a + ", " + b
 }
 
-// aims returns one aim for each node, or a single one if the fault has no nodes.
-func (r *run) aims(v *view, s *planned, nodes []Node, rnd *rand.Rand) (out []Aim) {
-	if len(nodes) == 0 {
-		return []Aim{r.aim(v, s, Node{}, rnd)}
-	}
-	for _, n := range nodes {
-		out = append(out, r.aim(v, s, n, rnd))
-	}
-	return out
+func (v *view) aim(s *planned, n Node, rnd *rand.Rand) Aim {
+	peers := v.find(func(o Node) bool { return o.ID != n.ID })
+	return Aim{Fault: s.fault.Name, Node: n, Peers: peers, Hold: s.Hold, view: v, rand: rnd}
 }
 
 // reserve waits until the fault is safe, and chooses its nodes. If it gives up, it returns the reason.
@@ -116,40 +119,41 @@ func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 
 // tryReserve chooses the nodes for a fault and marks them as busy, or returns the reason why it cannot do so now.
 func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
-	if s.target.Kind == nemesis.Range || s.target.Kind == nemesis.Harness {
-		return nil, ""
-	}
 	nodes, err := v.choose(s.target, r.tenant, rnd)
 	if err != nil {
 		return nil, err.Error()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if reason := r.refuseLocked(v, s, nodes); reason != "" {
-		return nil, reason
-	}
+	busy := maps.Clone(r.mu.busy)
 	for _, n := range nodes {
-		if r.mu.busy[n.ID] {
-			return nil, fmt.Sprintf("%v has another fault", n)
-		}
+		busy[n.ID] = true
 	}
-	for _, n := range nodes {
-		r.mu.busy[n.ID] = true
+	guarded := len(nodes) > 0 && s.fault.Away && !r.p.AllowQuorumLoss
+	if lost := v.losesQuorum(busy); guarded && lost != "" {
+		return nil, "it would lose a quorum: " + lost
 	}
+	if i := slices.IndexFunc(nodes, func(n Node) bool { return r.mu.busy[n.ID] }); i >= 0 {
+		return nil, fmt.Sprintf("%v has another fault", nodes[i])
+	}
+	r.mu.busy = busy
 	return nodes, ""
+}
+
+// free ends the reservation of nodes.
+func (r *run) free(nodes []Node) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, n := range nodes {
+		delete(r.mu.busy, n.ID)
+	}
 }
 
 // release makes nodes available for other faults. If their fault took them out of service, it first waits until the
 // cluster is healthy again, awaitWithin has passed, or ctx ends. Giving up is safe, because reserve checks the quorums
 // before each fault. The measurement of the recovery continues after awaitWithin.
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
-	free := sync.OnceFunc(func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		for _, n := range nodes {
-			delete(r.mu.busy, n.ID)
-		}
-	})
+	free := sync.OnceFunc(func() { r.free(nodes) })
 	defer free()
 	if len(nodes) == 0 || !s.fault.Away {
 		return
@@ -163,7 +167,7 @@ func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.recovery = max(r.mu.recovery, took)
-	r.mu.waiting = r.mu.waiting || !recovered // run.recovery then completes the measurement
+	r.mu.waiting = r.mu.waiting || !recovered // carryOut then completes the measurement
 }
 
 // recovery waits until the cluster is healthy, for at least settleTime. took is the time until the last report of a
@@ -225,19 +229,6 @@ func (r *run) silent(n Node, all bool) func(context.Context) (bool, string) {
 	}
 }
 
-// bite polls until the fault has its effect or the time is over.
-func (i *injected) bite(ctx context.Context, within time.Duration) {
-	until := time.Now().Add(within)
-	for {
-		if i.bit, i.why = i.Bit(ctx); i.bit || time.Now().After(until) {
-			return
-		}
-		if pause(ctx, 100*time.Millisecond) != nil {
-			return
-		}
-	}
-}
-
 const undoAttempts = 3
 
 // end undoes a fault and closes it in the journal. If that fails repeatedly, the fault stays open there and the
@@ -262,15 +253,14 @@ func (r *run) end(ctx context.Context, s *planned, i *injected) {
 	r.say("%s on %s is NOT undone: %v", s.fault.Name, i.Target, errors.Join(errs...))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.failed = append(r.mu.failed,
-		fmt.Sprintf("%s on %s is not undone: %v", s.fault.Name, i.Target, errs[0]))
+	r.work.Report.AddProblem(fmt.Errorf("undo %s on %s: %w", s.fault.Name, i.Target, errs[0]))
 }
 
 func (r *run) skip(s *planned, reason string) {
 	r.say("%s at %s is skipped: %s", s.fault.Name, s.target, reason)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.skipped = append(r.mu.skipped,
+	r.work.Report.Skipped = append(r.work.Report.Skipped,
 		report.Skipped{Fault: s.fault.Name, Target: s.target.String(), Reason: reason})
 }
 
@@ -285,9 +275,9 @@ func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
 		if time.Since(began) < r.p.StopIf.For {
 			continue
 		}
-		acked := r.acks.since(time.Now().Add(-r.p.StopIf.For))
+		written := r.probes.Since(r.probes.Now() - int64(r.p.StopIf.For)).OK
 		asked := r.p.StopIf.For.Seconds() * probeRate * float64(r.probeKeys())
-		if failed := 1 - float64(acked)/asked; failed >= share {
+		if failed := 1 - float64(written)/asked; failed >= share {
 			stop(fmt.Errorf("stop-if: %.0f%% of the probes' writes were not acknowledged in the last %v",
 				100*failed, r.p.StopIf.For))
 			return
@@ -298,7 +288,7 @@ func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
 // startGuard starts the guard process. Its standard input stays open until release, or until this process dies and
 // the kernel closes it; then the guard finishes.
 func startGuard(argv []string) (release func() error, err error) {
-	cmd := guardCommand(argv)
+	cmd := inOwnSession(argv)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -8,7 +8,9 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -41,157 +43,109 @@ type Journal struct {
 	f *os.File // exclusively locked until Close
 
 	mu   sync.Mutex
-	next int // id for the next fault
+	last int   // id of the newest fault
+	size int64 // bytes in complete lines; the next line overwrites an incomplete one
 }
 
 // OpenJournal locks and empties a journal for a new run. It fails with ErrUnhealed if the journal has open faults,
 // and with ErrInUse if another process uses it.
 func OpenJournal(path string) (*Journal, error) {
-	f, open, err := lockJournal(path)
+	j, open, err := lockJournal(path)
 	if err != nil {
 		return nil, err
 	}
 	if len(open) > 0 {
 		first := open[0]
 		err := fmt.Errorf("%w: %s on %s (%d in all)", ErrUnhealed, first.Fault, first.Target, len(open))
-		return nil, errors.Join(err, f.Close())
+		return nil, errors.Join(err, j.Close())
 	}
-	if err := errors.Join(f.Truncate(0), syncDir(path)); err != nil {
-		return nil, errors.Join(fmt.Errorf("journal: %w", err), f.Close())
+	if err := errors.Join(j.f.Truncate(0), syncDir(path)); err != nil {
+		return nil, errors.Join(fmt.Errorf("journal: %w", err), j.Close())
 	}
-	return &Journal{f: f, next: 1}, nil
+	return &Journal{f: j.f}, nil
 }
 
 // lockJournal opens and locks a journal and returns its open faults.
-func lockJournal(path string) (*os.File, []Open, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+func lockJournal(path string) (*Journal, []Open, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("journal: %w", err)
 	}
-	if err := lockFile(f); err != nil {
+	// The lock ends when the file is closed or the process ends.
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("journal %s: %w", path, ErrInUse), f.Close())
 	}
-	open, err := readOpen(f)
+	open, size, err := readOpen(path)
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	return f, open, nil
+	return &Journal{f: f, size: size}, open, nil
 }
 
 // ReadJournal lists the open faults, the oldest first. A missing file counts as empty.
 func ReadJournal(path string) ([]Open, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("journal: %w", err)
-	}
-	open, err := readOpen(f)
-	return open, errors.Join(err, f.Close())
+	open, _, err := readOpen(path)
+	return open, err
 }
 
-// readOpen returns the faults that are not closed. It ignores an incomplete last line: that write was never synced,
-// so its fault was not injected. Any other line that it cannot parse is an error.
-func readOpen(r io.Reader) ([]Open, error) {
-	b, err := io.ReadAll(r)
-	if err != nil {
-		return nil, fmt.Errorf("read the journal: %w", err)
+// readOpen returns the faults that are not closed, and the size of all complete lines. It ignores an incomplete last
+// line: that write was never synced, so its fault was not injected. Any other line that it cannot parse is an error.
+func readOpen(path string) (open []Open, size int64, err error) {
+	b, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, 0, fmt.Errorf("read the journal: %w", err)
 	}
-	var open []Open
-	lines := bytes.Split(b, []byte("\n"))
-	for n, raw := range lines[:len(lines)-1] {
-		if len(bytes.TrimSpace(raw)) == 0 {
-			continue
-		}
+	b = b[:bytes.LastIndexByte(b, '\n')+1]
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	for n := 1; ; n++ {
 		var l line
-		d := json.NewDecoder(bytes.NewReader(raw))
-		d.DisallowUnknownFields()
-		if err := d.Decode(&l); err != nil {
-			if torn(raw) {
-				continue
-			}
-			return nil, fmt.Errorf("read the journal: line %d: %w", n+1, err)
-		}
-		switch {
+		switch err := d.Decode(&l); {
+		case errors.Is(err, io.EOF):
+			return open, int64(len(b)), nil
+		case err != nil:
+			return nil, 0, fmt.Errorf("read the journal: line %d: %w", n, err)
 		case l.Open != nil:
 			open = append(open, *l.Open)
 		case l.Closed > 0:
-			open = drop(open, l.Closed)
+			open = slices.DeleteFunc(open, func(o Open) bool { return o.ID == l.Closed })
 		default:
-			return nil, fmt.Errorf("read the journal: line %d neither opens nor closes a fault", n+1)
+			return nil, 0, fmt.Errorf("read the journal: line %d neither opens nor closes a fault", n)
 		}
 	}
-	return open, nil
-}
-
-// torn reports whether a crash cut this line short and a later writer marked it (endLastLine).
-func torn(raw []byte) bool { return bytes.HasSuffix(raw, []byte(cutShort)) }
-
-// cutShort marks the end of a line that a crash left incomplete.
-const cutShort = " <- cut short"
-
-func drop(open []Open, id int) (left []Open) {
-	for _, o := range open {
-		if o.ID != id {
-			left = append(left, o)
-		}
-	}
-	return left
 }
 
 // Begin records a fault that is about to be injected. When it returns nil, the record is synced.
 func (j *Journal) Begin(o Open) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	o.ID = j.next
-	j.next++
-	return o.ID, appendLine(j.f, line{Open: &o})
+	j.last++
+	o.ID = j.last
+	return o.ID, j.appendLocked(line{Open: &o})
 }
 
 // End records that a fault is undone.
 func (j *Journal) End(id int, how string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return appendLine(j.f, line{Closed: id, How: how})
+	return j.appendLocked(line{Closed: id, How: how})
 }
 
 // Close unlocks the journal. The file stays.
 func (j *Journal) Close() error { return j.f.Close() }
 
-// appendLine appends a line in a single write and syncs it.
-func appendLine(f *os.File, l line) error {
+// appendLocked appends a line and syncs it.
+func (j *Journal) appendLocked(l line) error {
 	l.At = time.Now().UTC()
 	b, err := json.Marshal(l)
+	if err == nil {
+		_, err = j.f.WriteAt(append(b, '\n'), j.size)
+	}
 	if err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}
-	if err := endLastLine(f); err != nil {
-		return fmt.Errorf("journal: %w", err)
-	}
-	if _, err := f.Write(append(b, '\n')); err != nil {
-		return fmt.Errorf("journal: %w", err)
-	}
-	if err := f.Sync(); err != nil {
-		return fmt.Errorf("journal: %w", err)
-	}
-	return nil
-}
-
-// endLastLine marks an incomplete last line and ends it, so that the next record begins on a new line.
-func endLastLine(f *os.File) error {
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 {
-		return err
-	}
-	last := make([]byte, 1)
-	if _, err := f.ReadAt(last, info.Size()-1); err != nil {
-		return err
-	}
-	if last[0] != '\n' {
-		_, err = f.WriteString(cutShort + "\n")
-	}
-	return err
+	j.size += int64(len(b)) + 1
+	return j.f.Sync()
 }
 
 func syncDir(path string) error {

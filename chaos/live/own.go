@@ -12,22 +12,13 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // own injects faults that need no access to hosts: admin calls on ranges of the run's tenant, and actions of the
 // run's own clients.
-type own struct {
-	admin  admin
-	tenant proto.TenantID
-	prefix string           // common prefix of the run's keys
-	stores []*client.Client // the run's clients; the first belongs to tenant
-	conns  connections      // the connections of those clients
-	// sample returns a random key at which a split breaks no workload. Nil until the load has started.
-	sample func(*rand.Rand) string
-}
+type own struct{ *run }
 
 // Name implements Driver.
 func (*own) Name() string { return "api" }
@@ -55,9 +46,6 @@ func (d *own) Prepare(_ context.Context, a Aim) (Injection, error) {
 	return Injection{}, fmt.Errorf("the api driver does not know %s", a.Fault)
 }
 
-// nothing returns an undo that does nothing. text explains why no action is needed.
-func nothing(text string) Undo { return Undo{Text: text} }
-
 // transfer moves a range's leadership to another voter. With times above one it goes back and forth.
 func (d *own) transfer(a Aim, times int) (Injection, error) {
 	ranges := a.view.rangesOf(d.tenant)
@@ -73,13 +61,10 @@ func (d *own) transfer(a Aim, times int) (Injection, error) {
 	return Injection{
 		Text:   fmt.Sprintf("vipkv range transfer %d s%d", r.Id, to),
 		Target: fmt.Sprintf("range %d", r.Id),
-		Undo:   nothing("nothing: the placement driver balances leaders by itself"),
+		Undo:   Undo{Text: "nothing: the placement driver balances leaders by itself"},
 		Inject: func(ctx context.Context) error {
 			for i := range times {
-				at := to
-				if i%2 == 1 {
-					at = r.LeaderStore
-				}
+				at := []uint64{to, r.LeaderStore}[i%2]
 				if err := d.admin.TransferLeader(ctx, r.Id, at); err != nil {
 					return err
 				}
@@ -110,16 +95,13 @@ func transferTo(r *vipkvpb.RangeInfo, rnd *rand.Rand) uint64 {
 }
 
 func (d *own) split(a Aim) (Injection, error) {
-	if d.sample == nil {
-		return Injection{}, errors.New("the run has no keys yet")
-	}
-	key := keys.Plain(d.tenant, []byte(d.sample(a.rand)))
+	key := keys.Plain(d.tenant, []byte(d.sampleKey(a.rand)))
 	var at []byte
 	prefix := keys.Plain(d.tenant, nil)
 	return Injection{
 		Text:   "vipkv range split --hex " + hex.EncodeToString(key),
 		Target: "a range of the run",
-		Undo:   nothing("nothing: a range that was split stays so"),
+		Undo:   Undo{Text: "nothing: a range that was split stays so"},
 		Inject: func(ctx context.Context) (err error) {
 			at, err = d.admin.SplitRange(ctx, key)
 			return err
@@ -136,7 +118,7 @@ func (d *own) disconnect() Injection {
 	return Injection{
 		Text:   "close the connections of the run's clients",
 		Target: "clients",
-		Undo:   nothing("nothing: the clients connect again"),
+		Undo:   Undo{Text: "nothing: the clients connect again"},
 		Inject: func(context.Context) error { n.Store(d.conns.close()); return nil },
 		Bit: func(context.Context) (bool, string) {
 			return n.Load() > 0, fmt.Sprintf("%d connections were closed", n.Load())
@@ -156,17 +138,14 @@ func (d *own) hotKey(a Aim) Injection {
 	return Injection{
 		Text:   fmt.Sprintf("%d clients read and write the key %s for %v", hotClients, key, a.Hold),
 		Target: "clients",
-		Undo:   nothing("nothing: it ends by itself"),
+		Undo:   Undo{Text: "nothing: it ends by itself"},
 		Inject: func(ctx context.Context) error {
-			if len(d.stores) == 0 {
-				return errors.New("the run has no clients yet")
-			}
 			ctx, cancel := context.WithTimeout(ctx, a.Hold)
 			context.AfterFunc(ctx, cancel)
 			for range hotClients {
 				go func() { // ends with ctx, after the call in flight
 					for ctx.Err() == nil {
-						if hammer(ctx, d.stores[0], key) == nil {
+						if hammer(ctx, d.clients[d.tenantName], key) == nil {
 							n.Add(1)
 						}
 					}

@@ -54,26 +54,9 @@ type Tenant struct {
 
 // DriverPlan selects drivers. The first one that supports a fault injects it, in the order of the fields.
 type DriverPlan struct {
-	Processes *ProcessesPlan `yaml:"processes"`
-	Exec      *ExecPlan      `yaml:"exec"`
-	SSH       *SSHPlan       `yaml:"ssh"`
-}
-
-// ProcessesPlan configures Processes.
-type ProcessesPlan struct {
-	Start map[string]string `yaml:"start"` // by node id; "default" is for all other nodes
-}
-
-// ExecPlan configures Exec.
-type ExecPlan struct {
-	Faults map[string]Template `yaml:"faults"`
-}
-
-// SSHPlan configures Exec over ssh.
-type SSHPlan struct {
-	// Command is the ssh command with options and host, as a list of words. Each is a template.
-	Command []string            `yaml:"command"`
-	Faults  map[string]Template `yaml:"faults"`
+	Processes *Processes `yaml:"processes"`
+	Exec      *Exec      `yaml:"exec"`
+	SSH       *Exec      `yaml:"ssh"` // Over defaults to ssh with the node's host
 }
 
 // FaultPlan lists faults at fixed times (Script), describes random faults (Swarm), or both.
@@ -117,11 +100,10 @@ const (
 // suite fills in the defaults of the plan's suite.
 func (p *Plan) suite() error {
 	swarm := Swarm{Every: 12 * time.Second, Hold: 4 * time.Second}
-	duration := time.Duration(0) // default for a swarm; a script's duration comes from its steps
+	duration := 100 * time.Second // default for a swarm; a script's duration comes from its steps
 	switch p.Suite {
 	case "", "smoke":
 		p.Suite = "smoke"
-		duration = 100 * time.Second
 	case "failover":
 		p.Rate = cmp.Or(p.Rate, 50)
 	case "soak":
@@ -141,7 +123,7 @@ func (p *Plan) suite() error {
 	}
 	if s := p.Faults.Swarm; s != nil {
 		s.Every, s.Hold = cmp.Or(s.Every, swarm.Every), cmp.Or(s.Hold, swarm.Hold)
-		p.Duration = cmp.Or(p.Duration, duration, 100*time.Second)
+		p.Duration = cmp.Or(p.Duration, duration)
 		if len(s.Targets) == 0 {
 			s.Targets = []string{"one", "leader", "placement"}
 		}
@@ -166,17 +148,10 @@ func (p Plan) Complete() (Plan, error) {
 	if p.StopIf.Errors != "" {
 		p.StopIf.For = cmp.Or(p.StopIf.For, 30*time.Second)
 	}
-	checks := []func() error{p.checkSizes, p.checkWorkloads, p.checkFaults, p.checkDrivers}
-	for _, check := range checks {
-		if err := check(); err != nil {
-			return p, err
-		}
-	}
-	if _, err := p.budgets(); err != nil {
-		return p, err
-	}
-	_, err := p.stopShare()
-	return p, err
+	_, budgetErr := (&measured{}).judge(p.Budgets)
+	_, stopErr := p.stopShare()
+	return p, cmp.Or(
+		p.checkSizes(), p.checkWorkloads(), p.checkFaults(), p.checkDrivers(), budgetErr, stopErr)
 }
 
 func (p *Plan) checkSizes() error {
@@ -196,31 +171,19 @@ func (p *Plan) checkSizes() error {
 }
 
 func (p *Plan) checkWorkloads() error {
-	seen := map[string]bool{}
-	for _, name := range p.Workloads {
-		if _, err := workload.New(name, workload.Options{}); err != nil {
-			return err
-		}
-		if seen[name] {
+	for i, name := range p.Workloads {
+		if slices.Contains(p.Workloads[:i], name) {
 			return fmt.Errorf("workload %s is named twice", name)
 		}
-		seen[name] = true
 	}
-	return nil
+	_, err := workload.NewAll(p.Workloads, workload.Options{})
+	return err
 }
 
 func (p *Plan) checkFaults() error {
 	for i, s := range p.Faults.Script {
-		where := fmt.Sprintf("step %d of the script", i+1)
-		f, err := fault(s.Fault)
-		if err != nil {
-			return fmt.Errorf("%s: %w", where, err)
-		}
-		if err := aimed(f, s.Target); err != nil {
-			return fmt.Errorf("%s: %w", where, err)
-		}
-		if s.At < 0 || s.Hold < 0 || s.Hold > holdMax {
-			return fmt.Errorf("%s: at %v for %v is out of bounds (at most %v)", where, s.At, s.Hold, holdMax)
+		if _, err := s.parse(); err != nil {
+			return fmt.Errorf("step %d of the script: %w", i+1, err)
 		}
 	}
 	s := p.Faults.Swarm
@@ -255,74 +218,34 @@ func fault(name string) (nemesis.Fault, error) {
 	return f, nil
 }
 
-// aimed checks that a fault supports a target. An empty target stands for the fault's default.
-func aimed(f nemesis.Fault, target string) error {
-	if target == "" {
-		return nil
-	}
-	t, err := nemesis.ParseTarget(target)
-	if err != nil {
-		return err
-	}
-	if !slices.Contains(f.Targets, t.Kind) {
-		return fmt.Errorf("fault %s does not support the target %q", f.Name, target)
-	}
-	return nil
-}
-
 func (p *Plan) checkDrivers() error {
-	templates := map[string]map[string]Template{}
-	if p.Driver.Exec != nil {
-		templates["exec"] = p.Driver.Exec.Faults
-	}
-	if p.Driver.SSH != nil {
-		templates["ssh"] = p.Driver.SSH.Faults
-	}
 	vars := map[string]string{}
 	for _, v := range p.Nodes {
 		maps.Copy(vars, v)
 	}
-	for name, faults := range templates {
-		if len(faults) == 0 {
-			return fmt.Errorf("driver %s: it has no faults", name)
-		}
-		for f := range faults {
-			if _, err := fault(f); err != nil {
-				return fmt.Errorf("driver %s: %w", name, err)
+	for _, d := range p.drivers() {
+		if d, ok := d.(*Exec); ok {
+			if err := d.validate(vars); err != nil {
+				return fmt.Errorf("driver %s: %w", d.Name(), err)
 			}
-		}
-		d := Exec{Faults: faults}
-		if name == "ssh" {
-			d.Over = p.sshCommand()
-		}
-		if err := d.validate(vars); err != nil {
-			return fmt.Errorf("driver %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-func (p *Plan) sshCommand() []string {
-	if len(p.Driver.SSH.Command) > 0 {
-		return p.Driver.SSH.Command
-	}
-	return []string{"ssh", "-oBatchMode=yes", "-oConnectTimeout=5", "{{.Host}}"}
-}
-
-// drivers creates the drivers of the plan.
+// drivers returns the drivers of the plan.
 func (p *Plan) drivers() (out []Driver) {
 	if d := p.Driver.Processes; d != nil {
-		start := maps.Clone(d.Start)
-		if s, ok := start["default"]; ok {
-			start[""] = s
-		}
-		out = append(out, &Processes{Start: start})
+		out = append(out, d)
 	}
 	if d := p.Driver.Exec; d != nil {
-		out = append(out, &Exec{Faults: d.Faults})
+		out = append(out, d)
 	}
 	if d := p.Driver.SSH; d != nil {
-		out = append(out, &Exec{Faults: d.Faults, Over: p.sshCommand()})
+		if len(d.Over) == 0 {
+			d = &Exec{d.Faults, []string{"ssh", "-oBatchMode=yes", "-oConnectTimeout=5", "{{.Host}}"}}
+		}
+		out = append(out, d)
 	}
 	return out
 }

@@ -2,6 +2,7 @@ package live
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,11 +36,11 @@ func TestPlanRefuses(t *testing.T) {
 		"no time":          {Plan{Budgets: map[string]string{"gap.max": "3"}}, "gap.max"},
 		"no percentage":    {Plan{Budgets: map[string]string{"errors.max": "1"}}, "is not a percentage"},
 		"always stops":     {Plan{StopIf: StopIf{Errors: "0%"}}, "stop-if"},
-		"no undo":          {Plan{Driver: DriverPlan{Exec: &ExecPlan{map[string]Template{"kill": {Do: "x"}}}}}, "undo"},
-		"no faults":        {Plan{Driver: DriverPlan{SSH: &SSHPlan{}}}, "no faults"},
-		"template":         {Plan{Driver: DriverPlan{Exec: &ExecPlan{map[string]Template{"kill": {Do: "{{.Color}}", Undo: "y"}}}}}, "Color"},
-		"variable":         {Plan{Driver: DriverPlan{Exec: &ExecPlan{map[string]Template{"kill": {Do: "{{.Vars.x}}", Undo: "y"}}}}}, "x"},
-		"ssh words":        {Plan{Driver: DriverPlan{SSH: &SSHPlan{Command: []string{"{{.Nope}}"}, Faults: kill}}}, "Nope"},
+		"no undo":          {Plan{Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"kill": {Do: "x"}}}}}, "undo"},
+		"no faults":        {Plan{Driver: DriverPlan{SSH: &Exec{}}}, "no faults"},
+		"template":         {Plan{Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"kill": {Do: "{{.Color}}", Undo: "y"}}}}}, "Color"},
+		"variable":         {Plan{Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"kill": {Do: "{{.Vars.x}}", Undo: "y"}}}}}, "x"},
+		"ssh words":        {Plan{Driver: DriverPlan{SSH: &Exec{Over: []string{"{{.Nope}}"}, Faults: kill}}}, "Nope"},
 	} {
 		if _, err := c.p.Complete(); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
@@ -66,7 +67,7 @@ func TestSchedule(t *testing.T) {
 				if s.At+s.Hold > p.Duration {
 					t.Errorf("%s: %v, and all is over after %v", suite, &s, p.Duration)
 				}
-				if s.fault.Loses || !s.by.Can(s.fault.Name) || aimed(s.fault, s.Target) != nil {
+				if s.fault.Loses || !s.by.Can(s.fault.Name) || !slices.Contains(s.fault.Targets, s.target.Kind) {
 					t.Errorf("%s: %v", suite, &s)
 				}
 			}
@@ -113,7 +114,7 @@ func TestBudgets(t *testing.T) {
 	write := func(key string, invoke, end int64, how history.Type) history.Op {
 		return history.Op{Kind: history.Write, Key: key, Invoke: invoke * ms, Return: end * ms, Type: how}
 	}
-	m := &measured{recovery: 2 * time.Second, acked: 7,
+	m := &measured{recovery: 2 * time.Second, ok: 7,
 		probes: []history.Op{
 			write("a", 0, 10, history.OK), write("b", 0, 10, history.OK), write("a", 20, 900, history.OK),
 			write("a", 950, 3000, history.Info), write("a", 3000, 3100, history.OK),
@@ -126,7 +127,7 @@ func TestBudgets(t *testing.T) {
 		}}
 	p := Plan{Budgets: map[string]string{"gap.max": "17s", "gap.kill.max": "11s", "gap.pause.max": "1h", "errors.max": "20%",
 		"recovery.max": "1s", "ops.min": "7"}}
-	all, err := p.budgets()
+	all, err := m.judge(p.Budgets)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +139,7 @@ func TestBudgets(t *testing.T) {
 		"recovery.max":  {Value: "2s", OK: false},
 		"ops.min":       {Value: "7", OK: true},
 	}
-	for _, b := range m.judge(all) {
+	for _, b := range all {
 		if w := want[b.Name]; b.Value != w.Value || b.OK != w.OK {
 			t.Errorf("%s: %s %v, want %s %v", b.Name, b.Value, b.OK, w.Value, w.OK)
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 const (
@@ -16,9 +18,9 @@ const (
 // Processes sends signals to node processes on this host. It finds a node's process by the node's client address, so
 // it needs no list of PIDs that could be out of date.
 type Processes struct {
-	// Start holds shell commands that start a node again, by node id, as templates like those of Exec. The key "" is for
-	// all other nodes. A node without a command must be restarted from outside, for example by vipkv demo or systemd.
-	Start map[string]string
+	// Start holds shell commands that start a node again, by node id, as templates like those of Exec. The key "default"
+	// is for all other nodes. A node without a command must be restarted from outside, for example by systemd.
+	Start map[string]string `yaml:"start"`
 }
 
 // Name implements Driver.
@@ -80,7 +82,7 @@ func (d *Processes) start(a Aim) (Undo, error) {
 		Text: fmt.Sprintf("wait until %v is started again", a.Node)}
 	text, ok := d.Start[fmt.Sprint(a.Node.ID)]
 	if !ok {
-		text = d.Start[""]
+		text = d.Start["default"]
 	}
 	if text == "" {
 		return undo, nil
@@ -96,18 +98,10 @@ func (d *Processes) start(a Aim) (Undo, error) {
 
 // ended waits until the process has ended.
 func (p *ProcessID) ended(ctx context.Context, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	for {
-		_, err := p.state()
-		if errors.Is(err, errGone) {
-			return nil
+	return observe.WaitFor(ctx, within, fmt.Sprintf("process %d ends", p.PID), func() (string, error) {
+		if _, err := p.state(); !errors.Is(err, errGone) {
+			return "it still runs", err
 		}
-		if err != nil {
-			return err
-		}
-		if pause(ctx, 20*time.Millisecond) != nil {
-			return fmt.Errorf("process %d has not ended after %v", p.PID, within)
-		}
-	}
+		return "", nil
+	})
 }

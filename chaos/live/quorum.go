@@ -2,6 +2,7 @@ package live
 
 import (
 	"fmt"
+	"slices"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -35,8 +36,8 @@ func (v *view) loses(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
 				continue
 			}
 			voters++
-			n, ok := v.nodeOfStore(p.StoreId)
-			if ok && n.live && !away[n.ID] && (p.Live || p.StoreId == r.LeaderStore) {
+			remains := func(n Node) bool { return n.Store == p.StoreId && n.live && !away[n.ID] }
+			if slices.ContainsFunc(v.nodes, remains) && (p.Live || p.StoreId == r.LeaderStore) {
 				left++
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // cluster returns a view of n live nodes. Node i has store i+10.
 func cluster(n int, ranges ...*vipkvpb.RangeInfo) *view {
-	v := &view{status: &vipkvpb.StatusResponse{}, ranges: ranges, placement: 1}
+	v := &view{status: &vipkvpb.StatusResponse{PlacementLeaderNode: 1}, ranges: ranges}
 	for id := uint64(1); id <= uint64(n); id++ {
 		v.nodes = append(v.nodes, Node{ID: id, Store: id + 10, live: true})
 	}

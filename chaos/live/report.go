@@ -12,7 +12,6 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
-	"github.com/vipkv/vipkv/chaos/judge"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 )
@@ -20,57 +19,56 @@ import (
 // opsMin is the number of acknowledged operations that a verdict needs.
 const opsMin = 100
 
-// facts returns the facts for the report that are known before the run.
-func (r *run) facts(v *view) []report.Fact {
-	return []report.Fact{
-		{Name: "run", Value: r.id}, {Name: "suite", Value: r.p.Suite},
-		{Name: "seed", Value: fmt.Sprint(r.p.Seed)},
-		{Name: "cluster",
-			Value: fmt.Sprintf("%s, version %s, %d nodes", v.cluster, v.version, len(v.nodes))},
-		{Name: "workloads", Value: strings.Join(r.p.Workloads, ", ")},
-		{Name: "rate", Value: fmt.Sprintf("%v operations a second; %d probes a second of each of %d keys",
-			r.p.Rate, probeRate, r.probeKeys())},
-		{Name: "harness",
-			Value: fmt.Sprintf("%s/%s, %d CPUs", runtime.GOOS, runtime.GOARCH, runtime.NumCPU())},
-	}
+// describe puts the facts into the report that are known before the run.
+func (r *run) describe(v *view) {
+	rep := r.work.Report
+	rep.Name = "chaos run, suite " + r.p.Suite
+	rep.Reproduce = []string{
+		fmt.Sprintf("vipkv chaos run --plan PLAN --i-understand   # seed: %d", r.p.Seed)}
+	rep.AddFact("run", "%s", r.id)
+	rep.AddFact("suite", "%s", r.p.Suite)
+	rep.AddFact("seed", "%d", r.p.Seed)
+	rep.AddFact("cluster", "%s, version %s, %d nodes",
+		v.status.ClusterId, v.status.Version, len(v.nodes))
+	rep.AddFact("workloads", "%s", strings.Join(r.p.Workloads, ", "))
+	rep.AddFact("rate", "%v operations a second; %d probes a second of each of %d keys",
+		r.p.Rate, probeRate, r.probeKeys())
+	rep.AddFact("harness", "%s/%s, %d CPUs", runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
+	rep.AddFact("tenant", "%s", r.tenantName)
 }
 
-func (r *run) fact(name, value string) {
-	r.report.Facts = append(r.report.Facts, report.Fact{Name: name, Value: value})
-}
-
-// conclude judges the run and completes the report. cause is the reason for an early end, or nil.
-func (r *run) conclude(recovery time.Duration, cause error) {
-	rep := r.report
-	rep.Ended = time.Now().UTC()
-	probes, work := r.probes.Ops(), r.work.Ops()
+// conclude stops the load, judges the run, and completes the report. cause is the reason for an early end, or nil.
+func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err error) {
+	r.probes.Stop()
+	rep = r.work.Finish(ctx)
+	ctx, cancel := context.WithTimeout(ctx, finalWithin)
+	defer cancel()
+	rep.AddProblem(r.probes.Final(ctx))
+	m := &measured{faults: rep.Faults, recovery: r.mu.recovery, ok: load.Count(rep.Ops).OK}
+	probes, shift := r.probes.Ops(), r.probes.Began.Sub(r.work.Began).Nanoseconds()
 	for i := range probes {
-		probes[i].Invoke, probes[i].Return = probes[i].Invoke+r.shift, probes[i].Return+r.shift
-	}
-	rep.Verdicts = append(judge.All(work, nil, judge.Options{}), checkProbes(probes))
-	r.mu.Lock()
-	rep.Faults, rep.Skipped, rep.Events = r.mu.faults, r.mu.skipped, r.mu.events
-	rep.Problems = append(rep.Problems, r.mu.failed...)
-	r.mu.Unlock()
-	rep.Group = groupOf
-	counts := load.Count(work, 0, 0)
-	r.fact("workloads saw", counts.String())
-	r.fact("probes saw", load.Count(probes, 0, 0).String())
-	r.fact("recovery", fmt.Sprintf("%v at most, from an undo until the cluster was healthy",
-		recovery.Round(100*time.Millisecond)))
-	rep.Ops = append(work, probes...)
-	m := &measured{faults: rep.Faults, recovery: recovery, acked: counts.OK}
-	for i := range probes {
+		probes[i].Invoke, probes[i].Return = probes[i].Invoke+shift, probes[i].Return+shift
 		if probes[i].Kind == history.Write {
 			m.probes = append(m.probes, probes[i])
 		}
 	}
+	rep.Ops, rep.Group = append(rep.Ops, probes...), groupOf
+	// This checker finds a lost write of a probe: the final read then has an older version.
+	rep.Verdicts = append(rep.Verdicts, check.NewTimestamps(check.TimestampOptions{}).Check(probes))
+	rep.AddFact("probes saw", "%v", load.Count(probes))
+	rep.AddFact("recovery", "%v at most, from an undo until the cluster was healthy",
+		m.recovery.Round(100*time.Millisecond))
 	r.gapFacts(m)
-	rep.Budgets = m.judge(r.budgets)
-	if cause != nil {
-		rep.Aborted = whyEnded(cause)
+	if errors.Is(cause, context.Canceled) {
+		rep.Aborted = "it was interrupted"
+	} else if cause != nil {
+		rep.Aborted = cause.Error()
 	}
-	rep.Doubts = doubts(rep.Faults, len(r.steps), counts.OK)
+	if len(r.steps) > 0 && len(rep.Faults) == 0 {
+		rep.Doubts = []string{"no fault was injected"}
+	}
+	rep.Budgets, err = m.judge(r.p.Budgets)
+	return rep, err
 }
 
 // gapFacts reports for each fault the longest time without an acknowledged write, over all its injections.
@@ -81,8 +79,8 @@ func (r *run) gapFacts(m *measured) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(count)) {
 		gap := m.longest(func(f history.Fault) bool { return f.Name == name })
-		r.fact("gap: "+name, fmt.Sprintf("at most %v without an acknowledged write; injections: %d",
-			gap.Round(time.Millisecond), count[name]))
+		r.work.Report.AddFact("gap: "+name, "at most %v without an acknowledged write; injections: %d",
+			gap.Round(time.Millisecond), count[name])
 	}
 }
 
@@ -96,30 +94,6 @@ func groupOf(op *history.Op) string {
 		return op.Workload + " " + op.Tenant
 	}
 	return op.Workload
-}
-
-// doubts lists the reasons why a run proves too little.
-func doubts(faults []history.Fault, planned, ok int) (out []string) {
-	if ok < opsMin {
-		out = append(out, fmt.Sprintf("only %d operations succeeded", ok))
-	}
-	if planned > 0 && len(faults) == 0 {
-		out = append(out, "no fault was injected")
-	}
-	for _, f := range faults {
-		if !f.Bit {
-			out = append(out,
-				fmt.Sprintf("%s on %s had no visible effect: %s", f.Name, f.Target, f.Evidence))
-		}
-	}
-	return out
-}
-
-func whyEnded(cause error) string {
-	if errors.Is(cause, context.Canceled) {
-		return "it was interrupted"
-	}
-	return cause.Error()
 }
 
 // Text formats a report for a terminal.

@@ -38,20 +38,23 @@ func (p *Plan) schedule(drivers []Driver) ([]planned, error) {
 		script = p.suiteScript(drivers)
 	}
 	r := rand.New(rand.NewPCG(p.Seed, 1))
-	var out []planned
-	for _, s := range script {
-		step, err := plan(s, drivers)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, step)
-	}
 	if p.Faults.Swarm != nil {
 		drawn, err := p.swarm(r, drivers)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, drawn...)
+		script = slices.Concat(script, drawn)
+	}
+	var out []planned
+	for _, s := range script {
+		step, err := s.parse()
+		if err != nil {
+			return nil, err
+		}
+		if step.by = driverFor(s.Fault, drivers); step.by == nil {
+			return nil, fmt.Errorf("no driver of the plan injects %s", s.Fault)
+		}
+		out = append(out, step)
 	}
 	slices.SortStableFunc(out, func(a, b planned) int { return int(a.At - b.At) })
 	for i := range out {
@@ -61,22 +64,21 @@ func (p *Plan) schedule(drivers []Driver) ([]planned, error) {
 	return out, nil
 }
 
-// plan fills in the defaults of a step and chooses its driver.
-func plan(s Step, drivers []Driver) (planned, error) {
-	f, err := fault(s.Fault)
-	if err != nil {
-		return planned{}, err
+// parse checks a step and fills in its defaults.
+func (s Step) parse() (p planned, err error) {
+	if p.fault, err = fault(s.Fault); err != nil {
+		return p, err
 	}
-	s.Target, s.Hold = cmp.Or(s.Target, string(f.Targets[0])), cmp.Or(s.Hold, stepHold)
-	t, err := nemesis.ParseTarget(s.Target)
-	if err != nil {
-		return planned{}, err
+	s.Target, s.Hold = cmp.Or(s.Target, string(p.fault.Targets[0])), cmp.Or(s.Hold, stepHold)
+	p.Step = s
+	switch p.target, err = nemesis.ParseTarget(s.Target); {
+	case err != nil:
+	case !slices.Contains(p.fault.Targets, p.target.Kind):
+		err = fmt.Errorf("fault %s does not support the target %q", s.Fault, s.Target)
+	case s.At < 0 || s.Hold < 0 || s.Hold > holdMax:
+		err = fmt.Errorf("at %v for %v is out of bounds (at most %v)", s.At, s.Hold, holdMax)
 	}
-	by := driverFor(s.Fault, drivers)
-	if by == nil {
-		return planned{}, fmt.Errorf("no driver of the plan injects %s", s.Fault)
-	}
-	return planned{Step: s, fault: f, target: t, by: by}, nil
+	return p, err
 }
 
 // driverFor returns the first driver that supports a fault, or nil.
@@ -91,37 +93,29 @@ func driverFor(fault string, drivers []Driver) Driver {
 // suiteScript returns the script of a suite. The suite "failover" injects each fault several times at the leader; the
 // suite "all" injects each fault at several targets. Faults that no driver supports or that lose data are left out.
 func (p *Plan) suiteScript(drivers []Driver) (steps []Step) {
-	at := time.Duration(0)
-	add := func(f nemesis.Fault, target string) {
-		steps = append(steps, Step{At: at, Fault: f.Name, Target: target, Hold: stepHold})
-		at += stepEvery
-	}
 	for _, f := range nemesis.Faults() {
-		if driverFor(f.Name, drivers) == nil || f.Loses {
-			continue
-		}
-		leader := slices.Contains(f.Targets, nemesis.Leader)
-		switch {
-		case p.Suite == "failover" && (leader || f.Name == "transfer-leader"):
-			for range failoverTrials {
-				add(f, string(f.Targets[0]))
-				if leader {
-					steps[len(steps)-1].Target = string(nemesis.Leader)
-				}
-			}
+		var targets []nemesis.Kind
+		switch leader := slices.Contains(f.Targets, nemesis.Leader); {
+		case driverFor(f.Name, drivers) == nil || f.Loses:
+		case p.Suite == "failover" && leader:
+			targets = slices.Repeat([]nemesis.Kind{nemesis.Leader}, failoverTrials)
+		case p.Suite == "failover" && f.Name == "transfer-leader":
+			targets = slices.Repeat(f.Targets, failoverTrials)
 		case p.Suite == "all" && leader:
-			for _, t := range []nemesis.Kind{nemesis.One, nemesis.Leader, nemesis.Placement} {
-				add(f, string(t))
-			}
+			targets = []nemesis.Kind{nemesis.One, nemesis.Leader, nemesis.Placement}
 		case p.Suite == "all":
-			add(f, "")
+			targets = f.Targets[:1]
+		}
+		for _, t := range targets {
+			at := time.Duration(len(steps)) * stepEvery
+			steps = append(steps, Step{At: at, Fault: f.Name, Target: string(t)})
 		}
 	}
 	return steps
 }
 
 // swarm draws faults one after the other. All end before Duration is over.
-func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []planned, err error) {
+func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 	s := p.Faults.Swarm
 	var pick []nemesis.Fault
 	for _, f := range nemesis.Faults() {
@@ -131,8 +125,8 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []planned, err error) 
 		}
 		if named || len(s.Allow) == 0 && !f.Loses && driverFor(f.Name, drivers) != nil {
 			pick = append(pick, f)
-			for range weight(f) - 1 {
-				pick = append(pick, f)
+			if f.Away { // four times as often, because such faults find more bugs
+				pick = append(pick, f, f, f)
 			}
 		}
 	}
@@ -143,28 +137,16 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []planned, err error) 
 		if step.At+step.Hold > p.Duration {
 			return out, nil
 		}
-		one, err := plan(step, drivers)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, one)
+		out = append(out, step)
 		at += step.Hold
 	}
-}
-
-// weight makes faults that take a node away more frequent, because they find more bugs than everyday operations do.
-func weight(f nemesis.Fault) int {
-	if f.Away {
-		return 4
-	}
-	return 1
 }
 
 // drawTarget draws a target that both the swarm and the fault allow. Without one it takes the fault's default.
 func drawTarget(f nemesis.Fault, allowed []string, r *rand.Rand) string {
 	var both []string
 	for _, t := range allowed {
-		if aimed(f, t) == nil {
+		if _, err := (Step{Fault: f.Name, Target: t}).parse(); err == nil {
 			both = append(both, t)
 		}
 	}

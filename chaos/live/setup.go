@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -8,42 +9,55 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// ownTenant creates the run's tenant, or looks up the one in the plan, and returns its credential.
-func (r *run) ownTenant(ctx context.Context) (credential string, err error) {
-	name := r.p.Tenant.Name
-	if name != "" {
-		t, err := r.admin.GetTenant(ctx, name)
-		if err != nil {
-			return "", fmt.Errorf("tenant %s: %w", name, err)
-		}
-		r.tenant = proto.TenantID(t.Id)
-		r.fact("tenant", name)
-		return r.p.Tenant.Credential, nil
-	}
-	name = "chaos-" + r.id
-	t, credential, err := r.admin.CreateTenant(ctx, name)
-	if err != nil {
-		return "", fmt.Errorf("make the tenant %s: %w", name, err)
-	}
-	r.tenant = proto.TenantID(t.Id)
-	r.fact("tenant", name)
-	r.say("created the tenant %s for this run; it is not deleted afterwards", name)
-	return credential, nil
-}
-
 // probeKeys returns the number of probed keys: one for each range.
 func (r *run) probeKeys() int { return max(1, r.p.Ranges) }
 
-// split splits the run's keys at each probe's key, so that each probe has a range of its own.
-func (r *run) split(ctx context.Context) error {
-	if r.p.Ranges < 0 {
-		return nil
+// openTenant returns a client of one of the run's tenants. It creates the tenant, unless the plan names it.
+func (r *run) openTenant(ctx context.Context, name string) (cl *client.Client, err error) {
+	if name == "chaos-"+r.id {
+		name = r.tenantName
 	}
-	for _, k := range newProbe(r.prefix, r.p.Ranges).keys {
+	if cl = r.clients[name]; cl != nil {
+		return cl, nil
+	}
+	credential := r.p.Tenant.Credential
+	if name != r.p.Tenant.Name {
+		if _, credential, err = r.admin.CreateTenant(ctx, name); err != nil {
+			return nil, fmt.Errorf("make the tenant %s: %w", name, err)
+		}
+		r.say("created the tenant %s for this run; it is not deleted afterwards", name)
+	}
+	cl, err = client.Open(ctx, client.Options{Endpoints: r.c.Endpoints, Credential: credential,
+		Plaintext: r.c.Plaintext, Timeout: callWithin, Dial: r.conns.dial})
+	if err == nil {
+		r.clients[name] = cl
+	}
+	return cl, err
+}
+
+// prepare creates or checks the main tenant, and splits its keys so that each probe has a range of its own.
+func (r *run) prepare(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	cl, err := r.openTenant(ctx, r.tenantName)
+	if err != nil {
+		return err
+	}
+	t, getErr := r.admin.GetTenant(ctx, r.tenantName)
+	page, scanErr := cl.ScanPage(ctx, client.ScanOptions{Limit: 1})
+	if err := cmp.Or(getErr, scanErr); err != nil {
+		return fmt.Errorf("tenant %s: %w", r.tenantName, err)
+	}
+	if len(page.Items) > 0 {
+		return &PlanError{fmt.Errorf("tenant %s is not empty: a run needs its own", r.tenantName)}
+	}
+	r.tenant = proto.TenantID(t.Id)
+	for _, k := range newProbe(r.prefix, max(0, r.p.Ranges)).keys {
 		if _, err := r.admin.SplitRange(ctx, keys.Plain(r.tenant, []byte(k))); err != nil {
 			return fmt.Errorf("split the run's own keys: %w", err)
 		}
@@ -55,53 +69,22 @@ func (r *run) split(ctx context.Context) error {
 func (r *run) startLoad(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	all, err := workload.NewAll(r.p.Workloads, workload.Options{Prefix: r.prefix})
-	if err != nil {
-		return &PlanError{err}
-	}
-	stores, err := r.moreTenants(ctx, all)
-	if err != nil {
-		return err
-	}
-	r.work, err = load.Start(ctx, load.Config{
-		Stores: stores, Workloads: all, Rate: r.p.Rate, Seed: r.p.Seed})
+	r.work, err = Start(ctx, SessionConfig{
+		Name: "chaos-" + r.id, Tenant: r.openTenant, Patience: finalWithin, MinOK: opsMin,
+		Workloads: r.p.Workloads, Options: workload.Options{Prefix: r.prefix},
+		Load: load.Config{Rate: r.p.Rate, Seed: r.p.Seed},
+	})
 	if err != nil {
 		return err
 	}
-	r.probes, err = load.Start(ctx, load.Config{Stores: stores, Seed: r.p.Seed,
+	r.probes, err = load.Start(ctx, load.Config{Seed: r.p.Seed,
+		Stores:    map[string]workload.Store{"": r.clients[r.tenantName]},
 		Workloads: []workload.Workload{newProbe(r.prefix, r.probeKeys())},
-		Rate:      probeRate * float64(r.probeKeys()), Record: r.acks.note})
+		Rate:      probeRate * float64(r.probeKeys())})
 	if err != nil {
 		r.work.Stop()
-		return err
 	}
-	r.shift = r.work.Now() - r.probes.Now()
-	r.own.sample = r.sampleKey
-	return nil
-}
-
-// moreTenants creates the further tenants that workloads need, and returns the stores of all tenants by name.
-func (r *run) moreTenants(ctx context.Context, all []workload.Workload) (
-	map[string]workload.Store, error,
-) {
-	stores := map[string]workload.Store{"": r.own.stores[0]}
-	for _, w := range all {
-		for _, name := range workload.Tenants(w) {
-			if stores[name] != nil {
-				continue
-			}
-			full := "chaos-" + r.id + "-" + name
-			_, credential, err := r.admin.CreateTenant(ctx, full)
-			if err != nil {
-				return nil, fmt.Errorf("make the tenant %s: %w", full, err)
-			}
-			if stores[name], err = r.open(ctx, credential); err != nil {
-				return nil, err
-			}
-			r.say("created the tenant %s for the workload %s", full, w.Name())
-		}
-	}
-	return stores, nil
+	return err
 }
 
 // sampleKey returns a random key of a workload with plain keys, in the run's own tenant.

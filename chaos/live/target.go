@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -17,6 +18,7 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 	if len(v.nodes) == 0 {
 		return nil, errors.New("the cluster names no nodes")
 	}
+	var match func(Node) bool
 	switch t.Kind {
 	case nemesis.One:
 		return []Node{v.nodes[r.IntN(len(v.nodes))]}, nil
@@ -27,46 +29,26 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 	case nemesis.All:
 		return v.nodes, nil
 	case nemesis.Numbered:
-		if n, ok := v.node(t.Node); ok {
-			return []Node{n}, nil
-		}
-		return nil, fmt.Errorf("there is no node %d", t.Node)
+		match = func(n Node) bool { return n.ID == t.Node }
 	case nemesis.Placement:
-		if n, ok := v.node(v.placement); ok {
-			return []Node{n}, nil
-		}
-		return nil, errors.New("no node runs the placement driver")
+		match = func(n Node) bool { return n.ID == v.status.PlacementLeaderNode }
 	case nemesis.Leader:
-		n, err := v.leader(t.Key, tenant)
-		return []Node{n}, err
+		ranges := slices.DeleteFunc(v.rangesOf(tenant), func(r *vipkvpb.RangeInfo) bool {
+			return t.Key != "" && !keys.Within(keys.Plain(tenant, []byte(t.Key)), r.Start, r.End)
+		})
+		store := uint64(ranges.MostLeaders(0))
+		match = func(n Node) bool { return n.Store == store && store != 0 }
+	default: // a range, or the clients
+		return nil, nil
 	}
-	return nil, fmt.Errorf("target %s has no nodes", t)
-}
-
-// leader returns the node that leads the range of key, or, if key is empty, most of the tenant's ranges.
-func (v *view) leader(key string, tenant proto.TenantID) (Node, error) {
-	leads := map[uint64]int{}
-	for _, r := range v.rangesOf(tenant) {
-		at := keys.Plain(tenant, []byte(key))
-		if key == "" || keys.Within(at, r.Start, r.End) {
-			leads[r.LeaderStore]++
-		}
+	if nodes := v.find(match); len(nodes) > 0 {
+		return nodes, nil
 	}
-	delete(leads, 0)
-	best, found := Node{}, false
-	for _, n := range v.nodes {
-		if count := leads[n.Store]; count > 0 && (!found || count > leads[best.Store]) {
-			best, found = n, true
-		}
-	}
-	if !found {
-		return best, errors.New("no leader is known")
-	}
-	return best, nil
+	return nil, fmt.Errorf("no node is known as the target %s", t)
 }
 
 // rangesOf returns the ranges that hold keys of a tenant.
-func (v *view) rangesOf(tenant proto.TenantID) (out []*vipkvpb.RangeInfo) {
+func (v *view) rangesOf(tenant proto.TenantID) (out observe.Ranges) {
 	for _, r := range v.ranges {
 		if _, _, ok := keys.Clip(tenant, r.Start, r.End); ok {
 			out = append(out, r)

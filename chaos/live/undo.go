@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/observe"
@@ -54,12 +55,8 @@ func (u *Undo) Do(ctx context.Context) error {
 	if u.Await == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, awaitWithin)
-	defer cancel()
-	for !observe.Listens(ctx, u.Await) {
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("%s: nothing listens at %s: %w", u.Text, u.Await, err)
-		}
+	if !poll(ctx, awaitWithin, pollEvery, func() bool { return observe.Listens(ctx, u.Await) }) {
+		return fmt.Errorf("%s: nothing listens at %s", u.Text, u.Await)
 	}
 	return nil
 }
@@ -87,8 +84,7 @@ func command(ctx context.Context, argv []string) (string, error) {
 
 // detached starts argv in a session of its own and returns without waiting for its end. The output is discarded.
 func detached(_ context.Context, argv []string) (string, error) {
-	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.SysProcAttr = ownSession()
+	cmd := inOwnSession(argv)
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}
@@ -96,5 +92,22 @@ func detached(_ context.Context, argv []string) (string, error) {
 	return "", nil
 }
 
+// inOwnSession returns a command that the signals of the terminal do not reach.
+func inOwnSession(argv []string) *exec.Cmd {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return cmd
+}
+
 // pause waits for d. It returns early with an error if ctx ends.
 func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
+
+// poll calls done at intervals until it returns true, the limit has passed, or ctx ends. It returns the last result.
+func poll(ctx context.Context, limit, interval time.Duration, done func() bool) bool {
+	for until := time.Now().Add(limit); !done(); {
+		if time.Now().After(until) || pause(ctx, interval) != nil {
+			return false
+		}
+	}
+	return true
+}

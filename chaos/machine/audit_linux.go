@@ -1,11 +1,11 @@
 package machine
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/vipkv/vipkv/chaos/netns"
 )
@@ -28,10 +28,8 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, er
 	if err := errors.Join(err, c.searchAll(secret)); err != nil {
 		return compared, err
 	}
-	for _, n := range nodes {
-		if err := c.Start(n); err != nil {
-			return compared, err
-		}
+	if err := c.startEnded(true); err != nil {
+		return compared, err
 	}
 	return compared, c.Healthy(ctx)
 }
@@ -40,19 +38,12 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, er
 func (c *Cluster) searchAll(secret []byte) error {
 	var errs []error
 	for _, n := range c.Nodes() {
-		found, err := c.search(n, secret)
-		if err != nil {
-			return err
-		}
-		if found > 0 {
-			errs = append(errs, fmt.Errorf("the secret occurs %d times on the disk of node %d", found, n))
-		}
-		text, err := os.ReadFile(c.Log(n))
-		if err != nil {
-			return err
-		}
-		if found := strings.Count(string(text), string(secret)); found > 0 {
-			errs = append(errs, fmt.Errorf("the secret occurs %d times in the log of node %d", found, n))
+		onDisk, diskErr := c.boxes[n].disk.Search(secret)
+		log, logErr := os.ReadFile(c.Log(n))
+		errs = append(errs, diskErr, logErr)
+		if inLog := bytes.Count(log, secret); onDisk+inLog > 0 {
+			errs = append(errs, fmt.Errorf(
+				"node %d has the secret %d times on its disk and %d times in its log", n, onDisk, inLog))
 		}
 	}
 	return errors.Join(errs...)

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"time"
 
 	"github.com/vipkv/vipkv/chaos/disk"
 	"github.com/vipkv/vipkv/chaos/limits"
@@ -31,6 +31,9 @@ type Cluster struct {
 	boxes map[int]*box // by node number
 	gone  map[int]bool // nodes that are lost for good
 }
+
+// Probe returns an error if this machine lacks something that a Cluster needs. The program must run in a sandbox.
+func Probe() error { return errors.Join(netns.Probe(), disk.Probe(), limits.Probe()) }
 
 // New creates a cluster, starts it, and waits until it is healthy. After an error there is nothing to close.
 // New sets o.Site. seed determines which packets are lost.
@@ -105,52 +108,24 @@ func (c *Cluster) Nodes() (out []int) {
 	return out
 }
 
-// hosts returns the network hosts of nodes.
-func hosts(nodes []int) (out []netns.Host) {
-	for _, n := range nodes {
-		out = append(out, netns.Host(n))
-	}
-	return out
-}
-
-// others returns all nodes except n.
-func (c *Cluster) others(n int) (out []int) {
-	for _, o := range c.Nodes() {
-		if o != n {
-			out = append(out, o)
-		}
-	}
-	return out
+// Others returns the same nodes as Nodes, except n.
+func (c *Cluster) Others(n int) []int {
+	return slices.DeleteFunc(c.Nodes(), func(o int) bool { return o == n })
 }
 
 // Healthy waits until all nodes that are not lost for good are live, and all ranges have a leader and all their
 // replicas.
 func (c *Cluster) Healthy(ctx context.Context) error { return c.WaitHealthy(ctx, len(c.Nodes())) }
 
-// startEnded starts the nodes that have ended and returns their exit codes.
-func (c *Cluster) startEnded() (ended map[int]int, err error) {
-	ended = map[int]int{}
-	for _, n := range c.Nodes() {
-		if c.Running(n) {
-			continue
+// startEnded starts the nodes that have ended. If no end is expected, it returns an error for such a node instead.
+func (c *Cluster) startEnded(expected bool) error {
+	for _, n := range slices.DeleteFunc(c.Nodes(), c.Running) {
+		if !expected {
+			return errors.Join(fmt.Errorf("node %d has ended", n), c.WaitEnded(0, n))
 		}
-		code, err := c.Process(n).Wait(time.Second) // it has ended, so this returns at once
-		if err != nil {
-			return ended, err
-		}
-		ended[n] = code
 		if err := c.Start(n); err != nil {
-			return ended, err
+			return err
 		}
 	}
-	return ended, nil
-}
-
-// search counts the occurrences of pattern on the disk of node n.
-func (c *Cluster) search(n int, pattern []byte) (int, error) {
-	found, err := c.boxes[n].disk.Search(pattern)
-	if err != nil {
-		return 0, fmt.Errorf("search the disk of node %d: %w", n, err)
-	}
-	return found, nil
+	return nil
 }

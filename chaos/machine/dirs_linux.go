@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,65 +16,46 @@ import (
 // servesWithin is how long a started node may take until it serves.
 const servesWithin = 5 * time.Minute
 
-// dirFaults start nodes on wrong directories.
-func dirFaults() []Fault {
-	return []Fault{
-		{Name: "unmount", Minority: true, Ends: true, aim: leader, hurt: unmount,
-			Text: "the node that leads most ranges starts without its disk and is told to make a new " +
-				"cluster"},
-		{Name: "twin", Minority: true, Ends: true, aim: leader, hurt: twin,
-			Text: "a second process runs on a copy of the directories of the node that leads most ranges"},
-	}
-}
-
 // unmount restarts a node with --init while its disk is not mounted, so that it finds an empty directory. This happens
 // to an operator who has left --init in the command line since the cluster was created.
-func unmount(_ context.Context, h *hurt) error {
-	n, d := h.node(), h.box().disk
-	if err := h.c.Kill(n); err != nil {
+func unmount(_ context.Context, in *injection) error {
+	n, d := in.node, in.disk
+	if err := in.c.Kill(n); err != nil {
 		return err
 	}
-	own, err := h.c.Identity(n).Member()
+	own, err := in.c.Identity(n).Member()
 	if err != nil {
 		return err
 	}
 	if err := d.Detach(); err != nil {
 		return err
 	}
-	if err := h.c.Launch(n, "--init"); err != nil {
+	if err := in.c.Launch(n, "--init"); err != nil {
 		return err
 	}
-	h.mendAfter(func() (bool, string, error) {
-		id, err := h.c.Identity(n).Member()
-		if err != nil {
-			return false, "", err
+	err = in.holdForEffect(func() error {
+		id, err := in.c.Identity(n).Member()
+		if id != nil {
+			in.saw(id.Member.Cluster != own.Member.Cluster, "without its disk, it ran as %v", id.Member)
+			return err
 		}
-		if id == nil {
-			said, err := proc.Tail(h.c.Log(n), 64<<10)
-			return strings.Contains(said, "has made a cluster before"), "it waited for its disk", err
-		}
-		return id.Member.Cluster != own.Member.Cluster,
-			fmt.Sprintf("without its disk, the node ran as %v", id.Member), nil
-	}, func() error { return errors.Join(h.c.Kill(n), d.Attach()) })
-	return nil
+		recent, logErr := proc.Tail(in.c.Log(n), 64<<10)
+		in.saw(strings.Contains(recent, "has made a cluster before"), "it waited for its disk")
+		return errors.Join(err, logErr)
+	})
+	return errors.Join(err, in.c.Kill(n), d.Attach())
 }
 
 // twin runs a second process on a copy of a node's directories. It starts the copy only after the original serves,
 // because the cluster refuses whichever process starts second.
-func twin(ctx context.Context, h *hurt) error {
-	n := h.node()
-	if err := h.c.Kill(n); err != nil {
-		return err
-	}
-	if err := h.c.CopyNode(n); err != nil {
-		return err
-	}
-	if err := h.c.Start(n); err != nil {
+func twin(ctx context.Context, in *injection) error {
+	n := in.node
+	if err := cmp.Or(in.c.Kill(n), in.c.CopyNode(n), in.c.Start(n)); err != nil {
 		return err
 	}
 	what := fmt.Sprintf("node %d serves", n)
 	err := observe.WaitFor(ctx, servesWithin, what, func() (string, error) {
-		reason, err := proc.Waits(ctx, http.DefaultTransport, h.c.HTTP(n))
+		reason, err := proc.Waits(ctx, http.DefaultTransport, in.c.HTTP(n))
 		if err != nil {
 			reason = err.Error()
 		}
@@ -82,16 +64,14 @@ func twin(ctx context.Context, h *hurt) error {
 	if err != nil {
 		return err
 	}
-	second, err := h.c.NewTwin(n)
+	second, err := in.c.NewTwin(n)
 	if err != nil {
 		return err
 	}
-	h.mendAfter(func() (bool, string, error) {
+	err = in.holdForEffect(func() error {
 		reason, err := proc.Waits(ctx, http.DefaultTransport, second.HTTP)
-		if err != nil { // it may not listen yet
-			return false, err.Error(), nil
-		}
-		return reason != "", "the second process waits: " + reason, nil
-	}, second.Close)
-	return nil
+		in.saw(reason != "", "the second process waits: %s", cmp.Or(reason, fmt.Sprint(err)))
+		return nil // after an error, it may not listen yet
+	})
+	return errors.Join(err, second.Close())
 }

@@ -7,13 +7,10 @@
 // operations, with the build that has fault points. There is no fault that flips bits in packets, because TCP's
 // checksum turns them into losses.
 //
-// The life of one fault. (1) Cluster.Aim chooses the nodes; (2) Cluster.Inject injects the fault and returns an
-// Injection; (3) the fault lasts for a while; (4) Injection.Mend collects the evidence of its effect, ends it, and
-// restarts the nodes that it was allowed to end. A node that ended without that permission is an error. The caller
-// then waits until the cluster is healthy by itself.
-//
-// If a fault had no visible effect, Mend returns a history.Fault whose field Bit (as in "the fault bit") is false, and
-// the caller must not count the run.
+// The life of one fault. (1) Cluster.Run starts the workloads in a live.Session and chooses the nodes; (2)
+// Cluster.Inject starts the fault, holds it, collects the evidence of its effect, ends it, removes all rules of the
+// network, and restarts the nodes that the fault was allowed to end; (3) the cluster must become healthy by itself; (4)
+// the session judges the history. If the fault had no visible effect, the run is void.
 //
 // All resources are released when the program ends: see packages sandbox and disk. A Cluster must be used by one
 // goroutine.

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,97 +13,109 @@ import (
 
 // Fault is one way to break machines.
 type Fault struct {
-	Name string // name of the fault in package nemesis
-	Text string // description in one sentence
-	// Minority is true if each range keeps a majority of its replicas, so that writes must go on.
-	Minority bool
+	Name string
 	// Once is true if a long run injects the fault only in its last round, because it changes the cluster for good.
 	Once bool
-	// Ends is true if the fault may end a node's process. For other faults that is an error.
-	Ends bool
+
+	stalls bool // writes may stop while the fault lasts; otherwise they must go on
+	ends   bool // the fault may end a node's process; otherwise that is an error
 	// aim chooses the nodes to hit.
 	aim func(ctx context.Context, c *Cluster, r *rand.Rand) ([]int, error)
-	// hurt injects the fault and sets hurt.mend.
-	hurt func(ctx context.Context, h *hurt) error
+	// run starts the fault, calls in.hold, records the evidence with in.saw, and ends the fault.
+	run func(ctx context.Context, in *injection) error
 }
 
-// hurt is the state of one injection, which the fault's function fills in.
-type hurt struct {
-	c     *Cluster
-	nodes []int // the nodes that the fault hits
-	r     *rand.Rand
-	// mend ends the fault. It also reports whether the fault had its effect, and the evidence.
-	mend func(ctx context.Context) (bit bool, evidence string, err error)
-}
-
-// mendAfter sets mend for a fault whose effect may come late on a busy machine. The fault lasts until look sees the
-// effect, but at most goOnWithin longer than planned. Then undo ends it.
-func (h *hurt) mendAfter(look func() (bit bool, evidence string, err error), undo func() error) {
-	h.mend = func(context.Context) (bit bool, evidence string, err error) {
-		goOn(func() bool {
-			bit, evidence, err = look()
-			return bit || err != nil
-		})
-		return bit, evidence, errors.Join(err, undo())
+// Faults returns all faults of this package. The comments of their functions describe them.
+func Faults() []Fault {
+	return []Fault{
+		{Name: "kill", aim: leader, run: kill, ends: true},
+		{Name: "kill-all", aim: everyone, run: kill, ends: true, stalls: true},
+		{Name: "pause", aim: leader, run: suspend},
+		{Name: "stop", aim: leader, run: terminate, ends: true},
+		{Name: "power-loss", aim: leader, run: losePower, ends: true},
+		{Name: "power-loss-all", aim: everyone, run: losePower, ends: true, stalls: true},
+		{Name: "rolling-restart", aim: everyone, run: restartEach, ends: true},
+		{Name: "isolate", aim: leader, run: isolate},
+		{Name: "cut-send", aim: leader, run: cutSend},
+		{Name: "cut-receive", aim: leader, run: cutReceive},
+		{Name: "cut-client", aim: leader, run: cutClient},
+		{Name: "swizzle", aim: everyone, run: swizzle, stalls: true},
+		{Name: "bad-network", aim: everyone, run: badNetwork},
+		{Name: "cut-pair", aim: leaderAndOracle, run: cutPair},
+		{Name: "cut", aim: leaderAndOracle, run: cutOneWay},
+		{Name: "disk-stall", aim: leader, run: stall, stalls: true}, // package failover measures the gap
+		{Name: "disk-slow", aim: leader, run: slow},
+		{Name: "disk-full", aim: filled, run: full, ends: true},
+		{Name: "cpu", aim: leader, run: starve},
+		{Name: "memory", aim: anyone, run: squeeze, ends: true},
+		{Name: "unmount", aim: leader, run: unmount, ends: true},
+		{Name: "twin", aim: leader, run: twin, ends: true},
+		{Name: "wipe", aim: anyone, run: wipe, ends: true, Once: true},
+		{Name: "add-node", aim: everyone, run: addNode, Once: true},
 	}
 }
 
-// node returns the only node that is hit.
-func (h *hurt) node() int { return h.nodes[0] }
-
-func (h *hurt) box() *box { return h.c.boxes[h.node()] }
-
-// Injection is a fault in progress.
-type Injection struct {
-	fault Fault
-	hurt  *hurt
-	done  history.Fault // the record that Mend completes and returns
-}
-
-// Aim chooses the nodes that a fault is to hit.
-func (c *Cluster) Aim(ctx context.Context, f Fault, r *rand.Rand) ([]int, error) {
-	nodes, err := f.aim(ctx, c, r)
-	if err != nil {
-		return nil, fmt.Errorf("aim %s: %w", f.Name, err)
-	}
-	return nodes, nil
-}
-
-// Inject injects a fault into nodes. The caller must call Mend, even if ctx has ended.
-func (c *Cluster) Inject(ctx context.Context, f Fault, nodes []int, r *rand.Rand) (
-	*Injection, error) {
-	i := &Injection{fault: f, hurt: &hurt{c: c, nodes: nodes, r: r}}
-	i.done.Name = f.Name
-	var names []string
-	for _, n := range nodes {
-		i.done.Nodes = append(i.done.Nodes, uint64(n))
-		names = append(names, fmt.Sprint(n))
-	}
-	if i.done.Target = "node " + strings.Join(names, ", "); len(nodes) == len(c.Nodes()) {
-		i.done.Target = "all"
-	}
-	if err := f.hurt(ctx, i.hurt); err != nil {
-		return nil, fmt.Errorf("inject %s into %s: %w", f.Name, i.done.Target, err)
-	}
-	return i, nil
-}
-
-// Mend ends the fault and reports whether it had an effect. It restarts the nodes that have ended, and returns an
-// error if the fault was not allowed to end them. The caller fills in the times.
-func (i *Injection) Mend(ctx context.Context) (history.Fault, error) {
-	var err error
-	i.done.Bit, i.done.Evidence, err = i.hurt.mend(ctx)
-	if err != nil {
-		return i.done, fmt.Errorf("mend %s of %s: %w", i.done.Name, i.done.Target, err)
-	}
-	ended, err := i.hurt.c.startEnded()
-	for n, code := range ended {
-		if !i.fault.Ends {
-			err = errors.Join(err, fmt.Errorf("%s of %s: node %d ended with code %d",
-				i.done.Name, i.done.Target, n, code))
+// FaultNamed returns the fault with this name.
+func FaultNamed(name string) (Fault, error) {
+	for _, f := range Faults() {
+		if f.Name == name {
+			return f, nil
 		}
 	}
-	return i.done, err
+	return Fault{}, fmt.Errorf("no fault %q", name)
+}
+
+// injection is a fault in progress.
+type injection struct {
+	c      *Cluster
+	nodes  []int // the nodes that the fault hits
+	node   int   // the first of them
+	*box         // the machine of that node
+	r      *rand.Rand
+	hold   func() // returns when the fault is to end
+	record history.Fault
+}
+
+// saw records whether the fault has had its effect, and the evidence.
+func (in *injection) saw(effect bool, format string, args ...any) {
+	in.record.Bit, in.record.Evidence = effect, fmt.Sprintf(format, args...)
+}
+
+// holdForEffect holds a fault whose effect may come late on a busy machine. After in.hold it calls look until that has
+// recorded the effect with saw, but at most for extensionMax.
+func (in *injection) holdForEffect(look func() error) (err error) {
+	in.hold()
+	extend(func() bool {
+		err = look()
+		return in.record.Bit || err != nil
+	})
+	return err
+}
+
+// Inject injects a fault into nodes, calls hold, ends the fault, and returns its record without the times. It restarts
+// the nodes that have ended, and returns an error if the fault was not allowed to end them.
+func (c *Cluster) Inject(ctx context.Context, f Fault, nodes []int, r *rand.Rand, hold func()) (
+	history.Fault, error) {
+	in := &injection{c: c, nodes: nodes, node: nodes[0], box: c.boxes[nodes[0]], r: r, hold: hold}
+	in.record.Name = f.Name
+	var names []string
+	for _, n := range nodes {
+		in.record.Nodes = append(in.record.Nodes, uint64(n))
+		names = append(names, fmt.Sprint(n))
+	}
+	if in.record.Target = "node " + strings.Join(names, ", "); len(nodes) == len(c.Nodes()) {
+		in.record.Target = "all"
+	}
+	c.Net.ResetCounters()
+	err := f.run(ctx, in)
+	c.Net.Mend()
+	if err == nil {
+		err = c.startEnded(f.ends)
+	}
+	if err != nil {
+		err = fmt.Errorf("%s of %s: %w", f.Name, in.record.Target, err)
+	}
+	return in.record, err
 }
 
 // anyone returns a random node.
@@ -120,24 +133,13 @@ func leader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	return []int{ranges.MostLeaders(0)}, err
 }
 
-// Faults returns all faults of this package.
-func Faults() []Fault {
-	var all []Fault
-	for _, some := range [][]Fault{
-		processFaults(), netFaults(), pairFaults(), diskFaults(), limitFaults(), dirFaults(),
-		memberFaults(),
-	} {
-		all = append(all, some...)
+// leaderAndOracle returns two nodes. The second is the oracle: the leader of the system range, which hands out
+// timestamps. The first is the node that leads the most ranges among the others.
+func leaderAndOracle(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
+	ranges, err := c.LedRanges(ctx)
+	if err != nil || len(c.Nodes()) < 2 {
+		return nil, cmp.Or(err, errors.New("there is only one node"))
 	}
-	return all
-}
-
-// FaultNamed returns the fault with this name.
-func FaultNamed(name string) (Fault, error) {
-	for _, f := range Faults() {
-		if f.Name == name {
-			return f, nil
-		}
-	}
-	return Fault{}, fmt.Errorf("no fault %q", name)
+	oracle := int(ranges[0].LeaderStore)
+	return []int{cmp.Or(ranges.MostLeaders(oracle), c.Others(oracle)[0]), oracle}, nil
 }

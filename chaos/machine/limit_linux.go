@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,50 +17,37 @@ const (
 	memorySlackMax = 64 << 20
 )
 
-func limitFaults() []Fault {
-	return []Fault{
-		{Name: "cpu", Text: "the node that leads most ranges has little processor time",
-			Minority: true, aim: leader, hurt: starve},
-		{Name: "memory", Text: "a node has hardly more memory than it uses, and may be killed for it",
-			Minority: true, Ends: true, aim: anyone, hurt: squeeze},
+// starve leaves a node little processor time.
+func starve(_ context.Context, in *injection) error {
+	before, err := in.group.Throttled()
+	if err := cmp.Or(err, in.group.LimitCPU(starvedShare)); err != nil {
+		return err
 	}
+	err = in.holdForEffect(func() error {
+		after, err := in.group.Throttled()
+		in.saw(after > before, "the node's CPU was throttled %d times", after-before)
+		return err
+	})
+	return errors.Join(err, in.group.LimitCPU(0))
 }
 
-func starve(_ context.Context, h *hurt) error {
-	g := h.box().group
-	before, err := g.Throttled()
+// squeeze leaves a node hardly more memory than it uses, so that the kernel may kill it.
+func squeeze(_ context.Context, in *injection) error {
+	before, err := in.group.MemoryRefused()
 	if err != nil {
 		return err
 	}
-	if err := g.LimitCPU(starvedShare); err != nil {
-		return err
-	}
-	h.mendAfter(func() (bool, string, error) {
-		after, err := g.Throttled()
-		return after > before, fmt.Sprintf("the node's CPU was throttled %d times", after-before), err
-	}, func() error { return g.LimitCPU(0) })
-	return nil
-}
-
-func squeeze(_ context.Context, h *hurt) error {
-	g, p := h.box().group, h.c.Process(h.node())
-	_, before, err := g.Memory()
+	limit, err := limitMemory(in.group)
 	if err != nil {
 		return err
 	}
-	limit, err := limitMemory(g)
-	if err != nil {
+	err = in.holdForEffect(func() error {
+		after, err := in.group.MemoryRefused()
+		in.saw(after > before, "the node hit its limit of %d MiB %d times; killed for it: %v",
+			limit>>20, after-before, !in.c.Running(in.node))
 		return err
-	}
-	h.mendAfter(func() (bool, string, error) {
-		_, after, err := g.Memory()
-		evidence := fmt.Sprintf("the node hit its limit of %d MiB %d times", limit>>20, after-before)
-		if !p.Running() {
-			evidence += ", and was killed for it"
-		}
-		return after > before, evidence, err
-	}, func() error { return g.LimitMemory(0) })
-	return nil
+	})
+	return errors.Join(err, in.group.LimitMemory(0))
 }
 
 // limitMemory sets a limit a little above the memory in use, and returns the limit. The node keeps allocating, so it

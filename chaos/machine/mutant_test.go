@@ -32,10 +32,10 @@ func TestPowerLossFindsWhatWasNotSynced(t *testing.T) {
 	})
 	must(t, err)
 	if f := r.Faults[0]; !f.Bit {
-		t.Fatalf("the fault did not bite: %s", f.Evidence)
+		t.Fatalf("the fault had no effect: %s", f.Evidence)
 	}
 	outcome, reasons := r.Conclude()
-	if t.Logf("%s: %q", outcome, reasons); outcome != report.Fail {
+	if t.Logf("%s: %q", outcome, reasons); outcome != report.Fail || len(r.Problems) > 0 {
 		t.Error("no checker noticed")
 	}
 }

@@ -3,13 +3,14 @@ package machine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/netns"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // The properties of a bad network.
@@ -22,151 +23,111 @@ const (
 	swizzleStep  = time.Second // between two cuts or two repairs
 )
 
-func netFaults() []Fault {
-	return []Fault{
-		{Name: "isolate", Text: "the node that leads most ranges is cut off from all other hosts",
-			Minority: true, aim: leader, hurt: isolate},
-		{Name: "cut-send", Text: "what the node that leads most ranges sends to other nodes is lost",
-			Minority: true, aim: leader, hurt: cutSend},
-		{Name: "cut-receive", Text: "what other nodes send to the node that leads most ranges is lost",
-			Minority: true, aim: leader, hurt: cutReceive},
-		{Name: "cut-client", Text: "clients and the node that leads most ranges do not reach each other",
-			Minority: true, aim: leader, hurt: cutClient},
-		{Name: "swizzle", Text: "links between nodes are cut one by one and mended in another order",
-			aim: everyone, hurt: swizzle},
-		{Name: "bad-network", Text: "all packets may be lost, doubled, late and out of order",
-			Minority: true, aim: everyone, hurt: badNetwork},
-	}
-}
-
 // way is one direction of a link.
 type way struct{ from, to netns.Host }
 
-// cut cuts the given directions until h.mend is called. The fault counts as effective if packets were dropped in at
-// least one direction or, if the parameter each is true, in all of them.
-func (h *hurt) cut(ways []way, each bool) {
-	network := h.c.Net
-	before := make([]uint64, len(ways))
-	for i, w := range ways {
-		before[i] = network.Counters(w.from, w.to).Cut
-		network.Cut(w.from, w.to)
-	}
-	h.mendAfter(func() (bool, string, error) {
-		dropped, silent := uint64(0), 0
-		for i, w := range ways {
-			n := network.Counters(w.from, w.to).Cut - before[i]
-			if dropped += n; n == 0 {
-				silent++
+// ways returns the directions from each of some hosts to each of others.
+func ways(from, to []int) (out []way) {
+	for _, a := range from {
+		for _, b := range to {
+			if a != b {
+				out = append(out, way{netns.Host(a), netns.Host(b)})
 			}
 		}
-		bit := dropped > 0 && (silent == 0 || !each)
-		return bit, fmt.Sprintf("%d packets dropped on %d of %d links", dropped, len(ways)-silent,
-			len(ways)), nil
-	}, func() error {
-		for _, w := range ways {
-			network.Set(w.from, w.to, netns.Link{})
-		}
+	}
+	return out
+}
+
+// cut cuts the given directions. The fault counts as effective if at least need of them have dropped packets.
+func (in *injection) cut(ways []way, need int) error {
+	for _, w := range ways {
+		in.c.Net.Cut(w.from, w.to)
+	}
+	return in.holdForEffect(func() error {
+		used := slices.DeleteFunc(slices.Clone(ways), func(w way) bool {
+			return in.c.Net.Counters(w.from, w.to).Cut == 0
+		})
+		in.saw(len(used) >= need, "%d packets dropped on %d of %d links",
+			in.c.Net.Total(nil).Cut, len(used), len(ways))
 		return nil
 	})
 }
 
-func isolate(_ context.Context, h *hurt) error {
-	me := netns.Host(h.node())
-	var ways []way
-	for _, o := range append(hosts(h.c.others(h.node())), netns.Clients) {
-		ways = append(ways, way{me, o}, way{o, me})
-	}
-	h.cut(ways, false) // a direction without traffic drops nothing
-	return nil
+// isolate cuts a node off from all other hosts. A direction without traffic drops nothing.
+func isolate(_ context.Context, in *injection) error {
+	all := append(in.c.Nodes(), int(netns.Clients))
+	return in.cut(append(ways(in.nodes, all), ways(all, in.nodes)...), 1)
 }
 
-func cutSend(_ context.Context, h *hurt) error {
-	var ways []way
-	for _, o := range hosts(h.c.others(h.node())) {
-		ways = append(ways, way{netns.Host(h.node()), o})
-	}
-	h.cut(ways, true)
-	return nil
+// cutSend drops all packets from a node to other nodes.
+func cutSend(_ context.Context, in *injection) error {
+	all := ways(in.nodes, in.c.Nodes())
+	return in.cut(all, len(all))
 }
 
-func cutReceive(_ context.Context, h *hurt) error {
-	var ways []way
-	for _, o := range hosts(h.c.others(h.node())) {
-		ways = append(ways, way{o, netns.Host(h.node())})
-	}
-	h.cut(ways, true)
-	return nil
+// cutReceive drops all packets from other nodes to a node.
+func cutReceive(_ context.Context, in *injection) error {
+	all := ways(in.c.Nodes(), in.nodes)
+	return in.cut(all, len(all))
+}
+
+// cutPair cuts the link between two nodes in both directions.
+func cutPair(_ context.Context, in *injection) error { return in.cut(ways(in.nodes, in.nodes), 2) }
+
+// cutOneWay drops all packets from the first node to the second.
+func cutOneWay(_ context.Context, in *injection) error {
+	return in.cut(ways(in.nodes[:1], in.nodes[1:]), 1)
 }
 
 // cutClient cuts the links between a node and the clients. It then tries to connect once, so that packets are dropped
 // even if the clients have switched to other nodes.
-func cutClient(_ context.Context, h *hurt) error {
-	me := netns.Host(h.node())
-	h.cut([]way{{me, netns.Clients}, {netns.Clients, me}}, false)
-	conn, err := (&net.Dialer{Timeout: knock}).Dial("tcp", h.c.Endpoint(h.node()))
-	if err == nil {
+func cutClient(_ context.Context, in *injection) error {
+	node := netns.Host(in.node)
+	in.c.Net.Cut(netns.Clients, node)
+	in.c.Net.Cut(node, netns.Clients)
+	if conn, err := net.DialTimeout("tcp", in.c.Endpoint(in.node), connectWithin); err == nil {
 		return errors.Join(errors.New("a client reached the node that was cut off"), conn.Close())
 	}
-	return nil
+	return in.cut([]way{{node, netns.Clients}, {netns.Clients, node}}, 1)
 }
 
-// knock is the timeout of cutClient's attempt to connect.
-const knock = 300 * time.Millisecond
+// connectWithin is the timeout of cutClient's attempt to connect.
+const connectWithin = 300 * time.Millisecond
 
-// swizzle cuts links one by one in the background. mend restores them one by one, so it takes some time.
-func swizzle(_ context.Context, h *hurt) error {
-	network := h.c.Net
-	var ways []way
-	for _, a := range hosts(h.nodes) {
-		for _, b := range hosts(h.nodes) {
-			if a != b {
-				ways = append(ways, way{a, b})
-			}
-		}
-	}
-	before := network.Total(nil).Cut
-	shuffle := func() {
-		h.r.Shuffle(len(ways), func(i, j int) { ways[i], ways[j] = ways[j], ways[i] })
-	}
-	shuffle()
-	ways = ways[:min(len(ways), swizzleWays)]
-	stop := make(chan struct{})
+// swizzle cuts links between nodes one by one while the fault lasts. Then it restores them in another order.
+func swizzle(ctx context.Context, in *injection) error {
+	all := ways(in.nodes, in.nodes)
+	in.r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	all = all[:min(len(all), swizzleWays)]
+	held, stop := context.WithCancel(ctx)
 	var cutting sync.WaitGroup
 	cutting.Go(func() {
-		for _, w := range ways {
-			network.Cut(w.from, w.to)
-			select {
-			case <-stop:
+		for _, w := range all {
+			in.c.Net.Cut(w.from, w.to)
+			if (wait.Real{}).Sleep(held, swizzleStep) != nil {
 				return
-			case <-time.After(swizzleStep):
 			}
 		}
 	})
-	h.mend = func(context.Context) (bool, string, error) {
-		close(stop)
-		cutting.Wait()
-		shuffle()
-		for _, w := range ways {
-			network.Set(w.from, w.to, netns.Link{})
-			time.Sleep(swizzleStep)
-		}
-		dropped := network.Total(nil).Cut - before
-		evidence := fmt.Sprintf("%d packets dropped, on %d links in turn", dropped, len(ways))
-		return dropped > 0, evidence, nil
+	in.hold()
+	stop()
+	cutting.Wait()
+	for _, i := range in.r.Perm(len(all)) {
+		in.c.Net.Set(all[i].from, all[i].to, netns.Link{})
+		time.Sleep(swizzleStep)
 	}
+	dropped := in.c.Net.Total(nil).Cut
+	in.saw(dropped > 0, "%d packets dropped, on %d links in turn", dropped, len(all))
 	return nil
 }
 
-func badNetwork(_ context.Context, h *hurt) error {
-	network := h.c.Net
-	before := network.Total(nil)
-	network.SetAll(badLink(h.r))
-	h.mend = func(context.Context) (bool, string, error) {
-		network.Mend()
-		n := network.Total(nil).Minus(before)
-		return n.Lost > 0 && n.Duplicated > 0 && n.Delayed > 0,
-			fmt.Sprintf("%d packets lost, %d doubled, %d late", n.Lost, n.Duplicated, n.Delayed), nil
-	}
+// badNetwork loses, duplicates, delays and reorders packets on all links.
+func badNetwork(_ context.Context, in *injection) error {
+	in.c.Net.SetAll(badLink(in.r))
+	in.hold()
+	n := in.c.Net.Total(nil)
+	in.saw(n.Lost > 0 && n.Duplicated > 0 && n.Delayed > 0,
+		"%d packets lost, %d doubled, %d late", n.Lost, n.Duplicated, n.Delayed)
 	return nil
 }
 

@@ -1,168 +1,98 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/vipkv/vipkv/chaos/observe"
 )
 
-const (
-	stopWithin = 2 * time.Minute // for a graceful shutdown
-	killed     = -1              // the exit code of a process that a signal has ended
-)
+// killed is the exit code of a process that a signal has ended.
+const killed = -1
 
-func processFaults() []Fault {
-	return []Fault{
-		{Name: "kill", Text: "SIGKILL of the node that leads most ranges", Minority: true, Ends: true,
-			aim: leader, hurt: kill},
-		{Name: "kill-all", Text: "SIGKILL of all nodes at once", Ends: true, aim: everyone, hurt: kill},
-		{Name: "pause", Text: "SIGSTOP of the node that leads most ranges, which goes on later",
-			Minority: true, aim: leader, hurt: stop},
-		{Name: "stop", Text: "SIGTERM of the node that leads most ranges", Minority: true, Ends: true,
-			aim: leader, hurt: terminate},
-		{Name: "power-loss", Text: "the node that leads most ranges loses its unsynced data",
-			Minority: true, Ends: true, aim: leader, hurt: losePower},
-		{Name: "power-loss-all", Text: "all nodes lose their unsynced data at once",
-			Ends: true, aim: everyone, hurt: losePower},
-		{Name: "rolling-restart", Text: "each node is stopped by SIGTERM and started again",
-			Minority: true, Ends: true, aim: everyone, hurt: restartEach},
-	}
-}
+// kill ends the processes by SIGKILL.
+func kill(_ context.Context, in *injection) error { return in.end(syscall.SIGKILL, killed) }
 
-// signalAll sends a signal to all nodes of the fault, one right after the other.
-func (h *hurt) signalAll(s syscall.Signal) error {
-	for _, n := range h.nodes {
-		if err := h.c.Process(n).Signal(s); err != nil {
-			return fmt.Errorf("node %d: %w", n, err)
-		}
-	}
-	return nil
-}
+// terminate shuts the processes down by SIGTERM.
+func terminate(_ context.Context, in *injection) error { return in.end(syscall.SIGTERM, 0) }
 
-// waitKilled waits until the processes have ended by SIGKILL.
-func (h *hurt) waitKilled() (evidence string, err error) {
-	for _, n := range h.nodes {
-		code, err := h.c.Process(n).Wait(stopWithin)
-		if err != nil {
-			return "", err
-		}
-		if code != killed {
-			return "", fmt.Errorf("node %d ended with code %d, not by SIGKILL", n, code)
-		}
-	}
-	return fmt.Sprintf("%d processes ended by SIGKILL", len(h.nodes)), nil
-}
-
-func kill(_ context.Context, h *hurt) error {
-	if err := h.signalAll(syscall.SIGKILL); err != nil {
+// end sends a signal that must end the processes with the given exit code.
+func (in *injection) end(s syscall.Signal, code int) error {
+	if err := in.c.Signal(s, in.nodes...); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
-		evidence, err := h.waitKilled()
-		return err == nil, evidence, err
-	}
-	return nil
+	in.hold()
+	err := in.c.WaitEnded(code, in.nodes...)
+	in.saw(err == nil, "%d processes were %v, and ended with code %d", len(in.nodes), s, code)
+	return err
 }
 
-func stop(_ context.Context, h *hurt) error {
-	if err := h.signalAll(syscall.SIGSTOP); err != nil {
+// suspend stops a process by SIGSTOP, and continues it later.
+func suspend(_ context.Context, in *injection) error {
+	if err := in.c.Pause(in.node); err != nil {
 		return err
 	}
-	h.mendAfter(func() (bool, string, error) {
-		states, err := threadStates(h.c.Process(h.node()).PID())
-		return strings.Count(states, "T") == len(states), "states of its threads: " + states, err
-	}, func() error { return h.signalAll(syscall.SIGCONT) })
-	return nil
-}
-
-func terminate(_ context.Context, h *hurt) error {
-	if err := h.signalAll(syscall.SIGTERM); err != nil {
-		return err
-	}
-	h.mend = func(context.Context) (bool, string, error) {
-		code, err := h.c.Process(h.node()).Wait(stopWithin)
-		return err == nil && code == 0, fmt.Sprintf("it ended with code %d", code), err
-	}
-	return nil
+	err := in.holdForEffect(func() error {
+		stopped, all := in.threads("T")
+		in.saw(stopped > 0 && stopped == all, "%d of %d threads were stopped", stopped, all)
+		return nil
+	})
+	return errors.Join(err, in.c.Resume(in.node))
 }
 
 // losePower first stops all processes, so that none notices the disk failure of another, then cuts the disks' power,
 // and then kills the processes.
-func losePower(_ context.Context, h *hurt) error {
-	if err := h.signalAll(syscall.SIGSTOP); err != nil {
+func losePower(ctx context.Context, in *injection) error {
+	if err := in.c.Signal(syscall.SIGSTOP, in.nodes...); err != nil {
 		return err
 	}
-	for _, n := range h.nodes {
-		if err := h.c.boxes[n].disk.PowerOff(); err != nil {
+	for _, n := range in.nodes {
+		if err := in.c.boxes[n].disk.PowerOff(); err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
 	}
-	if err := h.signalAll(syscall.SIGKILL); err != nil {
+	if err := kill(ctx, in); err != nil {
 		return err
 	}
-	h.mend = func(context.Context) (bool, string, error) {
-		if _, err := h.waitKilled(); err != nil {
-			return false, "", err
+	for _, n := range in.nodes {
+		evidence, err := in.c.boxes[n].disk.PowerOn()
+		if err != nil {
+			return fmt.Errorf("node %d: %w", n, err)
 		}
-		var evidence string
-		for _, n := range h.nodes {
-			var err error
-			if evidence, err = h.c.boxes[n].disk.PowerOn(); err != nil {
-				return false, "", fmt.Errorf("node %d: %w", n, err)
-			}
-		}
-		return true, evidence, nil
+		in.saw(true, "%s", evidence)
 	}
 	return nil
 }
 
-// restartEach restarts the nodes one by one, and returns when all run again.
-func restartEach(ctx context.Context, h *hurt) error {
-	for _, n := range h.nodes {
-		if err := h.c.Stop(n); err != nil {
-			return err
-		}
-		if err := h.c.Start(n); err != nil {
+// restartEach stops the nodes by SIGTERM and starts them again, one by one.
+func restartEach(ctx context.Context, in *injection) error {
+	for _, n := range in.nodes {
+		if err := cmp.Or(in.c.Stop(n), in.c.Start(n)); err != nil {
 			return err
 		}
 		time.Sleep(observe.ReportsWithin)
-		if err := h.c.Healthy(ctx); err != nil {
+		if err := in.c.Healthy(ctx); err != nil {
 			return err
 		}
 	}
-	h.mend = func(context.Context) (bool, string, error) {
-		return true, fmt.Sprintf("%d processes stopped with code 0 and were started", len(h.nodes)), nil
-	}
+	in.hold()
+	in.saw(true, "%d processes stopped with code 0 and were started", len(in.nodes))
 	return nil
 }
 
-// threadStates returns one letter for the state of each thread of a process: R running, S sleeping, D waiting for a
-// disk, T stopped.
-func threadStates(pid int) (string, error) {
-	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-	if err != nil {
-		return "", err
-	}
-	var states strings.Builder
-	for _, f := range files {
-		b, err := os.ReadFile(f)
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-			continue // the thread has ended
-		}
-		if err != nil {
-			return "", err
-		}
-		// The format is: pid (name) state ...; the name may contain any character.
-		if i := strings.LastIndexByte(string(b), ')'); i >= 0 && len(b) > i+2 {
-			states.WriteByte(b[i+2])
+// threads counts the node's threads in a state (D: waiting for a disk, T: stopped), and all its threads.
+func (in *injection) threads(state string) (inState, all int) {
+	threads, _ := procfs.AllThreads(in.c.Process(in.node).PID()) // none if the process has ended
+	for _, t := range threads {
+		if stat, err := t.Stat(); err == nil && stat.State == state {
+			inState++
 		}
 	}
-	return states.String(), nil
+	return inState, len(threads)
 }

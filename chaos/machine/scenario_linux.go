@@ -2,33 +2,30 @@ package machine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
-	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
+	"github.com/vipkv/vipkv/kv/client"
 )
 
 // The minimum numbers of operations for a scenario to pass.
 const (
-	okAtLeast    = 200 // successful operations in the whole scenario
-	ackedAtLeast = 10  // acknowledged writes while a minority of the nodes was hit
+	okAtLeast     = 200 // successful operations in the whole scenario
+	writesAtLeast = 10  // acknowledged writes while a minority of the nodes was hit
 )
 
 const (
-	finalWithin = 5 * time.Minute
-	// Limit for ending a fault, including its waits. It holds even if the run is cancelled.
-	mendWithin = 10 * time.Minute
-	// goOnWithin is the longest extension of a fault or of the load. A slow machine may need that time to show the
-	// fault's effect, or to reach the minimum numbers of operations.
-	goOnWithin = time.Minute
+	patience = 5 * time.Minute // for the final reads
+	// extensionMax is the longest extension of a fault. A slow machine may need that time to show the fault's effect,
+	// or to acknowledge enough writes.
+	extensionMax = time.Minute
 )
 
 // Scenario is one fault under load.
@@ -50,111 +47,71 @@ type Scenario struct {
 
 // Run injects one fault under load, waits until the cluster is healthy, reads everything back, and judges the
 // history. After an error the cluster is unusable for further scenarios, and the report has only the operations.
-func (c *Cluster) Run(ctx context.Context, s Scenario) (r *report.Run, err error) {
-	r = &report.Run{Name: s.Name + " " + s.Fault.Name, Began: time.Now().UTC()}
-	stores := map[string]workload.Store{}
-	others := []string{"a", "b"} // two tenants that must not see each other's data
-	for _, name := range append(others, s.Canary) {
-		key, err := c.NewTenant(ctx, s.Name+"-"+name)
-		if err != nil {
-			return r, err
-		}
-		cl, err := c.Open(ctx, key)
-		if err != nil {
-			return r, err
-		}
-		defer cl.Close()
-		stores[name] = cl
-	}
-	prefix := s.Name + "/"
-	if _, err := c.Split(ctx, s.Name+"-"+s.Canary, workload.Borders(prefix)...); err != nil {
-		return r, err
-	}
-	works, err := workload.NewAll(s.Workloads,
-		workload.Options{Prefix: prefix, Tenant: s.Canary, Tenants: others})
+func (c *Cluster) Run(ctx context.Context, s Scenario) (*report.Run, error) {
+	ctx, closeClients := context.WithCancel(ctx)
+	defer closeClients()
+	work, err := live.Start(ctx, live.SessionConfig{
+		Name: s.Name, Workloads: s.Workloads, Patience: patience, MinOK: okAtLeast, Audit: true,
+		Options: workload.Options{Prefix: s.Name + "/", Tenant: s.Canary, Tenants: []string{"a", "b"}},
+		Load:    load.Config{Seed: s.Seed, Pace: s.Pace},
+		Tenant: func(ctx context.Context, name string) (*client.Client, error) {
+			cl, err := c.DefaultClient(ctx, name)
+			if err == nil {
+				context.AfterFunc(ctx, func() { cl.Close() })
+			}
+			if err == nil && name == s.Name+"-"+s.Canary {
+				_, err = c.Split(ctx, name, workload.Borders(s.Name+"/")...)
+			}
+			return cl, err
+		},
+	})
 	if err != nil {
-		return r, err
+		return &report.Run{Name: s.Name}, err
 	}
-	cfg := load.Config{Stores: stores, Workloads: works, Seed: s.Seed, Pace: s.Pace}
-	work, err := load.Start(ctx, cfg)
-	if err != nil {
-		return r, err
-	}
-	defer func() {
-		work.Stop()
-		r.Ops, r.Ended = work.Ops(), time.Now().UTC()
-	}()
+	work.Report.Name += " " + s.Fault.Name
 	time.Sleep(s.Warm)
-	if err := c.hurt(ctx, s, work, r); err != nil {
-		return r, err
+	if err := c.injectUnderLoad(ctx, s, work); err != nil {
+		work.Stop()
+		work.Report.Ops, work.Report.Ended = work.Ops(), time.Now().UTC()
+		return work.Report, err
 	}
 	time.Sleep(s.Rest)
-	goOn(func() bool { return load.Count(work.Ops(), 0, 0).OK >= okAtLeast })
-	work.Stop()
-	final, done := context.WithTimeout(ctx, finalWithin)
-	defer done()
-	if err := work.Final(final); err != nil {
-		return r, err
-	}
-	dump, err := judge.ReadDump(final, stores, work.Ops(), prefix)
-	if err == nil {
-		conclude(r, work.Ops(), dump)
-	}
-	return r, err
+	extend(func() bool { return work.Since(0).OK >= okAtLeast })
+	return work.Finish(ctx), nil
 }
 
-// hurt injects the fault, holds it, and ends it, even if ctx ends meanwhile. Then it waits until the cluster is
-// healthy.
-func (c *Cluster) hurt(ctx context.Context, s Scenario, work *load.Load, r *report.Run) error {
-	random := rand.New(rand.NewPCG(s.Seed, 0))
-	nodes, err := c.Aim(ctx, s.Fault, random)
+// injectUnderLoad injects the fault, holds it, and ends it. Then it waits until the cluster is healthy.
+func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Session) error {
+	r, random := work.Report, rand.New(rand.NewPCG(s.Seed, 0))
+	r.AddFact("seed", "%d", s.Seed)
+	nodes, err := s.Fault.aim(ctx, c, random)
 	if err != nil {
-		return err
+		return fmt.Errorf("choose the nodes: %w", err)
 	}
 	start := work.Now()
-	injection, err := c.Inject(ctx, s.Fault, nodes, random)
+	f, err := c.Inject(ctx, s.Fault, nodes, random, func() {
+		time.Sleep(s.Hold)
+		enough := func() bool { return s.Fault.stalls || work.Since(start).Writes >= writesAtLeast }
+		if extend(enough); !enough() {
+			r.AddProblem(fmt.Errorf("too few writes despite a majority: %v", work.Since(start)))
+		}
+		r.AddFact("during the fault", "%v", work.Since(start))
+	})
 	if err != nil {
-		return err
-	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(s.Hold):
-	}
-	if s.Fault.Minority {
-		goOn(func() bool { return load.Count(work.Ops(), start, work.Now()).Acked >= ackedAtLeast })
-	}
-	always, done := context.WithTimeout(context.WithoutCancel(ctx), mendWithin)
-	defer done()
-	during := load.Count(work.Ops(), start, work.Now())
-	f, err := injection.Mend(always)
-	if err := errors.Join(err, ctx.Err()); err != nil {
 		return err
 	}
 	f.Start, f.End = start, work.Now()
 	r.Faults = []history.Fault{f}
-	if s.Fault.Minority && during.Acked < ackedAtLeast {
-		r.Problems = append(r.Problems, fmt.Sprintf("too few writes despite a majority: %v", during))
-	}
 	time.Sleep(observe.ReportsWithin)
 	reported := time.Now()
 	err = c.Healthy(ctx)
-	r.Facts = []report.Fact{
-		{Name: "seed", Value: fmt.Sprint(s.Seed)},
-		{Name: "during the fault", Value: during.String()},
-		{Name: "healthy after", Value: time.Since(reported).Round(time.Second).String()},
-	}
+	r.AddFact("healthy after", "%v", time.Since(reported).Round(time.Second))
 	return err
 }
 
-// conclude judges the history, and whether enough happened for a verdict.
-func conclude(r *report.Run, ops []history.Op, dump *check.Dump) {
-	r.Verdicts = judge.All(ops, r.Faults, judge.Options{Dump: dump, MinOK: okAtLeast})
-	r.Facts = append(r.Facts, report.Fact{Name: "in all", Value: load.Count(ops, 0, 0).String()})
-}
-
-// goOn waits until done returns true, but at most for goOnWithin. The caller judges the result.
-func goOn(done func() bool) {
-	for until := time.Now().Add(goOnWithin); !done() && time.Now().Before(until); {
+// extend waits until done returns true, but at most for extensionMax. The caller judges the result.
+func extend(done func() bool) {
+	for until := time.Now().Add(extensionMax); !done() && time.Now().Before(until); {
 		time.Sleep(100 * time.Millisecond)
 	}
 }

@@ -33,41 +33,27 @@ const (
 	latencySamples = 3
 )
 
-func diskFaults() []Fault {
-	return []Fault{
-		// Minority is unset: the gap of this fault is judged by package failover.
-		{Name: "disk-stall", Text: "all writes of the node that leads most ranges block",
-			aim: leader, hurt: stall},
-		{Name: "disk-slow", Text: "the node that leads most ranges can make few writes a second",
-			Minority: true, aim: leader, hurt: slow},
-		{Name: "disk-full", Text: "the disk of a node is full until its process ends or refuses new data",
-			Minority: true, Ends: true, aim: filled, hurt: full},
-	}
-}
-
-func stall(_ context.Context, h *hurt) error {
-	d, p := h.box().disk, h.c.Process(h.node())
-	if err := d.Freeze(stallMax); err != nil {
+// stall blocks all writes to a node's disk.
+func stall(_ context.Context, in *injection) error {
+	if err := in.disk.Freeze(stallMax); err != nil {
 		return err
 	}
-	h.mendAfter(func() (bool, string, error) {
-		states, err := threadStates(p.PID())
-		blocked := strings.Count(states, "D")
-		return blocked > 0 || !p.Running(),
-			fmt.Sprintf("%d of %d threads waited for the disk", blocked, len(states)), err
-	}, d.Thaw)
-	return nil
+	err := in.holdForEffect(func() error {
+		blocked, all := in.threads("D")
+		in.saw(blocked > 0 || !in.c.Running(in.node), "%d of %d threads were blocked", blocked, all)
+		return nil
+	})
+	return errors.Join(err, in.disk.Thaw())
 }
 
 // latency returns the duration of one synced write on a node's disk, within the node's limits. It is the shortest of
 // a few.
-func (h *hurt) latency() (shortest time.Duration, err error) {
-	b := h.box()
+func (in *injection) latency() (shortest time.Duration, err error) {
 	err = sandbox.InThread(func() error {
-		if err := b.group.Enter(); err != nil {
+		if err := in.group.Enter(); err != nil {
 			return err
 		}
-		file := filepath.Join(b.disk.Path(), latencyName)
+		file := filepath.Join(in.disk.Path(), latencyName)
 		f, err := os.OpenFile(file, os.O_CREATE|os.O_WRONLY|unix.O_DSYNC, 0o600)
 		if err != nil {
 			return err
@@ -87,29 +73,30 @@ func (h *hurt) latency() (shortest time.Duration, err error) {
 	return shortest, err
 }
 
-func slow(_ context.Context, h *hurt) error {
-	device, err := h.box().disk.Device()
+// slow limits a node to a few disk writes a second.
+func slow(_ context.Context, in *injection) error {
+	device, err := in.disk.Device()
 	if err != nil {
 		return err
 	}
 	var before time.Duration
-	goOn(func() bool { // other programs may use the disk just now
-		before, err = h.latency()
+	extend(func() bool { // other programs may use the disk just now
+		before, err = in.latency()
 		return err != nil || before <= slowAtLeast
 	})
 	if err != nil {
 		return err
 	}
-	if err := h.box().group.SlowWrites(device, slowWrites); err != nil {
+	if err := in.group.SlowWrites(device, slowWrites); err != nil {
 		return err
 	}
-	h.mendAfter(func() (bool, string, error) {
-		during, err := h.latency()
-		return during > slowAtLeast && during > 2*before,
-			fmt.Sprintf("a synced write took %v, %v before", during.Round(time.Millisecond),
-				before.Round(time.Millisecond)), err
-	}, func() error { return h.box().group.SlowWrites(device, 0) })
-	return nil
+	err = in.holdForEffect(func() error {
+		during, err := in.latency()
+		in.saw(during > slowAtLeast && during > 2*before, "a synced write took %v, %v before",
+			during.Round(time.Millisecond), before.Round(time.Millisecond))
+		return err
+	})
+	return errors.Join(err, in.group.SlowWrites(device, 0))
 }
 
 // fillKey returns the key that one writer overwrites to fill the disk.
@@ -126,13 +113,13 @@ func filled(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 
 // full fills the disk with a file. Then it writes values to use up the space that the store has preallocated in its own
 // files. The values are random, because the store compresses.
-func full(ctx context.Context, h *hurt) error {
-	d, p := h.box().disk, h.c.Process(h.node())
-	cl, err := h.c.Tenant(ctx, fillTenant)
+func full(ctx context.Context, in *injection) error {
+	d, p := in.disk, in.c.Process(in.node)
+	cl, err := in.c.Tenant(ctx, fillTenant)
 	if err != nil {
 		return err
 	}
-	before, err := os.Stat(h.c.Log(h.node()))
+	before, err := os.Stat(in.c.Log(in.node))
 	if err != nil {
 		return err
 	}
@@ -143,7 +130,7 @@ func full(ctx context.Context, h *hurt) error {
 	var writers sync.WaitGroup
 	var written, refused atomic.Int64
 	for i := range fillWriters {
-		source := rand.NewChaCha8([32]byte{byte(i), byte(h.r.Uint32())})
+		source := rand.NewChaCha8([32]byte{byte(i), byte(in.r.Uint32())})
 		writers.Go(func() {
 			value := make([]byte, fillBytes)
 			for writing.Err() == nil && p.Running() {
@@ -158,21 +145,20 @@ func full(ctx context.Context, h *hurt) error {
 			}
 		})
 	}
-	h.mend = func(context.Context) (bool, string, error) {
-		code, err := p.Wait(fullWithin)
-		stop()
-		writers.Wait()
-		said := fmt.Sprintf("%d values of %d bytes written, %d refused",
-			written.Load(), fillBytes, refused.Load())
-		// A node that still runs has given its ranges away or refused new data. Its log must show that it noticed the
-		// full disk.
-		if err != nil {
-			log, err := os.ReadFile(h.c.Log(h.node()))
-			noticed := err == nil && strings.Contains(string(log[before.Size():]), saysFull)
-			return noticed, fmt.Sprintf("the node still runs; noticed the full disk: %v, %s", noticed, said),
-				d.Empty()
-		}
-		return code == exitDiskFull, fmt.Sprintf("it ended with code %d, %s", code, said), d.Empty()
+	in.hold()
+	code, err := p.Wait(fullWithin)
+	stop()
+	writers.Wait()
+	said := fmt.Sprintf("%d values of %d bytes written, %d refused",
+		written.Load(), fillBytes, refused.Load())
+	if err == nil {
+		in.saw(code == exitDiskFull, "it ended with code %d, %s", code, said)
+		return d.Empty()
 	}
-	return nil
+	// A node that still runs has given its ranges away or refused new data. Its log must show that it noticed the full
+	// disk.
+	log, err := os.ReadFile(in.c.Log(in.node))
+	noticed := err == nil && strings.Contains(string(log[before.Size():]), saysFull)
+	in.saw(noticed, "the node still runs; noticed the full disk: %v, %s", noticed, said)
+	return d.Empty()
 }

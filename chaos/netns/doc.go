@@ -12,7 +12,7 @@
 // Leftovers: none. The namespaces have no names and the devices are not persistent, so the kernel removes both with
 // the last process or file descriptor that uses them, however this program ends.
 //
-// Goroutines and locks. One goroutine for each host reads packets until Close, and one sends delayed packets. The
+// Goroutines and locks. One goroutine for each host reads packets until Close, and timers send delayed packets. The
 // router's mutex guards rules and counters. It is held for one packet at a time, and not during writes.
 //
 // How to test it: go test ./chaos/netns, as root for the part on real namespaces.

@@ -21,7 +21,6 @@ type Link struct {
 // Counters holds the counts of one direction between two hosts.
 type Counters struct {
 	Passed     uint64 // forwarded, at once or delayed; each copy counts
-	Bytes      uint64 // total size of the forwarded packets
 	Cut        uint64 // dropped because the link was cut
 	Lost       uint64 // dropped by Loss
 	Duplicated uint64
@@ -32,23 +31,12 @@ type Counters struct {
 
 func (c *Counters) add(o Counters) {
 	c.Passed += o.Passed
-	c.Bytes += o.Bytes
 	c.Cut += o.Cut
 	c.Lost += o.Lost
 	c.Duplicated += o.Duplicated
 	c.Delayed += o.Delayed
 	c.Overflow += o.Overflow
 	c.Matched += o.Matched
-}
-
-// Minus returns the difference to earlier counters.
-func (c Counters) Minus(before Counters) Counters {
-	return Counters{
-		Passed: c.Passed - before.Passed, Bytes: c.Bytes - before.Bytes, Cut: c.Cut - before.Cut,
-		Lost: c.Lost - before.Lost, Duplicated: c.Duplicated - before.Duplicated,
-		Delayed: c.Delayed - before.Delayed, Overflow: c.Overflow - before.Overflow,
-		Matched: c.Matched - before.Matched,
-	}
 }
 
 // pair is one direction between two hosts.

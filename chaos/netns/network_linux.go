@@ -1,12 +1,15 @@
 package netns
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"slices"
 	"sync"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/chaos/sandbox"
 )
@@ -17,10 +20,9 @@ const packetMax = 1 << 16
 // Network connects hosts through a router. Rules may be changed from any goroutine; only one may add hosts.
 type Network struct {
 	router *router
-	stop   chan struct{}
 	wait   sync.WaitGroup
 	hosts  []Host
-	spaces map[Host]*namespace
+	spaces map[Host]*os.File // a network namespace exists while its file or a process uses it
 	tuns   []*os.File
 }
 
@@ -30,14 +32,8 @@ func New(seed uint64) (*Network, error) {
 	if err := sandbox.Missing(); err != nil {
 		return nil, err
 	}
-	n := &Network{router: newRouter(seed), stop: make(chan struct{}), spaces: map[Host]*namespace{}}
-	tun, err := openTun(n.Addr(Clients))
-	if err != nil {
-		return nil, err
-	}
-	n.attach(Clients, tun)
-	n.wait.Go(func() { n.router.run(n.stop) })
-	return n, nil
+	n := &Network{router: newRouter(seed), spaces: map[Host]*os.File{}}
+	return n, n.attach(Clients)
 }
 
 // Addr returns the address of a host.
@@ -48,25 +44,25 @@ func (n *Network) AddHost(h Host) error {
 	if h < 1 || h >= Clients || slices.Contains(n.hosts, h) {
 		return fmt.Errorf("host %d cannot be added", h)
 	}
-	ns, err := newNamespace()
-	if err != nil {
-		return err
-	}
-	var tun *os.File
-	err = ns.do(func() (err error) {
-		tun, err = openTun(n.Addr(h))
-		return err
+	return sandbox.InThread(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return fmt.Errorf("make a network namespace: %w", err)
+		}
+		ns, err := os.Open("/proc/thread-self/ns/net")
+		if err != nil {
+			return err
+		}
+		n.spaces[h] = ns
+		return cmp.Or(up("lo"), n.attach(h))
 	})
-	if err != nil {
-		return errors.Join(err, ns.file.Close())
-	}
-	n.spaces[h] = ns
-	n.attach(h, tun)
-	return nil
 }
 
-// attach connects a host to the router.
-func (n *Network) attach(h Host, tun *os.File) {
+// attach connects the calling thread's namespace to the router, as host h.
+func (n *Network) attach(h Host) error {
+	tun, err := openTun(n.Addr(h))
+	if err != nil {
+		return err
+	}
 	n.hosts, n.tuns = append(n.hosts, h), append(n.tuns, tun)
 	n.router.addPort(h, tun)
 	n.wait.Go(func() {
@@ -79,6 +75,7 @@ func (n *Network) attach(h Host, tun *os.File) {
 			n.router.route(h, packet[:size])
 		}
 	})
+	return nil
 }
 
 // Enter moves the calling thread to a host. Processes that it starts then run there. Call it only in
@@ -88,7 +85,7 @@ func (n *Network) Enter(h Host) error {
 	if ns == nil {
 		return fmt.Errorf("host %d has no namespace of its own", h)
 	}
-	return ns.enter()
+	return os.NewSyscallError("setns", unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET))
 }
 
 // Do runs f in a thread on a host and waits for it.
@@ -96,19 +93,23 @@ func (n *Network) Do(h Host, f func() error) error {
 	if h == Clients {
 		return f()
 	}
-	return n.spaces[h].do(f)
+	return sandbox.InThread(func() error {
+		if err := n.Enter(h); err != nil {
+			return err
+		}
+		return f()
+	})
 }
 
 // Close stops the router and releases the namespaces. Each disappears with the last process in it.
 func (n *Network) Close() error {
-	close(n.stop)
 	var errs []error
 	for _, t := range n.tuns {
 		errs = append(errs, t.Close())
 	}
 	n.wait.Wait()
 	for _, ns := range n.spaces {
-		errs = append(errs, ns.file.Close())
+		errs = append(errs, ns.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -2,9 +2,10 @@ package netns
 
 import (
 	"bytes"
-	"container/heap"
 	"io"
 	"math/rand/v2"
+	"slices"
+	"sort"
 	"sync"
 	"time"
 )
@@ -18,7 +19,7 @@ const (
 
 // router forwards packets between ports by the rules of their direction. It does not depend on devices.
 type router struct {
-	wake chan struct{} // capacity 1; signals that the earliest delayed packet may have changed
+	sending sync.Mutex // held by sendDue, so that delayed packets leave in order
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -26,15 +27,14 @@ type router struct {
 		ports    map[Host]io.Writer // the device that delivers packets to each host
 		links    map[pair]Link
 		counters map[pair]*Counters
-		watch    []byte // the pattern of Network.Watch
-		delayed  queue
-		waiting  int    // total size of the delayed packets, in bytes
-		seq      uint64 // sequence number of the last delayed packet
+		watch    []byte    // the pattern of Network.Watch
+		delayed  []delayed // in the order in which they are due
+		waiting  int       // total size of the delayed packets, in bytes
 	}
 }
 
 func newRouter(seed uint64) *router {
-	r := &router{wake: make(chan struct{}, 1)}
+	r := &router{}
 	r.mu.rand = rand.New(rand.NewPCG(seed, 0))
 	r.mu.ports = map[Host]io.Writer{}
 	r.mu.links = map[pair]Link{}
@@ -100,10 +100,9 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 			continue
 		default:
 			c.Delayed++
-			r.delayLocked(p.to, packet, late)
+			r.delayLocked(to, packet, late)
 		}
 		c.Passed++
-		c.Bytes += uint64(len(packet))
 	}
 	return to, now
 }
@@ -117,85 +116,37 @@ func (r *router) countersLocked(p pair) *Counters {
 	return c
 }
 
-func (r *router) delayLocked(to Host, packet []byte, late time.Duration) {
-	r.mu.seq++
+func (r *router) delayLocked(to io.Writer, packet []byte, late time.Duration) {
+	at := time.Now().Add(late)
 	r.mu.waiting += len(packet)
-	heap.Push(&r.mu.delayed, &delayed{
-		at: time.Now().Add(late), seq: r.mu.seq, to: to, packet: bytes.Clone(packet),
-	})
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	r.mu.delayed = slices.Insert(r.mu.delayed, r.dueLocked(at), delayed{at, to, bytes.Clone(packet)})
+	time.AfterFunc(late, func() { r.sendDue(at) })
 }
 
-// run sends delayed packets when they are due, until stop is closed.
-func (r *router) run(stop <-chan struct{}) {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for {
-		next := r.sendDue(time.Now())
-		timer.Reset(next)
-		select {
-		case <-stop:
-			return
-		case <-timer.C:
-		case <-r.wake:
-		}
-	}
+// dueLocked returns the number of delayed packets that are due at a time.
+func (r *router) dueLocked(at time.Time) int {
+	return sort.Search(len(r.mu.delayed), func(i int) bool { return r.mu.delayed[i].at.After(at) })
 }
 
-// sendDue sends all packets that are due and returns the time until the next one.
-func (r *router) sendDue(now time.Time) time.Duration {
-	for {
-		d, to, wait := r.due(now)
-		if d == nil {
-			return wait
-		}
-		if to != nil {
-			_, _ = to.Write(d.packet) // a failed write loses the packet, as in route
-		}
-	}
-}
-
-func (r *router) due(now time.Time) (d *delayed, to io.Writer, wait time.Duration) {
+// sendDue sends all packets that are due.
+func (r *router) sendDue(now time.Time) {
+	r.sending.Lock()
+	defer r.sending.Unlock()
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.mu.delayed) == 0 {
-		return nil, nil, time.Hour
+	due := r.mu.delayed[:r.dueLocked(now)]
+	r.mu.delayed = r.mu.delayed[len(due):]
+	for _, d := range due {
+		r.mu.waiting -= len(d.packet)
 	}
-	if wait := r.mu.delayed[0].at.Sub(now); wait > 0 {
-		return nil, nil, wait
+	r.mu.Unlock()
+	for _, d := range due {
+		_, _ = d.to.Write(d.packet) // a failed write loses the packet, as in route
 	}
-	d = heap.Pop(&r.mu.delayed).(*delayed)
-	r.mu.waiting -= len(d.packet)
-	return d, r.mu.ports[d.to], 0
 }
 
 // delayed is a packet that is sent later.
 type delayed struct {
 	at     time.Time
-	seq    uint64 // keeps packets with equal times in order
-	to     Host
+	to     io.Writer
 	packet []byte
-}
-
-// queue is a heap of packets. The earliest comes first.
-type queue []*delayed
-
-func (q queue) Len() int { return len(q) }
-func (q queue) Less(i, j int) bool {
-	if !q[i].at.Equal(q[j].at) {
-		return q[i].at.Before(q[j].at)
-	}
-	return q[i].seq < q[j].seq
-}
-func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *queue) Push(x any)   { *q = append(*q, x.(*delayed)) }
-func (q *queue) Pop() any {
-	old := *q
-	last := old[len(old)-1]
-	old[len(old)-1] = nil
-	*q = old[:len(old)-1]
-	return last
 }

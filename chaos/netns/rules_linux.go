@@ -25,21 +25,21 @@ func (n *Network) Mend() {
 	clear(n.router.mu.links)
 }
 
-// Cut drops all packets from one host to the others, but not those in the other direction.
-func (n *Network) Cut(from Host, to ...Host) {
-	for _, h := range to {
-		n.Set(from, h, Link{Cut: true})
-	}
-}
+// Cut drops all packets from one host to another, but not those in the other direction.
+func (n *Network) Cut(from, to Host) { n.Set(from, to, Link{Cut: true}) }
 
 // Counters returns the counters for packets from one host to another.
 func (n *Network) Counters(from, to Host) Counters {
+	return n.Total(func(a, b Host) bool { return a == from && b == to })
+}
+
+// ResetCounters sets all counters to zero, except Matched.
+func (n *Network) ResetCounters() {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
-	if c := n.router.mu.counters[pair{from, to}]; c != nil {
-		return *c
+	for _, c := range n.router.mu.counters {
+		*c = Counters{Matched: c.Matched}
 	}
-	return Counters{}
 }
 
 // Total sums up the counters of all directions for which match returns true. nil matches all.

@@ -9,11 +9,12 @@ import (
 )
 
 // Split splits at each of a tenant's keys, so that each key begins a range. It returns the first keys of these ranges.
-func (v View) Split(ctx context.Context, tenant string, at ...[]byte) (starts [][]byte, err error) {
-	a, err := v.starter.Admin(ctx)
+func (v *View) Split(ctx context.Context, tenant string, at ...[]byte) ([][]byte, error) {
+	a, err := v.Admin(ctx)
 	if err != nil {
 		return nil, err
 	}
+	var starts [][]byte
 	for _, k := range at {
 		start, err := v.fullKey(ctx, tenant, k)
 		if err == nil {
@@ -28,7 +29,7 @@ func (v View) Split(ctx context.Context, tenant string, at ...[]byte) (starts []
 }
 
 // SplitAndWait is like Split, and also waits until the cluster reports the new ranges.
-func (v View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([][]byte, error) {
+func (v *View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([][]byte, error) {
 	starts, err := v.Split(ctx, tenant, at...)
 	if err != nil {
 		return nil, err
@@ -42,8 +43,8 @@ func (v View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([]
 }
 
 // fullKey returns a tenant's key with the tenant's prefix, as in the bounds of ranges.
-func (v View) fullKey(ctx context.Context, tenant string, key []byte) ([]byte, error) {
-	a, err := v.starter.Admin(ctx)
+func (v *View) fullKey(ctx context.Context, tenant string, key []byte) ([]byte, error) {
+	a, err := v.Admin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +56,7 @@ func (v View) fullKey(ctx context.Context, tenant string, key []byte) ([]byte, e
 }
 
 // LeaderOf returns the node that leads the range of a tenant's key. It waits until there is a leader.
-func (v View) LeaderOf(ctx context.Context, tenant string, key []byte) (node int, err error) {
+func (v *View) LeaderOf(ctx context.Context, tenant string, key []byte) (node int, err error) {
 	full, err := v.fullKey(ctx, tenant, key)
 	if err != nil {
 		return 0, err

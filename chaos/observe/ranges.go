@@ -89,8 +89,8 @@ func (rs Ranges) Replicas() map[int]int {
 }
 
 // Ranges lists all ranges.
-func (v View) Ranges(ctx context.Context) (Ranges, error) {
-	a, err := v.starter.Admin(ctx)
+func (v *View) Ranges(ctx context.Context) (Ranges, error) {
+	a, err := v.Admin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (v View) Ranges(ctx context.Context) (Ranges, error) {
 }
 
 // WaitRanges is like WaitFor, for a condition on all ranges. It retries failed requests.
-func (v View) WaitRanges(ctx context.Context, limit time.Duration, what string,
+func (v *View) WaitRanges(ctx context.Context, limit time.Duration, what string,
 	missing func(Ranges) string) error {
 	return WaitFor(ctx, limit, what, func() (string, error) {
 		ranges, err := v.Ranges(ctx)
@@ -113,7 +113,7 @@ func (v View) WaitRanges(ctx context.Context, limit time.Duration, what string,
 }
 
 // LedRanges waits until every range has a leader that runs, and lists all ranges.
-func (v View) LedRanges(ctx context.Context) (led Ranges, err error) {
+func (v *View) LedRanges(ctx context.Context) (led Ranges, err error) {
 	err = v.WaitRanges(ctx, v.limit, "all ranges have leaders", func(ranges Ranges) string {
 		for _, r := range ranges {
 			if r.LeaderStore == 0 || !v.starter.Running(int(r.LeaderStore)) {
@@ -127,12 +127,12 @@ func (v View) LedRanges(ctx context.Context) (led Ranges, err error) {
 }
 
 // WaitCaughtUp waits until every replica has synced all that its leader had synced at the time of the call.
-func (v View) WaitCaughtUp(ctx context.Context) error {
+func (v *View) WaitCaughtUp(ctx context.Context) error {
 	return v.WaitCaughtUpWhile(ctx, func() error { return nil })
 }
 
 // WaitCaughtUpWhile is like WaitCaughtUp, but calls ok before each poll, and fails at once if ok returns an error.
-func (v View) WaitCaughtUpWhile(ctx context.Context, ok func() error) error {
+func (v *View) WaitCaughtUpWhile(ctx context.Context, ok func() error) error {
 	if err := pause(ctx, ReportsWithin); err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func behind(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
 }
 
 // WaitReplaced waits until all ranges have three live voters and no replica on the lost node.
-func (v View) WaitReplaced(ctx context.Context, lost int, limit time.Duration) error {
+func (v *View) WaitReplaced(ctx context.Context, lost int, limit time.Duration) error {
 	return v.WaitRanges(ctx, limit, "all ranges have three live voters", func(ranges Ranges) string {
 		for _, r := range ranges {
 			voters := 0

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"path/filepath"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -21,24 +22,32 @@ const (
 
 // Starter starts and stops the nodes of a cluster. Nodes count from 1, and node n has the store n.
 type Starter interface {
-	// Admin returns a client with the admin credential.
-	Admin(ctx context.Context) (*client.Admin, error)
+	// ClientOptions returns the options of a client that knows all nodes, without a credential.
+	ClientOptions() client.Options
 	// Running reports whether node n runs.
 	Running(n int) bool
 }
 
-// View observes the cluster of a Starter.
+// View observes the cluster of a Starter, and holds its clients. Only one goroutine may use it.
 type View struct {
+	AdminFile string // the file to which node 1 must write the admin credential
+
 	starter Starter
 	limit   time.Duration
+	opened  []*client.Client          // for CloseClients
+	admin   *client.Client            // nil until it is needed
+	tenants map[string]*client.Client // by name
 }
 
-// New returns a view of a cluster. limit is the timeout of all waits that have no parameter for it.
-func New(s Starter, limit time.Duration) View { return View{starter: s, limit: limit} }
+// New returns a view of the cluster with the directory dir. limit is the timeout of waits without a parameter for it.
+func New(s Starter, dir string, limit time.Duration) *View {
+	return &View{AdminFile: filepath.Join(dir, "admin.credential"), starter: s, limit: limit,
+		tenants: map[string]*client.Client{}}
+}
 
 // Status returns the cluster's own status report.
-func (v View) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
-	a, err := v.starter.Admin(ctx)
+func (v *View) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
+	a, err := v.Admin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +55,7 @@ func (v View) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
 }
 
 // WaitStatus is like WaitFor, for a condition on the cluster's status. It retries failed requests.
-func (v View) WaitStatus(ctx context.Context, limit time.Duration, what string,
+func (v *View) WaitStatus(ctx context.Context, limit time.Duration, what string,
 	missing func(*vipkvpb.StatusResponse) string) error {
 	return WaitFor(ctx, limit, what, func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, statusWithin)

@@ -6,10 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/judge"
-	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/proc"
-	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -36,10 +34,10 @@ func TestWrongClocks(t *testing.T) {
 	must(t, err)
 	_, err = store.Put(ctx, []byte("long"), []byte("v"), client.PutOptions{TTL: 15 * time.Minute})
 	must(t, err)
-	works, err := workload.NewAll([]string{"register", "streams", "set", "counter"}, workload.Options{})
-	must(t, err)
-	run, err := load.Start(ctx, load.Config{Stores: map[string]workload.Store{"": store}, Workloads: works,
-		Pace: smokePace})
+	run, err := live.Start(ctx, live.SessionConfig{
+		Name: "clocks", Tenant: c.Tenant, Patience: smokePatience, Load: load.Config{Pace: smokePace},
+		Workloads: []string{"register", "streams", "set", "counter"},
+	})
 	must(t, err)
 	defer run.Stop()
 	wrong := func(what string, n int, ahead time.Duration) {
@@ -47,13 +45,8 @@ func TestWrongClocks(t *testing.T) {
 		must(t, c.SetClock(n, ahead))
 		from := run.Now()
 		time.Sleep(4 * time.Second)
-		must(t, observe.WaitFor(ctx, smokePatience, what+" is wrong, and writes go on", func() (string, error) {
-			if seen := load.Count(run.Ops(), from, run.Now()); seen.Acked < smokeInFault {
-				return seen.String(), nil
-			}
-			return "", nil
-		}))
-		t.Logf("%s (%d) is off by %v: %v", what, n, ahead, load.Count(run.Ops(), from, run.Now()))
+		must(t, run.Await(ctx, from, 0, smokeInFault))
+		t.Logf("%s (%d) is off by %v: %v", what, n, ahead, run.Since(from))
 		if _, err := store.Get(ctx, []byte("long")); err != nil {
 			t.Errorf("%s: a key that lives for 15 minutes: %v", what, err)
 		}
@@ -75,7 +68,5 @@ func TestWrongClocks(t *testing.T) {
 	startAll(t, c)
 	must(t, c.WaitHealthy(ctx, 3))
 	wrong("after a restart of all nodes, a clock", 1, -20*year)
-	run.Stop()
-	must(t, run.Final(within(t, smokePatience)))
-	must(t, judge.Err(judge.All(run.Ops(), nil, judge.Options{})))
+	must(t, run.Finish(ctx).Err())
 }

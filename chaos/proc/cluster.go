@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,40 +56,43 @@ type Options struct {
 // Site says where a node runs if it has a network and a disk of its own, instead of loopback and the cluster's
 // directory.
 type Site struct {
-	IP   string // address to listen on
+	IP   string // address to listen on; empty: loopback
 	Data string // data directory
 	// Enter moves the calling thread to the site. It is called in sandbox.InThread, before a process is started.
 	Enter func() error
 }
 
+// addresses returns the three addresses of a process. A site with an IP of its own uses the ports from port on.
+func (s Site) addresses(port int) ([]string, error) {
+	if s.IP == "" {
+		return FreeAddresses(3)
+	}
+	at := func(port int) string { return net.JoinHostPort(s.IP, strconv.Itoa(port)) }
+	return []string{at(port), at(port + 1), at(port + 2)}, nil
+}
+
 // node is one node. Nodes count from 1, so node n is nodes[n-1].
 type node struct {
-	client, peer, http string   // addresses
-	site               *Site    // nil: loopback and the cluster's directory
+	client, peer, http string // addresses
+	site               Site
 	process            *Process // nil before the first start
 }
 
 // Cluster is a running cluster of real processes on this machine. Only one goroutine may use it; its clients are safe
 // for concurrent use.
 type Cluster struct {
-	observe.View
+	*observe.View
 
-	opts   Options
-	nodes  []*node
-	admin  *client.Client
-	known  int                       // number of nodes when admin was opened
-	opened []*client.Client          // all clients that Admin and Tenant opened, for Close
-	tenant map[string]*client.Client // by name
+	opts  Options
+	nodes []*node
 }
 
 // New creates a cluster, starts it, and waits until it is healthy. After an error there is nothing to close, and the
 // logs stay in the directory.
 func New(ctx context.Context, o Options) (c *Cluster, err error) {
-	if o.Nodes == 0 {
-		o.Nodes = 3
-	}
-	c = &Cluster{opts: o, tenant: map[string]*client.Client{}}
-	c.View = observe.New(c, startWithin)
+	o.Nodes = cmp.Or(o.Nodes, 3)
+	c = &Cluster{opts: o}
+	c.View = observe.New(c, o.Dir, startWithin)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -107,29 +111,13 @@ func New(ctx context.Context, o Options) (c *Cluster, err error) {
 }
 
 // Close kills all processes and closes the clients. The files stay.
-func (c *Cluster) Close() error {
-	var errs []error
-	for _, n := range c.nodes {
-		if n.process != nil {
-			errs = append(errs, n.process.Kill())
-		}
-	}
-	for _, cl := range c.opened {
-		errs = append(errs, cl.Close())
-	}
-	return errors.Join(errs...)
-}
+func (c *Cluster) Close() error { return errors.Join(c.KillAll(), c.CloseClients()) }
 
 // Keyfile returns the path of the cluster's keyfile.
 func (c *Cluster) Keyfile() string { return filepath.Join(c.opts.Dir, "keyfile") }
 
 // DataDir returns the data directory of a node.
-func (c *Cluster) DataDir(n int) string {
-	if s := c.nodes[n-1].site; s != nil {
-		return s.Data
-	}
-	return filepath.Join(c.opts.Dir, fmt.Sprintf("node%d", n))
-}
+func (c *Cluster) DataDir(n int) string { return c.nodes[n-1].site.Data }
 
 // Log returns the path of a node's log, which also has its output.
 func (c *Cluster) Log(n int) string { return filepath.Join(c.opts.Dir, fmt.Sprintf("node%d.log", n)) }
@@ -154,6 +142,20 @@ func (c *Cluster) Endpoints() (out []string) {
 	return out
 }
 
+// ClientOptions implements observe.Starter. The timeout is long, so that calls do not fail on a slow machine.
+func (c *Cluster) ClientOptions() client.Options {
+	return client.Options{Endpoints: c.Endpoints(), Timeout: callWithin}
+}
+
+// DefaultClient creates a tenant and returns a client of it with the default timeout. The caller must close it.
+func (c *Cluster) DefaultClient(ctx context.Context, tenant string) (*client.Client, error) {
+	credential, err := c.NewTenant(ctx, tenant)
+	if err != nil {
+		return nil, err
+	}
+	return client.Open(ctx, client.Options{Endpoints: c.Endpoints(), Credential: credential})
+}
+
 // Process returns a node's latest process, or nil before its first start.
 func (c *Cluster) Process(n int) *Process { return c.nodes[n-1].process }
 
@@ -172,7 +174,7 @@ func (c *Cluster) Args(n int) []string {
 	args := []string{"start", "--data", c.DataDir(n), "--keyfile", c.Keyfile(),
 		"--listen", at.client, "--listen-peer", at.peer, "--listen-http", at.http}
 	if n == 1 {
-		args = append(args, "--init", "--admin-credential-out", c.adminFile())
+		args = append(args, "--init", "--admin-credential-out", c.AdminFile)
 	}
 	for _, s := range c.opts.Set {
 		args = append(args, "--set", s)
@@ -220,17 +222,6 @@ func (c *Cluster) invite(n int) error {
 	return vnode.Invite(c.Keyfile(), member, c.Identity(n), join)
 }
 
-// AdminCredential returns the cluster's admin credential.
-func (c *Cluster) AdminCredential() (string, error) {
-	b, err := os.ReadFile(c.adminFile())
-	if err != nil {
-		return "", fmt.Errorf("admin credential: %w", err)
-	}
-	return strings.TrimSpace(string(b)), nil
-}
-
-func (c *Cluster) adminFile() string { return filepath.Join(c.opts.Dir, "admin.credential") }
-
 // Start starts a node that is not running. A node without a cluster is invited first.
 func (c *Cluster) Start(n int) error {
 	if err := c.invite(n); err != nil {
@@ -244,7 +235,7 @@ func (c *Cluster) Launch(n int, more ...string) error {
 	if c.Running(n) {
 		return fmt.Errorf("node %d runs already", n)
 	}
-	p, err := c.launch(n, c.Log(n), more)
+	p, err := c.launch(n, more)
 	if err != nil {
 		return fmt.Errorf("node %d: %w", n, err)
 	}
@@ -253,7 +244,7 @@ func (c *Cluster) Launch(n int, more ...string) error {
 }
 
 // launch starts a process as node n. If an argument occurs twice, the later one wins.
-func (c *Cluster) launch(n int, log string, more []string) (*Process, error) {
+func (c *Cluster) launch(n int, more []string) (*Process, error) {
 	var env []string
 	if c.opts.Env != nil {
 		env = c.opts.Env(n)
@@ -261,29 +252,30 @@ func (c *Cluster) launch(n int, log string, more []string) (*Process, error) {
 	if c.opts.Clocks {
 		env = append(env, "VIPKV_FAULT_CLOCK="+c.clockFile(n))
 	}
-	start := Start{Binary: c.opts.Binary, Args: append(c.Args(n), more...), Env: env, Log: log}
-	if s := c.nodes[n-1].site; s != nil {
-		start.Enter = s.Enter
-	}
-	return start.Process()
+	return Start{Binary: c.opts.Binary, Args: append(c.Args(n), more...), Env: env, Log: c.Log(n),
+		Enter: c.nodes[n-1].site.Enter}.Process()
 }
 
 // AddNode starts one more node, waits until the cluster reports it as live, and returns its number, which is also its
 // id.
-func (c *Cluster) AddNode(ctx context.Context) (int, error) {
-	at, err := c.place(len(c.nodes) + 1)
+func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
+	n = len(c.nodes) + 1
+	site := Site{Data: filepath.Join(c.opts.Dir, fmt.Sprintf("node%d", n))}
+	if c.opts.Site != nil {
+		if site, err = c.opts.Site(n); err != nil {
+			return 0, fmt.Errorf("site of node %d: %w", n, err)
+		}
+	}
+	addrs, err := site.addresses(portsFrom)
 	if err != nil {
 		return 0, err
 	}
-	c.nodes = append(c.nodes, at)
-	n := len(c.nodes)
+	c.nodes = append(c.nodes, &node{client: addrs[0], peer: addrs[1], http: addrs[2], site: site})
 	if err := c.Start(n); err != nil {
 		return n, err
 	}
-	if n == 1 {
-		if err := c.waitAdmin(ctx); err != nil {
-			return n, err
-		}
+	if err := c.OpenAdmin(); err != nil {
+		return n, err
 	}
 	what := fmt.Sprintf("node %d joins", n)
 	return n, c.WaitStatus(ctx, startWithin, what, func(s *vipkvpb.StatusResponse) string {
@@ -295,25 +287,6 @@ func (c *Cluster) AddNode(ctx context.Context) (int, error) {
 		}
 		return ""
 	})
-}
-
-// place returns the addresses, and possibly the site, of a new node.
-func (c *Cluster) place(n int) (*node, error) {
-	if c.opts.Site == nil {
-		addrs, err := FreeAddresses(3)
-		if err != nil {
-			return nil, err
-		}
-		return &node{client: addrs[0], peer: addrs[1], http: addrs[2]}, nil
-	}
-	s, err := c.opts.Site(n)
-	if err != nil {
-		return nil, fmt.Errorf("site of node %d: %w", n, err)
-	}
-	at := func(port int) string { return net.JoinHostPort(s.IP, strconv.Itoa(port)) }
-	return &node{
-		client: at(portsFrom), peer: at(portsFrom + 1), http: at(portsFrom + 2), site: &s,
-	}, nil
 }
 
 // WaitHealthy waits until this many nodes are live, all running nodes accept connections, and all ranges have a
@@ -330,19 +303,6 @@ func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
 			}
 		}
 		return ""
-	})
-}
-
-// waitAdmin waits until node 1 has made the cluster and its admin credential.
-func (c *Cluster) waitAdmin(ctx context.Context) error {
-	return observe.WaitFor(ctx, startWithin, "node 1 makes a cluster", func() (string, error) {
-		if !c.Running(1) {
-			return "", errors.New("it has ended")
-		}
-		if key, err := c.AdminCredential(); err != nil || key == "" {
-			return "there is no admin credential yet", nil
-		}
-		return "", nil
 	})
 }
 
@@ -372,48 +332,49 @@ func (c *Cluster) Kill(n int) error {
 
 // Stop sends SIGTERM to nodes, one right after the other, and waits for them. Each must end with exit code 0.
 func (c *Cluster) Stop(nodes ...int) error {
+	if err := c.Signal(syscall.SIGTERM, nodes...); err != nil {
+		return err
+	}
+	return c.WaitEnded(0, nodes...)
+}
+
+// Signal sends a signal to nodes, one right after the other.
+func (c *Cluster) Signal(s syscall.Signal, nodes ...int) error {
 	for _, n := range nodes {
-		if err := c.Process(n).Signal(syscall.SIGTERM); err != nil {
-			return err
+		if err := c.Process(n).Signal(s); err != nil {
+			return fmt.Errorf("node %d: %w", n, err)
 		}
 	}
+	return nil
+}
+
+// WaitEnded waits for the end of nodes. Each must have the exit code want; -1 stands for the end by a signal.
+func (c *Cluster) WaitEnded(want int, nodes ...int) error {
 	for _, n := range nodes {
-		code, err := c.Process(n).Wait(stopWithin)
-		if err != nil {
-			return err
-		}
-		if code != 0 {
-			return fmt.Errorf("node %d stopped with code %d", n, code)
+		if code, err := c.Process(n).Wait(stopWithin); err != nil || code != want {
+			return cmp.Or(err, fmt.Errorf("node %d ended with code %d instead of %d", n, code, want))
 		}
 	}
 	return nil
 }
 
 // KillAll sends SIGKILL to all nodes, one right after the other, and waits until they have ended.
-func (c *Cluster) KillAll() error {
-	for n := range c.nodes {
-		if c.Running(n + 1) {
-			if err := c.nodes[n].process.Signal(syscall.SIGKILL); err != nil {
-				return err
-			}
-		}
+func (c *Cluster) KillAll() (err error) {
+	started := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n.process == nil })
+	for _, n := range started {
+		_ = n.process.Signal(syscall.SIGKILL) // Kill repeats it, and reports the error
 	}
-	var errs []error
-	for n := range c.nodes {
-		errs = append(errs, c.Kill(n+1))
+	for _, n := range started {
+		err = errors.Join(err, n.process.Kill())
 	}
-	return errors.Join(errs...)
+	return err
 }
 
 // Pause stops a node by SIGSTOP. Its connections stay open, but it does not answer.
-func (c *Cluster) Pause(n int) error {
-	return c.nodes[n-1].process.Signal(syscall.SIGSTOP)
-}
+func (c *Cluster) Pause(n int) error { return c.Signal(syscall.SIGSTOP, n) }
 
 // Resume continues a paused node.
-func (c *Cluster) Resume(n int) error {
-	return c.nodes[n-1].process.Signal(syscall.SIGCONT)
-}
+func (c *Cluster) Resume(n int) error { return c.Signal(syscall.SIGCONT, n) }
 
 // WipeData removes the data and the identity of a node that is not running, so that it can join as a new node.
 func (c *Cluster) WipeData(n int) error {
@@ -436,7 +397,7 @@ func Build(path string, args ...string) error {
 // Logs returns the end of each log in a directory.
 func Logs(dir string) string {
 	var text strings.Builder
-	logs, err := filepath.Glob(filepath.Join(dir, "*.log"))
+	logs, _ := filepath.Glob(filepath.Join(dir, "*.log")) // fails only for a malformed pattern
 	for _, f := range logs {
 		tail, err := Tail(f, 6<<10)
 		if err != nil {
@@ -444,19 +405,13 @@ func Logs(dir string) string {
 		}
 		fmt.Fprintf(&text, "--- %s\n%s\n", filepath.Base(f), tail)
 	}
-	if err != nil {
-		fmt.Fprintf(&text, "%v\n", err)
-	}
 	return text.String()
 }
 
 // Tail returns the last size bytes of a file.
-func Tail(file string, size int64) (string, error) {
+func Tail(file string, size int) (string, error) {
 	b, err := os.ReadFile(file)
-	if err != nil {
-		return "", err
-	}
-	return string(b[max(0, int64(len(b))-size):]), nil
+	return string(b[max(0, len(b)-size):]), err
 }
 
 // FreeAddresses returns n loopback addresses that are not in use now.

@@ -55,7 +55,7 @@ func TestAcceptWriteGap(t *testing.T) {
 		all := check.Measure(writes, check.ByKey)
 		before, after := check.Longest(all, killed-int64(gapWarm), killed), check.Longest(all, killed, end)
 		t.Logf("trial %d: node %d killed: gap %v (%v before); %v", trial+1, victim,
-			after.Round(time.Millisecond), before.Round(time.Millisecond), load.Count(writes, 0, 0))
+			after.Round(time.Millisecond), before.Round(time.Millisecond), load.Count(writes))
 		gaps, quiet = append(gaps, after), append(quiet, before)
 		must(t, c.Start(victim))
 		must(t, c.WaitHealthy(ctx, 3))
@@ -78,7 +78,7 @@ func dialClient(t *testing.T, c *proc.Cluster, n int) *grpc.ClientConn {
 	t.Helper()
 	key, err := c.AdminCredential()
 	must(t, err)
-	cl, err := c.Open(t.Context(), key)
+	cl, err := client.Open(t.Context(), client.Options{Endpoints: c.Endpoints(), Credential: key})
 	must(t, err)
 	defer cl.Close()
 	root, err := cl.Authority(t.Context())

@@ -90,21 +90,16 @@ func (p *Process) Running() bool {
 // Wait waits at most limit for the end of the process and returns its exit code, or -1 if a signal ended it. If the
 // process is still running, Wait returns an error.
 func (p *Process) Wait(limit time.Duration) (code int, err error) {
-	t := time.NewTimer(limit)
-	defer t.Stop()
 	select {
 	case <-p.done:
 		return p.code, nil
-	case <-t.C:
+	case <-time.After(limit):
 		return 0, fmt.Errorf("process %d is still running after %v", p.PID(), limit)
 	}
 }
 
 // Signal sends a signal. It returns an error if the process has ended.
 func (p *Process) Signal(s syscall.Signal) error {
-	if !p.Running() {
-		return fmt.Errorf("process %d: %w", p.PID(), os.ErrProcessDone)
-	}
 	if err := p.cmd.Process.Signal(s); err != nil {
 		return fmt.Errorf("signal %v to process %d: %w", s, p.PID(), err)
 	}
@@ -113,9 +108,6 @@ func (p *Process) Signal(s syscall.Signal) error {
 
 // Kill kills the process by SIGKILL and waits until it has ended. It does nothing if the process has ended already.
 func (p *Process) Kill() error {
-	if !p.Running() {
-		return nil
-	}
 	if err := p.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/workload"
@@ -28,51 +29,41 @@ const (
 func TestSmoke(t *testing.T) {
 	ctx := t.Context()
 	c := newCluster(t, proc.Options{Set: []string{"split-bytes=65536"}})
-	tenants := []string{"a", "b"}
-	stores := map[string]workload.Store{}
-	for _, name := range append(tenants, "smoke") {
-		cl, err := c.Tenant(ctx, name)
-		must(t, err)
-		stores[name] = cl
-	}
-	stores[""] = stores["smoke"]
-	_, err := c.SplitAndWait(ctx, "smoke", workload.Borders("smoke/")...)
+	_, err := c.Tenant(ctx, "smoke")
+	must(t, err)
+	_, err = c.SplitAndWait(ctx, "smoke", workload.Borders("smoke/")...)
 	must(t, err)
 	before, err := c.Ranges(ctx)
 	must(t, err)
-	works, err := workload.NewAll(nil, workload.Options{Prefix: "smoke/", Tenants: tenants})
-	must(t, err)
-	run, err := load.Start(ctx, load.Config{Stores: stores, Workloads: works, Pace: smokePace})
+	run, err := live.Start(ctx, live.SessionConfig{
+		Name: "smoke", Tenant: c.Tenant, Patience: smokePatience, Audit: true, Load: load.Config{Pace: smokePace},
+		Options: workload.Options{Prefix: "smoke/", Tenants: []string{"a", "b"}},
+	})
 	must(t, err)
 	defer run.Stop()
 	time.Sleep(3 * time.Second)
 
-	acked := func(what string, fault func()) {
+	during := func(what string, fault func()) {
 		t.Helper()
 		from := run.Now()
 		fault()
-		t.Logf("%s: %v", what, load.Count(run.Ops(), from, run.Now()))
+		t.Logf("%s: %v", what, run.Since(from))
 	}
 	// goOn lets a fault of a minority last for d, and longer on a slow machine: until the majority has taken writes.
 	goOn := func(d time.Duration) {
 		t.Helper()
 		from := run.Now()
 		time.Sleep(d)
-		must(t, observe.WaitFor(ctx, smokePatience, "a majority runs and takes writes", func() (string, error) {
-			if n := load.Count(run.Ops(), from, run.Now()); n.Acked < smokeInFault {
-				return n.String(), nil
-			}
-			return "", nil
-		}))
+		must(t, run.Await(ctx, from, 0, smokeInFault))
 	}
-	acked("leader killed for 5 s", func() {
+	during("leader killed for 5 s", func() {
 		leader := leading(t, c)
 		must(t, c.Kill(leader))
 		goOn(5 * time.Second)
 		must(t, c.Start(leader))
 		must(t, c.WaitHealthy(ctx, 3))
 	})
-	acked("leader paused for 3 s", func() {
+	during("leader paused for 3 s", func() {
 		leader := leading(t, c)
 		must(t, c.Pause(leader))
 		goOn(3 * time.Second)
@@ -80,25 +71,19 @@ func TestSmoke(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		must(t, c.WaitHealthy(ctx, 3))
 	})
-	acked("all killed and started again", func() {
+	during("all killed and started again", func() {
 		must(t, c.KillAll())
 		startAll(t, c)
 		must(t, c.WaitHealthy(ctx, 3))
 		time.Sleep(3 * time.Second)
 	})
 
-	must(t, observe.WaitFor(ctx, smokePatience, "enough happens for a verdict", func() (string, error) {
-		if n := load.Count(run.Ops(), 0, 0); n.OK < smokeOps || n.Acked < smokeWrites {
-			return n.String(), nil
-		}
-		return "", nil
-	}))
-	run.Stop()
-	must(t, run.Final(within(t, smokePatience)))
+	must(t, run.Await(ctx, 0, smokeOps, smokeWrites))
+	must(t, run.Finish(ctx).Err())
 	ops := run.Ops()
 	after, err := c.Ranges(ctx)
 	must(t, err)
-	all, elections := load.Count(ops, 0, 0), after.Terms()-before.Terms()
+	all, elections := load.Count(ops), after.Terms()-before.Terms()
 	t.Logf("in all: %v; %d elections, %d ranges at the end", all, elections, len(after))
 	if elections < 2 {
 		t.Errorf("too little happened for a verdict: %v, %d elections", all, elections)
@@ -106,12 +91,7 @@ func TestSmoke(t *testing.T) {
 	if all.Failed > all.OK/10 {
 		t.Errorf("%d operations failed, %d succeeded", all.Failed, all.OK)
 	}
-	must(t, judge.Err(judge.All(ops, nil, judge.Options{})))
-	// The final state of the cluster, all versions of all keys, also settles the unknown outcomes.
-	dump, err := judge.ReadDump(within(t, smokePatience), stores, ops, "smoke/")
-	must(t, err)
-	t.Logf("the final state has %d keys and %d streams", len(dump.Keys), len(dump.Streams))
-	must(t, judge.Err(judge.All(ops, nil, judge.Options{Dump: dump})))
+	must(t, judge.Err(judge.All(ops, nil, judge.Options{}))) // also with the unknown outcomes, which the audit has resolved
 }
 
 // leading waits until a range has a leader, and returns the node that leads the most ranges.

@@ -5,11 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"io"
 	"net/http"
 	"os"
-	"os/exec"
-	"strconv"
+	"path/filepath"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/identity"
@@ -30,35 +29,33 @@ func (c *Cluster) CopyNode(n int) error {
 	if c.Running(n) {
 		return fmt.Errorf("cannot copy the directories of node %d while it is running", n)
 	}
-	for from, to := range map[string]string{
-		c.DataDir(n):          c.twinData(n),
-		string(c.Identity(n)): string(identity.Beside(c.twinData(n))),
-	} {
-		if out, err := exec.Command("cp", "-a", from, to).CombinedOutput(); err != nil {
-			return fmt.Errorf("copy %s: %w: %s", from, err, out)
-		}
+	return errors.Join(CopyDir(c.DataDir(n), c.twinData(n)),
+		CopyDir(string(c.Identity(n)), string(identity.Beside(c.twinData(n)))))
+}
+
+// CopyDir copies a directory. Only the owner has access to the copy.
+func CopyDir(from, to string) error {
+	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
+		return err
 	}
-	return nil
+	return filepath.Walk(to, func(path string, info os.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		return os.Chmod(path, info.Mode()&0o700)
+	})
 }
 
 func (c *Cluster) twinData(n int) string { return c.DataDir(n) + ".twin" }
 
 // NewTwin starts a process on the copies that CopyNode made.
 func (c *Cluster) NewTwin(n int) (*Twin, error) {
-	var addrs []string
-	var err error
-	if s := c.nodes[n-1].site; s == nil {
-		addrs, err = FreeAddresses(3)
-	} else {
-		for port := portsFrom + 3; len(addrs) < 3; port++ {
-			addrs = append(addrs, net.JoinHostPort(s.IP, strconv.Itoa(port)))
-		}
-	}
+	addrs, err := c.nodes[n-1].site.addresses(portsFrom + 3)
 	if err != nil {
 		return nil, err
 	}
 	t := &Twin{HTTP: addrs[2], data: c.twinData(n)}
-	t.Process, err = c.launch(n, c.Log(n), []string{"--data", t.data,
+	t.Process, err = c.launch(n, []string{"--data", t.data,
 		"--listen", addrs[0], "--listen-peer", addrs[1], "--listen-http", addrs[2]})
 	return t, err
 }
@@ -73,16 +70,25 @@ func (t *Twin) Close() error {
 func Waits(ctx context.Context, t http.RoundTripper, addr string) (reason string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, waitsWithin)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/readyz", nil)
-	if err != nil {
-		return "", err
+	var said struct{ Reason string }
+	body, err := Get(ctx, t, addr, "/readyz")
+	if err == nil {
+		err = json.Unmarshal(body, &said)
 	}
+	return said.Reason, err
+}
+
+// Get returns the body of a page at a node's HTTP address, whatever the status code.
+func Get(ctx context.Context, t http.RoundTripper, addr, path string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Close = true // an idle connection would count among the node's files and goroutines
 	resp, err := t.RoundTrip(req)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	var said struct{ Reason string }
-	err = json.NewDecoder(resp.Body).Decode(&said)
-	return said.Reason, err
+	defer resp.Body.Close()
+	return io.ReadAll(resp.Body)
 }

@@ -1,12 +1,14 @@
 package report
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/judge"
 )
 
 // Run is everything known about one run. Times of operations, faults and events are of one clock.
@@ -35,6 +37,18 @@ type Run struct {
 	// Group returns the range, or the group of keys, that an operation belongs to in the drawing of availability;
 	// "" leaves it out. Nil: groups are workloads and tenants.
 	Group func(op *history.Op) string `json:"-"`
+}
+
+// AddFact adds a fact with a formatted value.
+func (r *Run) AddFact(name, format string, args ...any) {
+	r.Facts = append(r.Facts, Fact{name, fmt.Sprintf(format, args...)})
+}
+
+// AddProblem makes the run fail, unless err is nil.
+func (r *Run) AddProblem(err error) {
+	if err != nil {
+		r.Problems = append(r.Problems, err.Error())
+	}
 }
 
 // Fact is a property of a run.
@@ -112,6 +126,15 @@ func (r *Run) Conclude() (Outcome, []string) {
 		return Void, doubts
 	}
 	return Pass, nil
+}
+
+// Err returns nil if the run has passed, and otherwise an error with the reasons and the first anomalies.
+func (r *Run) Err() error {
+	outcome, reasons := r.Conclude()
+	if outcome == Pass {
+		return nil
+	}
+	return errors.Join(fmt.Errorf("%s: %s: %q", r.Name, outcome, reasons), judge.Err(r.Verdicts))
 }
 
 // bit returns the number of faults with a visible effect.

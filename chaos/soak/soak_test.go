@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/soak"
 	"github.com/vipkv/vipkv/chaos/workload"
@@ -22,7 +22,7 @@ const (
 	window      = 40 * time.Second // of one load; its history is judged and then discarded
 	sampleEvery = 2 * time.Second
 	pace        = 250 * time.Millisecond
-	ackedMin    = 100 // minimum of acknowledged writes in a window
+	writesMin   = 100 // minimum of acknowledged writes in a window
 	// A process is judged if it has at least this many samples.
 	samplesMin = 25
 	harnessMax = 1 << 30 // limit for this program's own heap, in bytes
@@ -38,7 +38,6 @@ type run struct {
 	t       *testing.T
 	c       *proc.Cluster
 	r       *rand.Rand
-	stores  map[string]workload.Store
 	spared  int                  // this node is never killed, so that one process lives for the whole run
 	lives   map[int]*soak.Series // by PID
 	order   []*soak.Series
@@ -74,7 +73,7 @@ func start(t *testing.T) *run {
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "vipkv")
 	must(t, proc.Build(binary))
-	s := &run{t: t, r: rand.New(rand.NewPCG(seed, 1)), stores: map[string]workload.Store{},
+	s := &run{t: t, r: rand.New(rand.NewPCG(seed, 1)),
 		lives: map[int]*soak.Series{}, paused: map[int]bool{}, faults: map[string]int{}}
 	var err error
 	s.c, err = proc.New(t.Context(), proc.Options{Binary: binary, Dir: dir,
@@ -89,46 +88,37 @@ func start(t *testing.T) *run {
 		}
 	})
 	s.spared = 1 + s.r.IntN(s.c.Len())
-	for _, name := range []string{"a", "b"} {
-		cl, err := s.c.Tenant(t.Context(), name)
-		must(t, err)
-		s.stores[name] = cl
-	}
-	s.stores[""] = s.stores["a"]
 	return s
 }
 
 // window runs one load with faults, from its start to its verdict.
 func (s *run) window(n int) {
 	t := s.t
-	works, err := workload.NewAll(nil, workload.Options{
-		Prefix: fmt.Sprintf("window%06d/", n), Tenants: []string{"a", "b"}})
-	must(t, err)
-	l, err := load.Start(t.Context(), load.Config{Stores: s.stores, Workloads: works, Pace: pace})
+	l, err := live.Start(t.Context(), live.SessionConfig{
+		Name: "soak", Tenant: s.c.Tenant, Patience: patience, Load: load.Config{Pace: pace},
+		Options: workload.Options{Prefix: fmt.Sprintf("window%06d/", n), Tenants: []string{"a", "b"}},
+	})
 	must(t, err)
 	defer l.Stop()
 	until := time.Now().Add(window)
-	few := func() bool { return load.Count(l.Ops(), 0, 0).Acked < ackedMin }
+	few := func() bool { return l.Since(0).Writes < writesMin }
 	for time.Now().Before(until) || few() && time.Now().Before(until.Add(patience)) {
 		s.wait(time.Duration(3+s.r.IntN(5)) * time.Second)
 		s.strike()
 	}
 	must(t, s.c.WaitHealthy(t.Context(), s.c.Len()))
-	l.Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	must(t, l.Final(ctx))
-	got := load.Count(l.Ops(), 0, 0)
+	verdict := l.Finish(t.Context())
+	got := l.Since(0)
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	t.Logf("window %d: %v; the harness holds %d MiB", n, got, m.HeapAlloc>>20)
-	if got.Acked < ackedMin {
+	if got.Writes < writesMin {
 		t.Errorf("too little happened for a verdict: %v", got)
 	}
 	if m.HeapAlloc > harnessMax {
 		t.Errorf("the harness itself holds %d bytes", m.HeapAlloc)
 	}
-	if err := judge.Err(judge.All(l.Ops(), nil, judge.Options{})); err != nil {
+	if err := verdict.Err(); err != nil {
 		t.Error(err)
 	}
 }
@@ -184,7 +174,7 @@ func (s *run) sample() {
 		}
 		pid := s.c.Process(n).PID()
 		ctx, cancel := context.WithTimeout(s.t.Context(), sampleEvery)
-		got, err := soak.Take(ctx, pid, s.c.HTTP(n))
+		got, err := soak.Take(ctx, s.c.HTTP(n))
 		cancel()
 		if err != nil {
 			continue // the process is starting or ending

@@ -1,9 +1,10 @@
 package soak_test
 
 import (
+	"fmt"
 	"math/rand/v2"
-	"os"
-	"runtime"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -53,14 +54,14 @@ func TestGrowth(t *testing.T) {
 }
 
 func TestTakeNeedsMetrics(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("needs Linux: the figures are in /proc")
-	}
-	s, err := soak.Take(t.Context(), os.Getpid(), "127.0.0.1:1")
-	if err == nil {
-		t.Error("metrics of nobody")
-	}
-	if s.Resident < 1<<20 || s.Files < 3 {
-		t.Errorf("%+v", s)
+	const some = "#\ngo_goroutines 7\ngo_memstats_heap_inuse_bytes 1e+06\nprocess_open_fds 9\n"
+	for text, complete := range map[string]bool{some: false, some + "process_resident_memory_bytes 2e+06\n": true} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) }))
+		s, err := soak.Take(t.Context(), node.Listener.Addr().String())
+		node.Close()
+		want := soak.Sample{At: s.At, Resident: 2e6, Heap: 1e6, Goroutines: 7, Files: 9}
+		if complete != (err == nil) || complete && s != want {
+			t.Errorf("%q: %+v, %v", text, s, err)
+		}
 	}
 }

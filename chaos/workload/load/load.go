@@ -1,10 +1,12 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sort"
 	"sync"
 	"time"
 
@@ -34,9 +36,6 @@ type Config struct {
 	Rate float64
 	// Seed for drawing operations. Runs in real time are not reproducible anyway.
 	Seed uint64
-	// Record is called for each completed operation, in order and never concurrently. It must not block or call the
-	// Load. Optional.
-	Record func(*history.Op)
 }
 
 func (c *Config) validate() error {
@@ -58,49 +57,64 @@ func (c *Config) validate() error {
 
 // Load runs the clients of all workloads.
 type Load struct {
-	cfg   Config
-	began time.Time
+	Began time.Time // when the history's clock showed 0
+	cfg   Config    // in an open loop, Pace is the time between two operations of a client
 	stop  context.CancelFunc
 	wait  sync.WaitGroup
 
-	mu      sync.Mutex // guards the fields below and the workloads; not held during calls to stores
-	ops     []history.Op
-	clients int // number of the newest client
+	mu      sync.Mutex   // guards the fields below and the workloads; not held during calls to stores
+	ops     []history.Op // in the order of their ends
+	clients int          // number of the newest client
 }
 
 // Start carries out the Setup of each workload, retrying each operation until it succeeds or ctx ends, and then
 // starts the clients. They run until Stop, even if ctx ends.
 func Start(ctx context.Context, cfg Config) (*Load, error) {
-	if cfg.Pace == 0 {
-		cfg.Pace = paceDefault
-	}
+	cfg.Pace = cmp.Or(cfg.Pace, paceDefault)
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	working, stop := context.WithCancel(context.Background())
-	l := &Load{cfg: cfg, began: time.Now(), stop: stop}
+	l := &Load{cfg: cfg, Began: time.Now(), stop: stop}
+	clients := 0
 	for _, w := range cfg.Workloads {
 		if err := l.until(ctx, w, w.Setup()); err != nil {
 			stop()
 			return nil, fmt.Errorf("load: prepare %s: %w", w.Name(), err)
 		}
-	}
-	clients := 0
-	for _, w := range cfg.Workloads {
 		clients += w.Clients()
+	}
+	if cfg.Rate > 0 {
+		l.cfg.Pace = max(1, time.Duration(float64(clients)/cfg.Rate*float64(time.Second)))
 	}
 	n := uint64(0)
 	for _, w := range cfg.Workloads {
 		for place := range w.Clients() {
 			n++
-			c := &worker{load: l, of: w, place: place, r: rand.New(rand.NewPCG(cfg.Seed, n))}
-			if cfg.Rate > 0 {
-				c.period = time.Duration(float64(clients) / cfg.Rate * float64(time.Second))
-			}
-			l.wait.Go(func() { c.run(working) })
+			r := rand.New(rand.NewPCG(cfg.Seed, n))
+			l.wait.Go(func() { l.work(working, w, place, r) })
 		}
 	}
 	return l, nil
+}
+
+// work runs one client until ctx ends. place is its index among the clients of the workload.
+func (l *Load) work(ctx context.Context, w workload.Workload, place int, r *rand.Rand) {
+	number, pace := l.newClient(), int64(l.cfg.Pace)
+	due := l.Now() + r.Int64N(pace) // so that the clients do not start together
+	for pause(ctx, time.Duration(due-l.Now())) == nil {
+		op := l.draw(w, r, place)
+		op.Client = number
+		l.carryOut(context.Background(), w, &op)
+		if op.Type == history.Info {
+			number = l.newClient()
+		}
+		if l.cfg.Rate > 0 {
+			due = max(due+pace, l.Now()-int64(lateMax))
+		} else {
+			due = l.Now() + pace/2 + r.Int64N(pace)
+		}
+	}
 }
 
 // until carries operations out in order, and retries each until it succeeds or ctx ends.
@@ -138,9 +152,6 @@ func (l *Load) carryOut(ctx context.Context, w workload.Workload, op *history.Op
 	defer l.mu.Unlock()
 	op.Return = l.Now()
 	w.Ended(op)
-	if l.cfg.Record != nil {
-		l.cfg.Record(op)
-	}
 	l.ops = append(l.ops, *op)
 }
 
@@ -158,7 +169,7 @@ func (l *Load) newClient() int {
 }
 
 // Now returns the time of the history's clock, in nanoseconds.
-func (l *Load) Now() int64 { return time.Since(l.began).Nanoseconds() }
+func (l *Load) Now() int64 { return time.Since(l.Began).Nanoseconds() }
 
 // Stop stops the clients and waits for their operations in flight.
 func (l *Load) Stop() {
@@ -182,6 +193,13 @@ func (l *Load) Ops() []history.Op {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]history.Op(nil), l.ops...)
+}
+
+// Since counts the operations that have returned since a time of the history's clock.
+func (l *Load) Since(from int64) Counts {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return Count(l.ops[sort.Search(len(l.ops), func(i int) bool { return l.ops[i].Return >= from }):])
 }
 
 // pause waits for d. It returns early with an error if ctx ends.

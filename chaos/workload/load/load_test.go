@@ -172,28 +172,29 @@ func TestSetupAndFinal(t *testing.T) {
 		if err := l.Final(t.Context()); err != nil {
 			t.Error(err)
 		}
-		n := load.Count(l.Ops(), 0, 0)
+		n := load.Count(l.Ops())
 		if n.Failed < 50 || n.OK < 3 {
 			t.Errorf("what failed is not in the history: %v", n)
 		}
 	})
 }
 
-func TestRecord(t *testing.T) {
+func TestSince(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		seen := 0
-		l := start(t, correct(), newWorkload(t, "set", 2), load.Config{
-			Record: func(op *history.Op) {
-				if err := op.Validate(); err != nil || op.Client == 0 {
-					t.Errorf("%+v: %v", op, err)
-				}
-				seen++
-			},
-		})
+		l := start(t, correct(), newWorkload(t, "set", 2), load.Config{})
 		time.Sleep(time.Second)
 		l.Stop()
-		if seen < 10 || len(l.Ops()) != seen {
-			t.Errorf("%d recorded, %d kept", seen, len(l.Ops()))
+		ops := l.Ops()
+		for i, op := range ops {
+			if err := op.Validate(); err != nil || op.Client == 0 {
+				t.Errorf("%+v: %v", op, err)
+			}
+			if got := l.Since(op.Return).OK; got != len(ops)-i {
+				t.Errorf("%d operations since number %d of %d", got, i, len(ops))
+			}
+		}
+		if len(ops) < 10 {
+			t.Errorf("only %d operations", len(ops))
 		}
 	})
 }
@@ -223,7 +224,7 @@ func TestProbeKeepsUnknownOutcomes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := load.StartProbe(unanswered{}, [][]byte{[]byte("k")})
 		time.Sleep(time.Second)
-		if c := load.Count(p.Stop(), 0, 0); c.Unknown == 0 || c.Failed+c.OK > 0 {
+		if c := load.Count(p.Stop()); c.Unknown == 0 || c.Failed+c.OK > 0 {
 			t.Error(c)
 		}
 	})

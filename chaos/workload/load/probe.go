@@ -24,15 +24,15 @@ type Probe struct {
 	stop  context.CancelFunc
 	wait  sync.WaitGroup
 
-	mu    sync.Mutex
-	ops   []history.Op
-	acked []int64 // by key: when the last write was acknowledged
+	mu     sync.Mutex
+	ops    []history.Op
+	lastOK []int64 // by key: when the last write was acknowledged
 }
 
 // StartProbe starts to write to keys until Stop. Each key should be in a range of its own.
 func StartProbe(cl workload.Store, keys [][]byte) *Probe {
 	ctx, stop := context.WithCancel(context.Background())
-	p := &Probe{cl: cl, keys: keys, began: time.Now(), stop: stop, acked: make([]int64, len(keys))}
+	p := &Probe{cl: cl, keys: keys, began: time.Now(), stop: stop, lastOK: make([]int64, len(keys))}
 	for i := range keys {
 		p.wait.Go(func() { p.run(ctx, i) })
 	}
@@ -60,7 +60,7 @@ func (p *Probe) put(key, n int) {
 	defer p.mu.Unlock()
 	op.Type, op.Err = workload.Outcome(err)
 	if op.Return = p.Now(); err == nil {
-		p.acked[key] = op.Return
+		p.lastOK[key] = op.Return
 	}
 	p.ops = append(p.ops, op)
 }
@@ -79,5 +79,5 @@ func (p *Probe) Now() int64 { return time.Since(p.began).Nanoseconds() }
 func (p *Probe) Silence() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Duration(p.Now() - slices.Min(p.acked))
+	return time.Duration(p.Now() - slices.Min(p.lastOK))
 }

@@ -1,0 +1,95 @@
+package live
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/chaos/report"
+	"github.com/vipkv/vipkv/chaos/workload"
+	"github.com/vipkv/vipkv/chaos/workload/load"
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// SessionConfig configures a Session.
+type SessionConfig struct {
+	// Name is the name of the report and of the main tenant. The names of further tenants begin with it. Required.
+	Name string
+	// Tenant returns a client of a tenant, and creates the tenant if necessary. Required.
+	Tenant func(ctx context.Context, name string) (*client.Client, error)
+	// Workloads to run, by name, and their options. No names: all workloads.
+	Workloads []string
+	Options   workload.Options
+	// Load sets the pace or the rate of the clients, and their seed. Start fills in the other fields.
+	Load load.Config
+	// Patience limits each call of Await, and the final reads. Required.
+	Patience time.Duration
+	// MinOK is the number of operations that must succeed for a verdict.
+	MinOK int
+	// Audit makes Finish compare all stored versions with the history. The session must then be so short that the
+	// cluster collects no old versions.
+	Audit bool
+}
+
+// Session runs workloads on a cluster of real nodes and judges their history. Its user injects faults between Start and
+// Finish. Run is built on it, and so are the scenarios of packages bubble, proc, machine and soak.
+type Session struct {
+	*load.Load
+	// Report is completed by Finish. Until then the user may add faults, facts and problems.
+	Report *report.Run
+
+	cfg SessionConfig
+}
+
+// Start opens the tenants of the workloads and starts their clients, which run until Finish or Stop.
+func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
+	if cfg.Load.Workloads, err = workload.NewAll(cfg.Workloads, cfg.Options); err != nil {
+		return nil, err
+	}
+	stores := map[string]workload.Store{}
+	for _, w := range cfg.Load.Workloads {
+		for _, t := range workload.Tenants(w) {
+			if stores[t] != nil {
+				continue
+			}
+			if stores[t], err = cfg.Tenant(ctx, strings.TrimSuffix(cfg.Name+"-"+t, "-")); err != nil {
+				return nil, err
+			}
+		}
+	}
+	cfg.Load.Stores = stores
+	s = &Session{cfg: cfg, Report: &report.Run{Name: cfg.Name, Began: time.Now().UTC()}}
+	s.Load, err = load.Start(ctx, cfg.Load)
+	return s, err
+}
+
+// Await waits until at least ok operations have succeeded since the time from, and at least the given number of writes.
+func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
+	what := fmt.Sprintf("%d operations and %d writes succeed", ok, writes)
+	return observe.WaitFor(ctx, s.cfg.Patience, what, func() (string, error) {
+		if n := s.Since(from); n.OK < ok || n.Writes < writes {
+			return n.String(), nil
+		}
+		return "", nil
+	})
+}
+
+// Finish stops the clients, reads everything back, judges the history, and returns s.Report. All faults must be over.
+func (s *Session) Finish(ctx context.Context) *report.Run {
+	s.Stop()
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Patience)
+	defer cancel()
+	err := s.Final(ctx)
+	r, o := s.Report, judge.Options{MinOK: s.cfg.MinOK}
+	r.Ops, r.Ended = s.Ops(), time.Now().UTC()
+	if err == nil && s.cfg.Audit {
+		o.Dump, err = judge.ReadDump(ctx, s.cfg.Load.Stores, r.Ops, s.cfg.Options.Prefix)
+	}
+	r.AddProblem(err)
+	r.AddFact("workloads saw", "%v", s.Since(0))
+	r.Verdicts = judge.All(r.Ops, r.Faults, o)
+	return r
+}
