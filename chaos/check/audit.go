@@ -50,7 +50,10 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 		found: map[*history.Op]*foundWrite{}}
 	for i := range d.Keys {
 		k := &d.Keys[i]
-		entry(a.keys, space{k.Tenant, k.Key}).dump(k.Tenant, k.Versions)
+		key := entry(a.keys, space{k.Tenant, k.Key})
+		key.dump(k.Tenant, k.Versions)
+		// All keys must be sorted before the first is checked: a transaction's check looks at its other keys.
+		sortBy(key.versions, func(v DumpVersion) uint64 { return v.Version })
 	}
 	for i := range d.Streams {
 		k := &d.Streams[i]
@@ -133,7 +136,6 @@ func (a *audit) mayBeGone(k *audited, version uint64) bool {
 }
 
 func (a *audit) checkKey(name space, k *audited) {
-	sortBy(k.versions, func(v DumpVersion) uint64 { return v.Version })
 	sortBy(k.writes, func(w keyWrite) int64 { return w.op.Invoke })
 	for i := 1; i < len(k.versions); i++ {
 		if k.versions[i].Version == k.versions[i-1].Version {

@@ -191,3 +191,28 @@ func TestCollectedVersionsAreNotMissed(t *testing.T) {
 		}
 	}
 }
+
+// Two transfers of unknown outcome take the same amount from one account, and only the first has taken effect. If the
+// dump listed the newest versions first, as judge.ReadDump does, the audit called the second one torn.
+func TestAuditTellsSimilarTransfersApart(t *testing.T) {
+	ops := []history.Op{{Kind: history.Txn, Type: history.OK, Version: 1, Return: 1}}
+	for _, k := range []string{"a", "b", "c"} {
+		ops[0].Txn = append(ops[0].Txn, history.Mop{Part: history.PartWrite, Key: k, Value: "9"})
+	}
+	for _, to := range []string{"b", "c"} {
+		ops = append(ops, history.Op{Kind: history.Txn, Type: history.Info, At: 2, Invoke: 2, Return: 3, Txn: []history.Mop{
+			{Part: history.PartIncr, Key: "a", Value: "-1", Result: "8", Version: 1},
+			{Part: history.PartIncr, Key: to, Value: "1", Result: "10", Version: 1},
+		}})
+	}
+	opened := check.DumpVersion{Version: 1, Value: "9"}
+	v, resolved := check.Audit(ops, &check.Dump{Keys: []check.DumpKey{
+		{Key: "a", Versions: []check.DumpVersion{{Version: 3, Value: "8"}, opened}},
+		{Key: "b", Versions: []check.DumpVersion{{Version: 3, Value: "10"}, opened}},
+		{Key: "c", Versions: []check.DumpVersion{opened}},
+	}})
+	stamps := check.NewTimestamps(check.TimestampOptions{}).Check(resolved)
+	if v.Outcome != check.Pass || stamps.Outcome != check.Pass || resolved[2].Type != history.Fail {
+		t.Errorf("audit: %s; timestamps: %s; the second transfer: %s", v.Reason, stamps.Reason, resolved[2].Type)
+	}
+}

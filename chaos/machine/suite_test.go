@@ -170,8 +170,8 @@ func scenario(t *testing.T, c *machine.Cluster, f machine.Fault, n int) {
 		t.Fatalf("%s: %v", r.Name, err)
 	}
 	t.Logf("%s of %s: %s; %v", r.Name, r.Faults[0].Target, r.Faults[0].Evidence, r.Facts)
-	if outcome, reasons := r.Conclude(); outcome != report.Pass {
-		t.Errorf("%s (seed %d): %s: %q", r.Name, s.Seed, outcome, reasons)
+	if err := r.Err(); err != nil {
+		t.Errorf("seed %d: %v", s.Seed, err)
 	}
 }
 
