@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/encoding/protowire"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
@@ -329,5 +330,28 @@ func TestPipesDrain(t *testing.T) {
 	case <-stopped:
 	case <-ctx.Done():
 		t.Error("the server waits")
+	}
+}
+
+// Only the request of a call is charged while the call is in progress. Unknown fields beside it must not stay in memory.
+func TestPaddedCallsHoldNoMemory(t *testing.T) {
+	s := serve(t)
+	s.kv.read = make(chan uint32)
+	p := s.pipe(s.dial(), "tenant1")
+	call := &vipkvpb.Call{Method: vipkvpb.KV_Scan_FullMethodName}
+	call.ProtoReflect().SetUnknown(protowire.AppendBytes(
+		protowire.AppendTag(nil, 1000, protowire.BytesType), make([]byte, 3<<20)))
+	const calls = 40
+	before := heap()
+	for range calls {
+		call.Id++
+		if err := p.Send(&vipkvpb.Calls{Calls: []*vipkvpb.Call{call}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.until("all calls are in progress", func() bool { return s.kv.reading.Load() == calls })
+	if after := heap(); after > before+32<<20 {
+		charged, _ := s.control.Held()
+		t.Errorf("the calls hold %d MiB, and %d bytes are charged", (after-before)>>20, charged)
 	}
 }

@@ -154,7 +154,9 @@ func decode(
 	if err := s.Unpack(parts); err != nil {
 		return err
 	}
-	if err := gproto.Unmarshal(encoded, message); err != nil {
+	// Unknown fields could outlive the charge: in a call on a pipe, or in a Commit that is settled after its answer.
+	options := gproto.UnmarshalOptions{DiscardUnknown: true}
+	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request is not a message of its method")
 	}
 	s.Request = message
