@@ -2,12 +2,14 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto/pipe"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // piped carries out a call that came on a pipe. The call passes through Control.Do like a unary call, with the pipe's
@@ -35,12 +37,34 @@ func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Respon
 			return price(s, into)
 		}, nil)
 		if err != nil {
+			out.Charge, err = chargeError(s, err)
 			return err
 		}
 		out, err = encode(s, answer)
 		return err
 	})
 	return out, err
+}
+
+// freeDetailBytes is the size of the largest detail of an error that is not charged. The pipe bounds their number.
+const freeDetailBytes = 512
+
+// chargeError charges an error with a large detail, such as the keys of a deadlock, like an answer. It returns the
+// error for the caller, which is a refusal if the call is a read and its party has no room.
+func chargeError(s *admission.Share, err error) (pipe.Charge, error) {
+	typed, ok := errors.AsType[rpcerr.Error](err)
+	if !ok {
+		return nil, err
+	}
+	size := gproto.Size(typed.Detail())
+	if size <= freeDetailBytes {
+		return nil, err
+	}
+	charge, refusal := s.Answer(size)
+	if refusal != nil {
+		return nil, refusal
+	}
+	return charge, err
 }
 
 // encode charges and encodes an answer.

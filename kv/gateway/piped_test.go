@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -354,4 +355,31 @@ func TestPaddedCallsHoldNoMemory(t *testing.T) {
 		charged, _ := s.control.Held()
 		t.Errorf("the calls hold %d MiB, and %d bytes are charged", (after-before)>>20, charged)
 	}
+}
+
+// Lock fails with a long cycle of long keys.
+func (p *pages) Lock(context.Context, *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
+	defer p.reading.Add(1)
+	cycle := slices.Repeat([]*vipkvpb.LockWait{{Key: make([]byte, 4096)}}, cycleMax)
+	return nil, &rpcerr.DeadlockError{Deadlock: &vipkvpb.Deadlock{Cycle: cycle}}
+}
+
+// An error can be much larger than its request. It is charged like a response until it is sent.
+func TestUnreadErrorsAreCharged(t *testing.T) {
+	s := serve(t)
+	conn := s.dial()
+	const calls = 60
+	s.pipe(conn, "tenant1").send(calls, vipkvpb.KV_Lock_FullMethodName, &vipkvpb.LockRequest{Key: []byte("k")})
+	s.until("all calls have ended", func() bool {
+		begun := s.kv.reading.Load()
+		ofRequests, _ := s.control.Held()
+		return begun == calls && ofRequests == 0
+	})
+	if _, charged := s.control.Held(); charged < calls/2*64<<10 {
+		t.Errorf("%d bytes are charged for %d errors of 64 KiB", charged, calls)
+	}
+	if err := conn.Close(); err != nil {
+		t.Fatal(err)
+	}
+	s.untilNothingIsHeld()
 }
