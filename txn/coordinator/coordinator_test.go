@@ -56,6 +56,8 @@ type world struct {
 	counting
 	exec  *txn.Executor
 	whole *coordinator.Coordinator // never fails
+
+	pushDelay time.Duration // of each push
 }
 
 func newWorld(t *testing.T) *world {
@@ -70,7 +72,10 @@ func newWorld(t *testing.T) *world {
 		w.whole.Recover(ctx, id, met)
 	}
 	w.whole = w.coordinator(w)
-	cfg.Push = w.whole.Push
+	cfg.Push = func(ctx context.Context, id proto.TenantID, met *mvcc.LockedError, at proto.Timestamp) bool {
+		time.Sleep(w.pushDelay)
+		return w.whole.Push(ctx, id, met, at)
+	}
 	w.exec = txn.NewExecutor(cfg)
 	return w
 }

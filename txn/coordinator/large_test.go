@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -96,6 +97,31 @@ func TestReadsPushALargeTransaction(t *testing.T) {
 		synctest.Wait()
 		if got := strings.Join(reads[:], ""); err != nil || got != "112222" {
 			t.Errorf("read %q, %v", got, err)
+		}
+		w.checkClean()
+	})
+}
+
+// A Get pushes a transaction that renews a value in time. The push is answered after the old value's expiry.
+func TestGetMissesNoRenewedValueAfterAPush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, first := newWorld(t), write(1, "cab", "1")
+		first.Mutations[0].TtlMs = 600
+		was := w.commit(first).Version
+		synctest.Wait()
+		w.pushDelay = 500 * time.Millisecond
+		c := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {
+			if writesPrimary(cmd) || cmd.Settles {
+				time.Sleep(400 * time.Millisecond)
+			}
+			return nil
+		}})
+		read := make(chan string, 1)
+		time.AfterFunc(200*time.Millisecond, func() { read <- w.read("c") })
+		resp, err := c.Commit(t.Context(), tenant, padded(write(2, "abc", "2"), "b", 2))
+		after := proto.Timestamp(resp.GetVersion()).Physical() - proto.Timestamp(was).Physical()
+		if got := <-read; err != nil || got == "" {
+			t.Errorf("read %q from a key that was renewed after %d of 600 ms: %v", got, after, err)
 		}
 		w.checkClean()
 	})

@@ -109,6 +109,9 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+	if e.Began != 0 { // an ignored intent may have replaced the version at any later time
+		readTime = max(e.Began, f.ts)
+	}
 	if f.expiry != 0 && readTime == 0 {
 		return nil, ErrNeedTimestamp
 	}
