@@ -46,10 +46,15 @@ type waiter struct {
 	wake   chan struct{}   // signalled when the command should try again
 	// keys are those in whose queues the command has a place, in ascending order. It waits for the last one.
 	keys []string
+	// timer ends the wait for the transaction awaited. It keeps running when the command is woken and meets that
+	// transaction again. Otherwise frequent wake-ups would prevent the recovery.
+	timer     context.Context
+	stopTimer context.CancelFunc
+	awaited   proto.Timestamp
 }
 
 func newWaiter(c *mvcc.Command) *waiter {
-	w := &waiter{writes: c.Kind == mvcc.KindWrite, wake: make(chan struct{}, 1)}
+	w := &waiter{writes: c.Kind == mvcc.KindWrite, wake: make(chan struct{}, 1), stopTimer: func() {}}
 	if r, ok := c.Message.(*internalpb.PrewriteRequest); ok {
 		w.issued, w.locker = r.IssuedMs, proto.Timestamp(r.Start)
 	} else if c.RequestID != nil && *c.RequestID != nil {
@@ -146,6 +151,7 @@ func (l *locks) settled(c *mvcc.Command) {
 func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Response, err error) {
 	w := newWaiter(c.Command)
 	defer c.e.locks.leave(w)
+	defer func() { w.stopTimer() }()
 	for {
 		if c.Kind == mvcc.KindLatest && (c.Newest == nil || met.Large) && c.firstWait == 0 {
 			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
@@ -187,10 +193,17 @@ func (c *command) await(ctx context.Context, w *waiter, met *mvcc.LockedError) e
 	if c.e.locks.enter(w, string(met.Key)) {
 		patience = min(lockPatience<<c.looks, patience)
 	}
-	short, cancel := c.e.cfg.Wait.WithTimeout(ctx, patience)
-	defer cancel()
+	if w.timer == nil || w.awaited != met.Start {
+		w.stopTimer()
+		w.timer, w.stopTimer = c.e.cfg.Wait.WithTimeout(ctx, patience)
+		w.awaited = met.Start
+	}
+	if c.e.cfg.Wait.Await(w.timer, w.wake) == nil && w.timer.Err() == nil {
+		return nil
+	}
+	w.timer = nil
 	// Recover also if the caller has left: all callers may have deadlines below lockPatience.
-	if c.e.cfg.Wait.Await(short, w.wake) != nil && met.Start != 0 {
+	if met.Start != 0 {
 		c.looks = min(c.looks+1, 10)
 		c.e.cfg.Recover(ctx, c.Tenant, met)
 	}

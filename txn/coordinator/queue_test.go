@@ -109,3 +109,26 @@ func TestContendedTransactionsWaitAboutEqually(t *testing.T) {
 		w.checkClean()
 	})
 }
+
+// Each first attempt that meets an intent is aborted, which wakes the front of the key's queue. These wake-ups must not
+// postpone the recovery of the intent.
+func TestBusyKeyOfAFailedTransactionIsRecovered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		dead := w.coordinator(&dying{world: w, answered: true, left: 2})
+		_, _ = dead.Commit(t.Context(), tenant, write(1, "ab", "1"))
+		began, waited := time.Now(), make(chan time.Duration, 1)
+		go func() { w.read("a"); waited <- time.Since(began) }()
+		var writers sync.WaitGroup
+		for id := uint64(2); len(waited) == 0 && id < 400; id++ {
+			writers.Go(func() { _, _ = w.whole.Commit(t.Context(), tenant, write(id, "ca", "2")) })
+			time.Sleep(40 * time.Millisecond)
+		}
+		if d := <-waited; d > 4*time.Second {
+			t.Errorf("a read has waited %v for an intent with a time limit of 3 s", d)
+		}
+		writers.Wait()
+		w.readAll()
+		w.checkClean()
+	})
+}
