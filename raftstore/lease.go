@@ -34,6 +34,9 @@ func (s *Calls) Lease(id proto.RangeID) (term uint64, ok bool) {
 	return st.Term, true
 }
 
+// Clock reads the monotonic clock on which leases rest.
+func (s *Calls) Clock() time.Duration { return s.cfg.Clock() }
+
 // AdvanceSupport sends the heartbeats that are due and ends the support that has run out.
 func (s *Calls) AdvanceSupport() { s.changeSupport((*support.Table).Advance) }
 

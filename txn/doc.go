@@ -40,6 +40,9 @@
 // The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
 // them. The heartbeats of transactions are only in memory too, under another mutex (heartbeats.go).
 //
+// A follower read (command.readLocal) runs on any replica. It needs a closed timestamp with its log index, which it
+// remembers or asks the leader for. When a view shows that index as applied, the read is evaluated on that view.
+//
 // Garbage collection is a command without latches (Executor.Collect). It calls Begin, runs mvcc.Walk.Step on a view,
 // and proposes the deletions.
 //
@@ -67,6 +70,9 @@
 //	    first. Values in memory are sealed.
 //	I10. A prewrite writes no intent on a key while a read or an older request waits for that key. A waiting command
 //	    has places only in the queues of that key and of smaller ones. So waits end, and form no cycle.
+//	I11. A follower read is at or below a closed timestamp, on a view that has the timestamp's log index applied. The
+//	    leader has closed the timestamp by a read at it (I3), so the view has each write at or below it, as a version
+//	    or as an intent. The range's span and safe point come from the same view.
 //
 // Goroutines: one for each group, which ends with its outcome (Executor.Drain waits for all). Locks, none of them
 // held while waiting: Executor.mu guards the map of lanes; Latches.mu guards one lane's latches and ready writes;
@@ -76,5 +82,5 @@
 // To test: go test ./txn/... has the latches against a model (latch_test.go), groups (group_test.go), executors over
 // txntest.Engine with lost proposals and responses (executor_test.go), and txntest.RunEngine for any engine.
 //
-// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory).
+// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory), 0034 (follower reads).
 package txn

@@ -29,6 +29,9 @@ type Evaluation struct {
 	FullDisks []proto.StoreID
 	// SafePoint is a committed safe point of the range. No view that was taken before Begin has a greater one (I7).
 	SafePoint proto.Timestamp
+	// Applied is a committed log index, at or after those of all proposals that returned nil before Begin, and those of
+	// all earlier terms.
+	Applied uint64
 }
 
 // Engine is the interface to replication. raftstore has the real one, txntest an in-memory one; both pass
@@ -73,6 +76,10 @@ type Config struct {
 	Push func(ctx context.Context, t proto.TenantID, met *mvcc.LockedError, at proto.Timestamp) bool
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
+	// Send carries out a command on the leader of its range. Clock is monotonic, and at most a fifth too slow. Only
+	// follower reads (mvcc.Command.Local) need the two.
+	Send  func(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error)
+	Clock func() time.Duration
 	// History is how long old versions are kept for reads in the past. Request ids are accepted for a shorter time (see
 	// reqid.WindowWithin). Default 15 min; must be the same on all nodes.
 	History time.Duration
@@ -133,6 +140,8 @@ type Executor struct {
 	// Long evaluations of one tenant take turns, so that they leave processors to other tenants.
 	turns *wait.Turns[turnUser]
 
+	followers followers
+
 	mu struct {
 		sync.Mutex
 		lanes   map[laneID]*lane
@@ -165,6 +174,9 @@ func (e *Executor) Drain() { e.runners.Wait() }
 // Execute carries out one command. Its errors are those of rpcerr's table and the context's.
 func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	c := &command{Command: cmd, e: e}
+	if c.Local {
+		return c.readLocal(ctx)
+	}
 	resp, err := c.execute(ctx)
 	var met *mvcc.LockedError
 	if errors.As(err, &met) {
@@ -356,6 +368,9 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 			err = fmt.Errorf("range %d: close a view: %w", c.Range, closeErr)
 		}
 	}()
+	if c.Local {
+		return f(view) // f takes the range's state from the view
+	}
 	if err := c.begin(ctx, c.at.Term); err != nil { // after the view (I7)
 		return err
 	}
@@ -371,6 +386,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		Newest: c.known, Began: c.firstWait, Pushed: c.pushed,
 		SafePoint:     c.at.SafePoint,
 		RequestWindow: c.e.requests,
+		Applied:       c.at.Applied,
 	}
 	if c.Kind == mvcc.KindWrite {
 		env.Queues = &c.e.locks

@@ -6,7 +6,7 @@ import (
 
 func newGet(a *app, enc *codec) *cobra.Command {
 	var raw bool
-	var at uint64
+	var read readFlags
 	c := &cobra.Command{
 		Use: "get KEY", Short: "Print the value of a key", Args: argsBetween(1, 1),
 		Long: "Prints the value and a newline. A value that is not printable text is printed in quotes,\n" +
@@ -21,7 +21,7 @@ func newGet(a *app, enc *codec) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			item, err := cl.GetAt(c.Context(), key, at)
+			item, err := read.get(c, cl, key)
 			if err != nil {
 				return keyError(key, err)
 			}
@@ -37,6 +37,6 @@ func newGet(a *app, enc *codec) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&raw, "raw", false, "print only the bytes of the value")
-	c.Flags().Uint64Var(&at, "at", 0, "read the value at this timestamp (default: now)")
+	read.add(c)
 	return c
 }

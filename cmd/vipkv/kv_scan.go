@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"encoding/json"
+	"iter"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 func newScan(a *app, enc *codec) *cobra.Command {
 	var prefix, start, end string
 	var o client.ScanOptions
+	var read readFlags
 	c := &cobra.Command{
 		Use: "scan", Short: "List keys and values in key order", Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -25,14 +27,14 @@ func newScan(a *app, enc *codec) *cobra.Command {
 			}
 			defer cl.Close()
 			if a.json {
-				return a.scanJSON(c, cl, o)
+				return a.scanJSON(read.scan(c, cl, o))
 			}
 			rows := [][]string{{"KEY", "VERSION", "VALUE"}}
 			shown, limit := 0, o.Limit
 			if !c.Flags().Changed("limit") {
 				o.Limit++ // to see whether more keys follow
 			}
-			for item, err := range cl.Scan(c.Context(), o) {
+			for item, err := range read.scan(c, cl, o) {
 				if err != nil {
 					return err
 				}
@@ -51,6 +53,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 			return a.table(rows)
 		},
 	}
+	read.add(c)
 	f := c.Flags()
 	f.StringVar(&prefix, "prefix", "", "list keys with this prefix")
 	f.StringVar(&start, "start", "", "first key to list")
@@ -84,11 +87,11 @@ func scanBounds(o *client.ScanOptions, enc *codec, prefix, start, end string) er
 }
 
 // scanJSON prints one document, item by item, so that memory stays bounded.
-func (a *app) scanJSON(c *cobra.Command, cl *client.Client, o client.ScanOptions) error {
+func (a *app) scanJSON(items iter.Seq2[client.Item, error]) error {
 	w := bufio.NewWriter(a.out)
 	w.WriteString(`{"items":[`) // a failed write is reported by Flush
 	separator := ""
-	for item, err := range cl.Scan(c.Context(), o) {
+	for item, err := range items {
 		if err != nil {
 			return err
 		}

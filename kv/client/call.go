@@ -153,6 +153,9 @@ func (c *Client) preferred(ctx context.Context, op call, p *progress) []string {
 	if r == nil {
 		return nil
 	}
+	if c.follower != nil {
+		return r.followersFirst(c.opts.World.Draw)
+	}
 	return append([]string{r.leader}, r.replicas...)
 }
 

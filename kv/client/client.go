@@ -74,6 +74,8 @@ type Client struct {
 	// the calls of the transaction that holds the lock.
 	lockGate *gate
 	shared   bool // the pool belongs to the Client on which WithCredential was called
+	// follower is set only in the copy that a FollowerReader has. All its calls are follower reads.
+	follower *vipkvpb.FollowerRead
 	// refused, if set, is the error of every call: the credential must not be sent over the pool's connections.
 	refused error
 }

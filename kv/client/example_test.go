@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
@@ -140,4 +141,18 @@ func TestExampleTransfer(t *testing.T) {
 	if first != nil || second == nil || err != nil || string(items[0].Value) != "2" || string(items[1].Value) != "12" {
 		t.Errorf("%v, then %v: %v, %v", first, second, items, err)
 	}
+}
+
+// A follower answers the read, and shows the caller's own write.
+func ExampleClient_Followers() {
+	var c *client.Client // from Open
+	ctx, key, value := context.Background(), []byte("colour"), []byte("blue")
+	w, err := c.Put(ctx, key, value, client.PutOptions{})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	r := c.Followers(client.FollowerOptions{MaxStaleness: 5 * time.Second, MinAt: w.Version})
+	item, at, err := r.Get(ctx, key, 0) // at most 5 s old, and never older than the Put
+	fmt.Println(string(item.Value), at, err)
 }

@@ -111,7 +111,7 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]Item
 		return nil, at, nil
 	}
 	var res *vipkvpb.BatchGetResponse
-	req := &vipkvpb.BatchGetRequest{Keys: keys, At: at}
+	req := &vipkvpb.BatchGetRequest{Keys: keys, At: at, Follower: c.follower}
 	err := c.do(ctx, call{name: "batch get", key: routeOfKey(keys[0]),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).BatchGet(ctx, req, opts...)
@@ -337,10 +337,10 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (ScanPage, error) 
 	}
 	req := &vipkvpb.ScanRequest{
 		Start: o.Start, End: o.End, Reverse: o.Reverse, Limit: uint32(limit), MaxBytes: uint32(o.PageBytes),
-		ResumeToken: o.ResumeToken, At: o.At, KeysOnly: o.KeysOnly,
+		ResumeToken: o.ResumeToken, At: o.At, KeysOnly: o.KeysOnly, Follower: c.follower,
 	}
 	op := call{name: "scan", key: routeOfKey(o.Start)}
-	if o.Reverse || len(o.ResumeToken) > 0 {
+	if c.follower == nil && (o.Reverse || len(o.ResumeToken) > 0) {
 		op.key = nil // only the server knows the next key
 	}
 	var res *vipkvpb.ScanResponse

@@ -143,7 +143,7 @@ func (g *Gateway) BatchGet(
 	key := func(k []byte) []byte { return keys.Plain(principal(ctx).Tenant(), k) }
 	err := coordinator.InParts(ctx, g.cfg.Router, req.Keys, key, func(here [][]byte) error {
 		part, err := execute[*vipkvpb.BatchGetResponse](ctx, g,
-			&vipkvpb.BatchGetRequest{Keys: here, At: out.At})
+			&vipkvpb.BatchGetRequest{Keys: here, At: out.At, Follower: req.Follower})
 		if err != nil {
 			return err
 		}

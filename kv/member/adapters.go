@@ -25,7 +25,7 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation,
 		return txn.Evaluation{}, err
 	}
 	return txn.Evaluation{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks,
-		SafePoint: st.SafePoint}, nil
+		SafePoint: st.SafePoint, Applied: st.Applied}, nil
 }
 
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which

@@ -179,6 +179,7 @@ func (m *Member) Assemble(
 	ec := txn.DefaultConfig()
 	ec.Engine, ec.Oracle = replication{calls}, &m.stamps
 	ec.SealerFor, ec.Draw, ec.Wait = m.cfg.SealerFor, m.cfg.Draw, m.cfg.Wait
+	ec.Send, ec.Clock = m.send, calls.Clock
 	if m.cfg.History > 0 {
 		ec.History = m.cfg.History
 	}
@@ -224,6 +225,11 @@ func (m *Member) Assemble(
 		ended:   make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		announced: make(chan struct{}, 1), info: store}
 	return nil
+}
+
+// send is Router.Send for the parts that Assemble creates before the router.
+func (m *Member) send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
+	return m.router.Send(ctx, cmd)
 }
 
 // heard is called when a range with a replica on this node has a new leader.

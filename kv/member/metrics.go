@@ -48,6 +48,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerClock(r)
 	m.garbage.register(r)
 	m.registerNewest(r)
+	m.registerFollowers(r)
 	type health = *internalpb.ClusterHealth
 	count := func(name, help string, read func(health) uint32) gauge[health] {
 		return newGauge("cluster_"+name, help, func(h health) float64 { return float64(read(h)) })
@@ -99,4 +100,16 @@ func (m *Member) registerNewest(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_newest_bytes", Help: "Memory of the newest versions that Gets have read.",
 	}, func() float64 { return float64(m.executor.Newest().Bytes) }))
+}
+
+// registerFollowers adds the metrics of follower reads.
+func (m *Member) registerFollowers(r prometheus.Registerer) {
+	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_follower_reads_total",
+		Help: "Follower reads that replicas of this node have answered.",
+	}, func() float64 { n, _ := m.executor.FollowerReads(); return float64(n) }))
+	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_follower_reads_forwarded_total",
+		Help: "Follower reads that went to the leader, as this node's replica could not answer.",
+	}, func() float64 { _, n := m.executor.FollowerReads(); return float64(n) }))
 }

@@ -7,7 +7,7 @@
 // The life of a command (Router.Send): (1) locate finds the range in the cache, or asks the placement driver for it,
 // once for all commands that wait for it; (2) attempt sends the command, with the epoch of the cached range, to the
 // last known leader; (3) after an error, judge updates the cache, and says whether the command can be sent again, until
-// the deadline.
+// the deadline. Before these steps, a follower read is offered to this node's replica (readLocal).
 //
 // Invariants:
 //

@@ -109,6 +109,11 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		ctx, cancel = r.cfg.Wait.WithTimeout(ctx, r.cfg.Deadline)
 		defer cancel()
 	}
+	if cmd.Follower != nil {
+		if resp, err := r.readLocal(ctx, *cmd); err == nil {
+			return resp, nil
+		}
+	}
 	var last error
 	unknown := false // an attempt at a write may have been executed
 	timeouts := 0
@@ -161,6 +166,17 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		}
 		last = err
 	}
+}
+
+// readLocal offers a follower read to this node's replica of its range. After any error, Send goes on to the leader.
+func (r *Router) readLocal(ctx context.Context, cmd mvcc.Command) (*mvcc.Response, error) {
+	loc, _, err := r.locate(ctx, cmd.Route)
+	if err != nil {
+		return nil, err
+	}
+	cmd.Local = true
+	resp, _, err := r.attempt(ctx, r.cfg.Attempt/2, r.cfg.Self, loc.desc, &cmd)
+	return resp, err
 }
 
 // Plan is the common part of mvcc's plans, which read over several ranges.

@@ -37,6 +37,8 @@ func Probes() []ProbeRow {
 		{"entries-withheld", "a leader sends no entries to a store that is low on disk space"},
 		{"no-space-for-new-data", "too few voters have disk space, and a range takes no new data"},
 		{"read-loses-term", "a read's round is lost with the leader's term"},
+		{"follower-read", "a replica answers a read at or below a closed timestamp"},
+		{"follower-behind", "a replica has not yet applied the log index of a closed timestamp"},
 		{"election-opened", "the follower that all agree on campaigns first"},
 		{"vote-after-promise", "a request for a vote waited until a promise to a leader ended"},
 		{"support-ran-out", "a store withdraws its support because heartbeats have stopped"},

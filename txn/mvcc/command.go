@@ -56,6 +56,10 @@ type Command struct {
 	Kind Kind
 	// ReadAt is the timestamp at which a command of KindSnapshot reads; 0: a fresh one.
 	ReadAt uint64
+	// Follower is set if any replica may answer the read. The router first sends such a read to its own node with Local
+	// set, which selects that node's replica and a closed timestamp.
+	Follower *vipkvpb.FollowerRead
+	Local    bool
 	// AddsData is true if the command stores new values or records. It is refused while the range has no disk space for
 	// new data. Deletions and truncations write too, but they free space.
 	AddsData bool

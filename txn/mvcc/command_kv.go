@@ -46,8 +46,8 @@ func (c *Command) get(r *vipkvpb.GetRequest) error {
 	}
 	c.reads(KindLatest, keys.Plain(c.Tenant, r.Key))
 	c.Short, c.Newest = true, c.Spans[0].Start
-	if r.At != 0 {
-		c.Kind, c.ReadAt, c.Newest = KindSnapshot, r.At, nil
+	if r.At != 0 || r.Follower != nil {
+		c.Kind, c.ReadAt, c.Follower, c.Newest = KindSnapshot, r.At, r.Follower, nil
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.get(r) }
 	return nil
@@ -57,7 +57,7 @@ func (c *Command) batchGet(r *vipkvpb.BatchGetRequest) error {
 	if err := validBatchGet(r); err != nil {
 		return err
 	}
-	c.Kind, c.ReadAt, c.Together = KindSnapshot, r.At, true
+	c.Kind, c.ReadAt, c.Follower, c.Together = KindSnapshot, r.At, r.Follower, true
 	for _, k := range r.Keys {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, k), false))
 	}
@@ -71,6 +71,7 @@ func (c *Command) scan(r *vipkvpb.ScanRequest) error {
 	}
 	start, end := plainSpan(c.Tenant, r.Start, r.End)
 	c.Kind, c.ReadAt, c.Spans = KindSnapshot, r.At, []Span{{Start: start, End: end}}
+	c.Follower = r.Follower
 	c.run = func(e *eval) (gproto.Message, error) { return e.scan(r) }
 	return nil
 }

@@ -35,7 +35,7 @@ func (c *Command) ofTransactions() error {
 		c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
 		return nil
 	}
-	return c.ofErasure()
+	return c.ofPast()
 }
 
 func commitOf(r *vipkvpb.CommitRequest) change {

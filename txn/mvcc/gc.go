@@ -26,9 +26,12 @@ const (
 	recordFrom = 1000
 )
 
-// checkPast refuses a read below the safe point, where versions may have been removed.
+// checkPast refuses a read below the safe point, where versions may have been removed, or below the caller's minimum.
 func (e *Env) checkPast(c *Command) error {
 	at := cmp.Or(proto.Timestamp(c.ReadAt), e.Now)
+	if c.Follower != nil && uint64(at) < c.Follower.MinAt {
+		return rpcerr.Invalid("follower.min_at", "lies in the future, or above the read's timestamp")
+	}
 	if c.Kind != KindSnapshot || at >= e.SafePoint {
 		return nil
 	}

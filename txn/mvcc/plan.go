@@ -114,6 +114,7 @@ func (p *ScanPlan) Next() (c Step, ok bool) {
 	c.Request = Request{Tenant: p.tenant, Message: &vipkvpb.ScanRequest{
 		Start: p.start, End: p.end, Reverse: p.req.Reverse, KeysOnly: p.req.KeysOnly, At: p.at,
 		Limit: uint32(p.limit - len(p.resp.Items)), MaxBytes: uint32(p.bytesLeft),
+		Follower: p.req.Follower,
 	}}
 	return c, true
 }

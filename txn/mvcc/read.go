@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -101,8 +102,8 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 		return nil, err
 	}
 	readTime, find := e.Now, e.newest
-	if r.At != 0 {
-		readTime = proto.Timestamp(r.At)
+	if r.At != 0 || r.Follower != nil {
+		readTime = cmp.Or(proto.Timestamp(r.At), e.Now)
 		find = func(key []byte) (found, error) { return e.lookup(key, readTime) }
 	}
 	f, err := find(key)
@@ -115,14 +116,19 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	if f.expiry != 0 && readTime == 0 {
 		return nil, ErrNeedTimestamp
 	}
+	resp := &vipkvpb.GetResponse{}
+	if r.Follower != nil {
+		resp.At = uint64(readTime)
+	}
 	if !f.exists(readTime.Physical()) {
-		return &vipkvpb.GetResponse{}, nil
+		return resp, nil
 	}
 	_, value, err := e.open(&f.header, key, f.rest)
 	if err != nil {
 		return nil, err
 	}
-	return &vipkvpb.GetResponse{Found: true, Value: value, Version: uint64(f.ts), ExpiresMs: f.expiry}, nil
+	resp.Found, resp.Value, resp.Version, resp.ExpiresMs = true, value, uint64(f.ts), f.expiry
+	return resp, nil
 }
 
 func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, error) {

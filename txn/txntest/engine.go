@@ -45,6 +45,7 @@ type Engine struct {
 type ledRange struct {
 	desc  *internalpb.Descriptor // replaced, never changed
 	term  uint64
+	index uint64 // counts the applied commands
 	bytes int64
 	past  *internalpb.Past // replaced, never changed
 	away  bool             // the store does not lead the range; see SetAway
@@ -52,7 +53,8 @@ type ledRange struct {
 
 // save adds the range's state to a batch.
 func (r *ledRange) save(b *storage.Batch) error {
-	state, err := proto.Marshal(&internalpb.RangeState{Desc: r.desc, Bytes: r.bytes, Past: r.past})
+	state, err := proto.Marshal(&internalpb.RangeState{
+		Desc: r.desc, Bytes: r.bytes, Past: r.past, AppliedIndex: r.index})
 	b.Set(keys.Local(ids.RangeID(r.desc.RangeId), keys.KindApplied), state)
 	return err
 }
@@ -158,7 +160,7 @@ func (e *Engine) Begin(ctx context.Context, id ids.RangeID) (txn.Evaluation, err
 	if err != nil {
 		return txn.Evaluation{}, err
 	}
-	return txn.Evaluation{Descriptor: r.desc, Term: r.term,
+	return txn.Evaluation{Descriptor: r.desc, Term: r.term, Applied: r.index,
 		SafePoint: ids.Timestamp(r.past.GetSafePoint())}, nil
 }
 
@@ -249,7 +251,7 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if past != r.past && past.GetRemovals() != r.past.GetRemovals()+1 {
 		return rpcerr.Throttled("another command removed versions since the evaluation", 0)
 	}
-	r.bytes, r.past = r.bytes+delta, past
+	r.bytes, r.past, r.index = r.bytes+delta, past, r.index+1
 	if err := r.save(&batch); err != nil {
 		return err
 	}

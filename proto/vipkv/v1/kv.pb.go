@@ -21,17 +21,76 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// FollowerRead allows the node that gets a read to answer from its own replicas, also where they do not lead. The read
+// shows one moment, which may lie in the past. If a replica is missing or behind, the node asks the leader as usual.
+type FollowerRead struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The read includes every write that was answered this long before the call. The longer, the less often the node
+	// needs the leader. It does not apply to a read at a given timestamp.
+	MaxStalenessMs uint32 `protobuf:"varint,1,opt,name=max_staleness_ms,json=maxStalenessMs,proto3" json:"max_staleness_ms,omitempty"`
+	// The read's timestamp is at least this one. Pass the version of a write to read that write, or the timestamp of an
+	// earlier read so that time does not go back.
+	MinAt         uint64 `protobuf:"varint,2,opt,name=min_at,json=minAt,proto3" json:"min_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowerRead) Reset() {
+	*x = FollowerRead{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowerRead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowerRead) ProtoMessage() {}
+
+func (x *FollowerRead) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowerRead.ProtoReflect.Descriptor instead.
+func (*FollowerRead) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *FollowerRead) GetMaxStalenessMs() uint32 {
+	if x != nil {
+		return x.MaxStalenessMs
+	}
+	return 0
+}
+
+func (x *FollowerRead) GetMinAt() uint64 {
+	if x != nil {
+		return x.MinAt
+	}
+	return 0
+}
+
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"` // timestamp of the read; 0: the latest; if it is too old: BelowSafePoint
+	Follower      *FollowerRead          `protobuf:"bytes,3,opt,name=follower,proto3" json:"follower,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -43,7 +102,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[0]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -56,7 +115,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{0}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *GetRequest) GetKey() []byte {
@@ -73,19 +132,27 @@ func (x *GetRequest) GetAt() uint64 {
 	return 0
 }
 
+func (x *GetRequest) GetFollower() *FollowerRead {
+	if x != nil {
+		return x.Follower
+	}
+	return nil
+}
+
 type GetResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	ExpiresMs     int64                  `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // 0: never
+	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`                                // only with follower: the timestamp of the read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -97,7 +164,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[1]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -110,7 +177,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *GetResponse) GetFound() bool {
@@ -141,17 +208,25 @@ func (x *GetResponse) GetExpiresMs() int64 {
 	return 0
 }
 
+func (x *GetResponse) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
 type BatchGetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          [][]byte               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"` // at most 1,000
 	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`    // as in GetRequest
+	Follower      *FollowerRead          `protobuf:"bytes,3,opt,name=follower,proto3" json:"follower,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -163,7 +238,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[2]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -176,7 +251,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BatchGetRequest) GetKeys() [][]byte {
@@ -193,6 +268,13 @@ func (x *BatchGetRequest) GetAt() uint64 {
 	return 0
 }
 
+func (x *BatchGetRequest) GetFollower() *FollowerRead {
+	if x != nil {
+		return x.Follower
+	}
+	return nil
+}
+
 type Item struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -205,7 +287,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -217,7 +299,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[3]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -230,7 +312,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Item) GetKey() []byte {
@@ -271,7 +353,7 @@ type BatchGetResponse struct {
 
 func (x *BatchGetResponse) Reset() {
 	*x = BatchGetResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -283,7 +365,7 @@ func (x *BatchGetResponse) String() string {
 func (*BatchGetResponse) ProtoMessage() {}
 
 func (x *BatchGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[4]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -296,7 +378,7 @@ func (x *BatchGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetResponse.ProtoReflect.Descriptor instead.
 func (*BatchGetResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BatchGetResponse) GetItems() []*Item {
@@ -323,13 +405,14 @@ type ScanRequest struct {
 	ResumeToken   []byte                 `protobuf:"bytes,6,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // of the previous page; contains its timestamp, so it expires
 	At            uint64                 `protobuf:"varint,7,opt,name=at,proto3" json:"at,omitempty"`
 	KeysOnly      bool                   `protobuf:"varint,8,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	Follower      *FollowerRead          `protobuf:"bytes,9,opt,name=follower,proto3" json:"follower,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -341,7 +424,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[5]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -354,7 +437,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -413,6 +496,13 @@ func (x *ScanRequest) GetKeysOnly() bool {
 	return false
 }
 
+func (x *ScanRequest) GetFollower() *FollowerRead {
+	if x != nil {
+		return x.Follower
+	}
+	return nil
+}
+
 type ScanResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []*Item                `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -424,7 +514,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +526,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[6]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +539,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScanResponse) GetItems() []*Item {
@@ -487,7 +577,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -499,7 +589,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[7]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -512,7 +602,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PutRequest) GetKey() []byte {
@@ -567,7 +657,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +669,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[8]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +682,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PutResponse) GetVersion() uint64 {
@@ -620,7 +710,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +722,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[9]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +735,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteRequest) GetKey() []byte {
@@ -679,7 +769,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +781,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[10]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +794,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteResponse) GetVersion() uint64 {
@@ -732,7 +822,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +834,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[11]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +847,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -791,7 +881,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +893,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[12]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +906,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -841,7 +931,7 @@ type BeginRequest struct {
 
 func (x *BeginRequest) Reset() {
 	*x = BeginRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +943,7 @@ func (x *BeginRequest) String() string {
 func (*BeginRequest) ProtoMessage() {}
 
 func (x *BeginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[13]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +956,7 @@ func (x *BeginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRequest.ProtoReflect.Descriptor instead.
 func (*BeginRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
 }
 
 type BeginResponse struct {
@@ -878,7 +968,7 @@ type BeginResponse struct {
 
 func (x *BeginResponse) Reset() {
 	*x = BeginResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +980,7 @@ func (x *BeginResponse) String() string {
 func (*BeginResponse) ProtoMessage() {}
 
 func (x *BeginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[14]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +993,7 @@ func (x *BeginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginResponse.ProtoReflect.Descriptor instead.
 func (*BeginResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BeginResponse) GetAt() uint64 {
@@ -927,7 +1017,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1029,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[15]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1042,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -992,7 +1082,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1094,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[16]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1107,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LockResponse) GetHeld() bool {
@@ -1038,7 +1128,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1140,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1153,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddRequest) GetKey() []byte {
@@ -1098,7 +1188,7 @@ type SetMaxRequest struct {
 
 func (x *SetMaxRequest) Reset() {
 	*x = SetMaxRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1200,7 @@ func (x *SetMaxRequest) String() string {
 func (*SetMaxRequest) ProtoMessage() {}
 
 func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1213,7 @@ func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxRequest.ProtoReflect.Descriptor instead.
 func (*SetMaxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetMaxRequest) GetKey() []byte {
@@ -1158,7 +1248,7 @@ type NumberResponse struct {
 
 func (x *NumberResponse) Reset() {
 	*x = NumberResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1260,7 @@ func (x *NumberResponse) String() string {
 func (*NumberResponse) ProtoMessage() {}
 
 func (x *NumberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1273,7 @@ func (x *NumberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberResponse.ProtoReflect.Descriptor instead.
 func (*NumberResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NumberResponse) GetValue() int64 {
@@ -1217,7 +1307,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1319,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1332,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1272,7 +1362,7 @@ type Unchanged struct {
 
 func (x *Unchanged) Reset() {
 	*x = Unchanged{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1374,7 @@ func (x *Unchanged) String() string {
 func (*Unchanged) ProtoMessage() {}
 
 func (x *Unchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1387,7 @@ func (x *Unchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unchanged.ProtoReflect.Descriptor instead.
 func (*Unchanged) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Unchanged) GetStart() []byte {
@@ -1341,7 +1431,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1443,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1456,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1457,7 +1547,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1559,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1572,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CommitRequest) GetConditions() []*Condition {
@@ -1531,7 +1621,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1633,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1646,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1590,7 +1680,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1692,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1705,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -1643,7 +1733,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1745,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1758,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -1706,7 +1796,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1808,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1821,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -1789,7 +1879,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1891,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1904,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -1856,7 +1946,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +1958,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +1971,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -1907,7 +1997,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2009,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2022,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -1952,7 +2042,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2054,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2067,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2005,7 +2095,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2107,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2120,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2064,7 +2154,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2166,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2179,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2110,20 +2200,26 @@ var File_vipkv_v1_kv_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\".\n" +
+	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"O\n" +
+	"\fFollowerRead\x12(\n" +
+	"\x10max_staleness_ms\x18\x01 \x01(\rR\x0emaxStalenessMs\x12\x15\n" +
+	"\x06min_at\x18\x02 \x01(\x04R\x05minAt\"b\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x04R\x02at\"r\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\x122\n" +
+	"\bfollower\x18\x03 \x01(\v2\x16.vipkv.v1.FollowerReadR\bfollower\"\x82\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\"5\n" +
+	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\x12\x0e\n" +
+	"\x02at\x18\x05 \x01(\x04R\x02at\"i\n" +
 	"\x0fBatchGetRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x04R\x02at\"g\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\x122\n" +
+	"\bfollower\x18\x03 \x01(\v2\x16.vipkv.v1.FollowerReadR\bfollower\"g\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -2132,7 +2228,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\"H\n" +
 	"\x10BatchGetResponse\x12$\n" +
 	"\x05items\x18\x01 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\x04R\x02at\"\xd2\x01\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\"\x86\x02\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x18\n" +
@@ -2141,7 +2237,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x05 \x01(\rR\bmaxBytes\x12!\n" +
 	"\fresume_token\x18\x06 \x01(\fR\vresumeToken\x12\x0e\n" +
 	"\x02at\x18\a \x01(\x04R\x02at\x12\x1b\n" +
-	"\tkeys_only\x18\b \x01(\bR\bkeysOnly\"g\n" +
+	"\tkeys_only\x18\b \x01(\bR\bkeysOnly\x122\n" +
+	"\bfollower\x18\t \x01(\v2\x16.vipkv.v1.FollowerReadR\bfollower\"g\n" +
 	"\fScanResponse\x12$\n" +
 	"\x05items\x18\x01 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12\x0e\n" +
@@ -2293,100 +2390,104 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_vipkv_v1_kv_proto_goTypes = []any{
-	(*GetRequest)(nil),          // 0: vipkv.v1.GetRequest
-	(*GetResponse)(nil),         // 1: vipkv.v1.GetResponse
-	(*BatchGetRequest)(nil),     // 2: vipkv.v1.BatchGetRequest
-	(*Item)(nil),                // 3: vipkv.v1.Item
-	(*BatchGetResponse)(nil),    // 4: vipkv.v1.BatchGetResponse
-	(*ScanRequest)(nil),         // 5: vipkv.v1.ScanRequest
-	(*ScanResponse)(nil),        // 6: vipkv.v1.ScanResponse
-	(*PutRequest)(nil),          // 7: vipkv.v1.PutRequest
-	(*PutResponse)(nil),         // 8: vipkv.v1.PutResponse
-	(*DeleteRequest)(nil),       // 9: vipkv.v1.DeleteRequest
-	(*DeleteResponse)(nil),      // 10: vipkv.v1.DeleteResponse
-	(*DeleteRangeRequest)(nil),  // 11: vipkv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil), // 12: vipkv.v1.DeleteRangeResponse
-	(*BeginRequest)(nil),        // 13: vipkv.v1.BeginRequest
-	(*BeginResponse)(nil),       // 14: vipkv.v1.BeginResponse
-	(*LockRequest)(nil),         // 15: vipkv.v1.LockRequest
-	(*LockResponse)(nil),        // 16: vipkv.v1.LockResponse
-	(*AddRequest)(nil),          // 17: vipkv.v1.AddRequest
-	(*SetMaxRequest)(nil),       // 18: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),      // 19: vipkv.v1.NumberResponse
-	(*Condition)(nil),           // 20: vipkv.v1.Condition
-	(*Unchanged)(nil),           // 21: vipkv.v1.Unchanged
-	(*Mutation)(nil),            // 22: vipkv.v1.Mutation
-	(*CommitRequest)(nil),       // 23: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),      // 24: vipkv.v1.CommitResponse
-	(*VersionsRequest)(nil),     // 25: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),    // 26: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),       // 27: vipkv.v1.StoredVersion
-	(*Lock)(nil),                // 28: vipkv.v1.Lock
-	(*Lockable)(nil),            // 29: vipkv.v1.Lockable
-	(*LocksRequest)(nil),        // 30: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),       // 31: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),       // 32: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),      // 33: vipkv.v1.LocateResponse
-	(*RequestId)(nil),           // 34: vipkv.v1.RequestId
-	(*AppendRequest)(nil),       // 35: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 36: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),          // 37: vipkv.v1.RangeRoute
+	(*FollowerRead)(nil),        // 0: vipkv.v1.FollowerRead
+	(*GetRequest)(nil),          // 1: vipkv.v1.GetRequest
+	(*GetResponse)(nil),         // 2: vipkv.v1.GetResponse
+	(*BatchGetRequest)(nil),     // 3: vipkv.v1.BatchGetRequest
+	(*Item)(nil),                // 4: vipkv.v1.Item
+	(*BatchGetResponse)(nil),    // 5: vipkv.v1.BatchGetResponse
+	(*ScanRequest)(nil),         // 6: vipkv.v1.ScanRequest
+	(*ScanResponse)(nil),        // 7: vipkv.v1.ScanResponse
+	(*PutRequest)(nil),          // 8: vipkv.v1.PutRequest
+	(*PutResponse)(nil),         // 9: vipkv.v1.PutResponse
+	(*DeleteRequest)(nil),       // 10: vipkv.v1.DeleteRequest
+	(*DeleteResponse)(nil),      // 11: vipkv.v1.DeleteResponse
+	(*DeleteRangeRequest)(nil),  // 12: vipkv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil), // 13: vipkv.v1.DeleteRangeResponse
+	(*BeginRequest)(nil),        // 14: vipkv.v1.BeginRequest
+	(*BeginResponse)(nil),       // 15: vipkv.v1.BeginResponse
+	(*LockRequest)(nil),         // 16: vipkv.v1.LockRequest
+	(*LockResponse)(nil),        // 17: vipkv.v1.LockResponse
+	(*AddRequest)(nil),          // 18: vipkv.v1.AddRequest
+	(*SetMaxRequest)(nil),       // 19: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),      // 20: vipkv.v1.NumberResponse
+	(*Condition)(nil),           // 21: vipkv.v1.Condition
+	(*Unchanged)(nil),           // 22: vipkv.v1.Unchanged
+	(*Mutation)(nil),            // 23: vipkv.v1.Mutation
+	(*CommitRequest)(nil),       // 24: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),      // 25: vipkv.v1.CommitResponse
+	(*VersionsRequest)(nil),     // 26: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),    // 27: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),       // 28: vipkv.v1.StoredVersion
+	(*Lock)(nil),                // 29: vipkv.v1.Lock
+	(*Lockable)(nil),            // 30: vipkv.v1.Lockable
+	(*LocksRequest)(nil),        // 31: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),       // 32: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),       // 33: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),      // 34: vipkv.v1.LocateResponse
+	(*RequestId)(nil),           // 35: vipkv.v1.RequestId
+	(*AppendRequest)(nil),       // 36: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 37: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),          // 38: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
-	3,  // 0: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
-	3,  // 1: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	34, // 2: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 3: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 4: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
-	34, // 5: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 6: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
-	20, // 7: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
-	22, // 8: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	34, // 9: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 10: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	35, // 11: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	36, // 12: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	28, // 13: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	27, // 14: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	29, // 15: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	29, // 16: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	28, // 17: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	37, // 18: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	0,  // 19: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	2,  // 20: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	5,  // 21: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	7,  // 22: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	9,  // 23: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	11, // 24: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	17, // 25: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	18, // 26: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	13, // 27: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	15, // 28: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	23, // 29: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	25, // 30: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	30, // 31: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	32, // 32: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	1,  // 33: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	4,  // 34: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	6,  // 35: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	8,  // 36: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	10, // 37: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	12, // 38: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	19, // 39: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	19, // 40: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	14, // 41: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	16, // 42: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	24, // 43: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	26, // 44: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	31, // 45: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	33, // 46: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	33, // [33:47] is the sub-list for method output_type
-	19, // [19:33] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
+	0,  // 1: vipkv.v1.BatchGetRequest.follower:type_name -> vipkv.v1.FollowerRead
+	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
+	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
+	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
+	35, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	35, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 9: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	21, // 10: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
+	23, // 11: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
+	35, // 12: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 13: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	36, // 14: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	37, // 15: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	29, // 16: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	28, // 17: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	30, // 18: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	30, // 19: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	29, // 20: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	38, // 21: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	1,  // 22: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 23: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 24: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 25: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 26: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 27: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	18, // 28: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	19, // 29: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 30: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 31: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	24, // 32: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	26, // 33: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	31, // 34: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	33, // 35: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 36: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 37: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 38: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 39: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 40: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 41: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	20, // 42: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	20, // 43: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 44: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	17, // 45: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	25, // 46: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	27, // 47: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	32, // 48: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	34, // 49: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	36, // [36:50] is the sub-list for method output_type
+	22, // [22:36] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -2397,7 +2498,7 @@ func file_vipkv_v1_kv_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
-	file_vipkv_v1_kv_proto_msgTypes[22].OneofWrappers = []any{
+	file_vipkv_v1_kv_proto_msgTypes[23].OneofWrappers = []any{
 		(*Mutation_Add)(nil),
 		(*Mutation_SetMax)(nil),
 	}
@@ -2407,7 +2508,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// FollowerOptions say how old the state may be that a FollowerReader shows.
+type FollowerOptions struct {
+	// MaxStaleness: a read includes every write that was answered this long before the call. A follower contacts its
+	// leader about once in this time; with 0, for each read. It does not apply to reads at a given timestamp.
+	MaxStaleness time.Duration
+	// MinAt is a token for reading your writes: reads are at this timestamp or later. Pass the Written.Version of a
+	// write, which may come from another process, or the timestamp of an earlier read.
+	MinAt uint64
+}
+
+// FollowerReader sends reads to replicas that do not lead their ranges, which takes load off the leaders. Each read
+// shows one moment, with all of a transaction or none of it. A later read may show an earlier moment, unless
+// FollowerOptions.MinAt forbids it. Safe for concurrent use.
+type FollowerReader struct{ c Client }
+
+// Followers returns a reader that uses c's connections. It is cheap enough to make one for each read.
+func (c *Client) Followers(o FollowerOptions) *FollowerReader {
+	r := &FollowerReader{*c}
+	ms := min(max(o.MaxStaleness.Milliseconds(), 0), 1<<32-1)
+	r.c.follower = &vipkvpb.FollowerRead{MaxStalenessMs: uint32(ms), MinAt: o.MinAt}
+	return r
+}
+
+// Get returns the value of key at a timestamp, or ErrNotFound. If at is 0, the follower chooses the timestamp. Get
+// returns it in both cases, and also with ErrNotFound.
+func (r *FollowerReader) Get(ctx context.Context, key []byte, at uint64) (Item, uint64, error) {
+	var res *vipkvpb.GetResponse
+	req := &vipkvpb.GetRequest{Key: key, At: at, Follower: r.c.follower}
+	err := r.c.do(ctx, call{name: "get", key: routeOfKey(key),
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			res, err = vipkvpb.NewKVClient(conn).Get(ctx, req, opts...)
+			return err
+		}})
+	if err != nil || !res.Found {
+		return Item{}, res.GetAt(), cmp.Or(err, ErrNotFound)
+	}
+	item := Item{Key: key, Value: res.Value, Version: res.Version, Expires: fromMillis(res.ExpiresMs)}
+	return item, res.At, nil
+}
+
+// BatchGet is like Client.BatchGet.
+func (r *FollowerReader) BatchGet(
+	ctx context.Context, keys [][]byte, at uint64,
+) ([]Item, uint64, error) {
+	return r.c.BatchGet(ctx, keys, at)
+}
+
+// Scan is like Client.Scan. All pages are requested from followers of the range that holds o.Start.
+func (r *FollowerReader) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
+	return r.c.Scan(ctx, o)
+}
+
+// ScanPage is like Client.ScanPage.
+func (r *FollowerReader) ScanPage(ctx context.Context, o ScanOptions) (ScanPage, error) {
+	return r.c.ScanPage(ctx, o)
+}
+
+// followersFirst returns the endpoints of the range's replicas: a random follower, the other followers, the leader.
+func (r *route) followersFirst(draw func(n int64) int64) []string {
+	all := slices.DeleteFunc(slices.Clone(r.replicas), func(e string) bool { return e == r.leader })
+	if len(all) > 1 {
+		i := draw(int64(len(all)))
+		all[0], all[i] = all[i], all[0]
+	}
+	return append(all, r.leader)
+}

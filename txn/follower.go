@@ -1,0 +1,199 @@
+package txn
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	// closingsMax bounds the closed timestamps in memory. At this number, all are forgotten.
+	closingsMax = 1 << 15
+	// catchUpMax is how long after the request for a closed timestamp reads wait for its log index to be applied here.
+	catchUpMax = 200 * time.Millisecond
+)
+
+// errBehind is the error of a follower read that only the leader can answer now.
+var errBehind = errors.New("this store's replica is behind the timestamp of the read")
+
+// followers has the closed timestamps that this store has got from leaders (I11). The zero value is ready.
+type followers struct {
+	answered, refused atomic.Uint64 // numbers of reads
+
+	mu       sync.Mutex // guards closings and their fields; never held while waiting
+	closings map[closingID]*closing
+}
+
+// closingID names the plain keys of one tenant in one epoch of a range.
+type closingID struct {
+	laneID
+	epoch uint64
+}
+
+// closing is the newest closed timestamp of some keys, and the request for the next one.
+type closing struct {
+	newest closed
+	asking chan struct{} // closed when the request in flight ends; nil: there is none
+}
+
+// closed is a closed timestamp (internalpb.ClosedTimestamp). It is a fact about the committed log, so it stays true in
+// all later terms.
+type closed struct {
+	at    proto.Timestamp // 0: none
+	index uint64
+	asked time.Duration // Config.Clock before the request: at is above all writes answered by then
+}
+
+// FollowerReads returns how many follower reads this store's replicas have answered, and how many they have left to
+// leaders.
+func (e *Executor) FollowerReads() (answered, refused uint64) {
+	return e.followers.answered.Load(), e.followers.refused.Load()
+}
+
+// readLocal answers a read from this store's replica, whether it leads or not. After any error the caller asks the
+// leader. So only leaders wait for intents, and have their transactions recovered.
+func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error) {
+	defer func() {
+		if err == nil {
+			fault.Reached("follower-read")
+			c.e.followers.answered.Add(1)
+		} else {
+			c.e.followers.refused.Add(1)
+		}
+	}()
+	if c.sealer, err = c.e.cfg.SealerFor(ctx, c.Tenant); err != nil {
+		return nil, err
+	}
+	cl, err := c.closedTimestamp(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = c.whenApplied(ctx, cl, func(view storage.View) error {
+		res, err := c.evaluate(view, cmp.Or(proto.Timestamp(c.ReadAt), cl.at))
+		if err == nil {
+			resp = res.Response
+		}
+		return err
+	})
+	return resp, err
+}
+
+// closedTimestamp returns a closed timestamp that is new enough for the read. If none is known, it asks the leader.
+// Reads that wait share one request.
+func (c *command) closedTimestamp(ctx context.Context) (closed, error) {
+	f, began := &c.e.followers, c.e.cfg.Clock()
+	for {
+		f.mu.Lock()
+		k := f.closingLocked(closingID{laneID{c.Range, c.Tenant}, c.Epoch})
+		known, asking := k.newest, k.asking
+		enough := c.coveredBy(known) && (c.ReadAt != 0 || began-known.asked < c.ageMax())
+		if !enough && asking == nil {
+			k.asking = make(chan struct{})
+		}
+		f.mu.Unlock()
+		if enough {
+			return known, nil
+		}
+		if asking == nil {
+			return c.askLeader(ctx, k, known)
+		}
+		if err := c.e.cfg.Wait.Await(ctx, asking); err != nil {
+			return closed{}, err
+		}
+	}
+}
+
+func (f *followers) closingLocked(id closingID) *closing {
+	if f.closings[id] == nil {
+		if f.closings == nil || len(f.closings) >= closingsMax {
+			f.closings = make(map[closingID]*closing)
+		}
+		f.closings[id] = &closing{}
+	}
+	return f.closings[id]
+}
+
+// coveredBy reports whether a closed timestamp is at or above the timestamps that the caller has named.
+func (c *command) coveredBy(cl closed) bool {
+	return cl.at != 0 && uint64(cl.at) >= max(c.ReadAt, c.Follower.MinAt)
+}
+
+// ageMax returns the age from which a closed timestamp is too old for the read. It allows for a slow clock, and keeps
+// the read well above the safe point.
+func (c *command) ageMax() time.Duration {
+	return min(time.Duration(c.Follower.MaxStalenessMs)*time.Millisecond, c.e.cfg.History/2) * 4 / 5
+}
+
+// askLeader has the leader close a fresh timestamp, and stores it in k in place of known. The caller has set k.asking.
+// A replica asks only when it has caught up with known: otherwise each read of a lagging replica would wait in vain.
+func (c *command) askLeader(ctx context.Context, k *closing, known closed) (closed, error) {
+	defer func() {
+		c.e.followers.mu.Lock()
+		defer c.e.followers.mu.Unlock()
+		close(k.asking)
+		k.newest, k.asking = known, nil
+	}()
+	if err := c.whenApplied(ctx, known, func(storage.View) error { return nil }); err != nil {
+		return closed{}, err
+	}
+	cmd, err := mvcc.Parse(mvcc.Request{
+		Tenant: c.Tenant, Message: &internalpb.CloseTimestampRequest{}})
+	if err != nil {
+		return closed{}, err
+	}
+	cmd.Route = c.Route
+	asked := c.e.cfg.Clock()
+	resp, err := c.e.cfg.Send(ctx, cmd)
+	if err != nil {
+		return closed{}, err
+	}
+	a, d := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), c.at.Descriptor
+	if !bytes.Equal(a.GetStart(), d.GetStart()) || !bytes.Equal(a.GetEnd(), d.GetEnd()) {
+		return closed{}, errBehind // the range was split, and the index may be one of another log
+	}
+	known = closed{at: proto.Timestamp(a.GetAt()), index: a.GetIndex(), asked: asked}
+	if !c.coveredBy(known) {
+		return closed{}, errBehind
+	}
+	return known, nil
+}
+
+// whenApplied calls f with a view in which the replica has applied the index of a closed timestamp, and sets c.at to
+// the range's state in that view. Applies, splits, range snapshots and removals each change state and data in one
+// step, so no race with them is possible. It polls, so that applying an entry need not look for waiting reads.
+func (c *command) whenApplied(ctx context.Context, cl closed, f func(storage.View) error) error {
+	for pause := time.Millisecond / 2; ; pause += pause / 2 {
+		err := c.withView(ctx, func(view storage.View) error {
+			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
+			if err != nil {
+				return err
+			}
+			c.at = Evaluation{Descriptor: state.Desc,
+				SafePoint: proto.Timestamp(state.Past.GetSafePoint())}
+			if err := c.checkEpoch(); err != nil {
+				return err
+			}
+			if state.AppliedIndex < cl.index {
+				fault.Reached("follower-behind")
+				return errBehind
+			}
+			return f(view)
+		})
+		if !errors.Is(err, errBehind) || c.e.cfg.Clock()+pause-cl.asked > catchUpMax {
+			return err
+		}
+		if err := c.e.cfg.Wait.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,30 @@
+package mvcc
+
+import (
+	gproto "google.golang.org/protobuf/proto"
+
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// ofPast parses an internal request that serves reads in the past, and passes on any other.
+func (c *Command) ofPast() error {
+	switch c.Message.(type) {
+	case *internalpb.CloseTimestampRequest:
+		return c.closeTimestamp()
+	}
+	return c.ofErasure()
+}
+
+// closeTimestamp makes the command a read of all plain keys of the tenant at a fresh timestamp, which returns a log
+// index in place of data. Like a Scan, it waits for all writes that may have a smaller timestamp.
+// The sender sets Route.
+func (c *Command) closeTimestamp() error {
+	start, end := plainSpan(c.Tenant, nil, nil)
+	c.Kind, c.Spans = KindSnapshot, []Span{{Start: start, End: end}}
+	c.Short, c.Keyless = true, true
+	c.run = func(e *eval) (gproto.Message, error) {
+		return &internalpb.ClosedTimestamp{
+			At: uint64(e.Now), Index: e.Applied, Start: e.Start, End: e.End}, nil
+	}
+	return nil
+}
