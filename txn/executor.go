@@ -387,6 +387,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		SafePoint:     c.at.SafePoint,
 		RequestWindow: c.e.requests,
 		Applied:       c.at.Applied,
+		HistoryMillis: int64(c.e.cfg.History / time.Millisecond),
 	}
 	if c.Kind == mvcc.KindWrite {
 		env.Queues = &c.e.locks

@@ -14,7 +14,7 @@
 // Invariants:
 //
 //	I1. No message is read before its call is admitted, and no command is sent with keys of another tenant than the
-//	    caller's (allowed).
+//	    caller's (allowed), except for the system tenant's record of the caller's barriers (Gateway.barriers).
 //	I2. A write takes effect once under its request id (package route). It gets another id only if the gateway had made
 //	    the old one and no attempt can have been executed (execute).
 //	I3. Pages over several ranges are read at one timestamp (mvcc's plans).

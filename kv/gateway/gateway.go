@@ -14,6 +14,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/route"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
@@ -41,12 +42,14 @@ type Gateway struct {
 	vipkvpb.UnimplementedKVServer
 	vipkvpb.UnimplementedStreamsServer
 	cfg Config
+	// systemTurns allows each tenant one command on the system range at a time, so it cannot fill that range's queue.
+	systemTurns *wait.Turns[proto.TenantID]
 }
 
 // New returns a gateway.
 func New(cfg Config) *Gateway {
 	cfg.Wait = wait.Or(cfg.Wait)
-	return &Gateway{cfg: cfg}
+	return &Gateway{cfg: cfg, systemTurns: wait.NewTurns[proto.TenantID](1, cfg.Wait)}
 }
 
 // Register adds the tenants' services to a server: to one that Admitting returned, or one that calls Unary.

@@ -35,6 +35,8 @@ const (
 // collector removes garbage from the ranges that this node leads, one range at a time.
 type collector struct {
 	executor *txn.Executor
+	ranges   *rangesServer
+	system   SystemKV
 	store    *raftstore.Calls
 	engine   engine.Engine
 	oracle   txn.Oracle
@@ -73,7 +75,7 @@ func (c *collector) reclaim(ctx context.Context) error {
 		return true
 	})
 	c.largest = largest
-	slices.SortFunc(shrunk, func(a, b *replica.Status) int { return cmp.Compare(a.Range, b.Range) })
+	slices.SortFunc(shrunk, byRange)
 	for _, st := range shrunk {
 		disk := c.store.Space()
 		if disk.FreeBytes < st.Bytes+disk.ReserveBytes/8 {
@@ -105,30 +107,46 @@ func transient(err error) bool {
 	return errors.As(err, &e) && !errors.As(err, &damaged)
 }
 
-// led returns the sorted ids of the ranges that this node leads.
-func (c *collector) led() (ids []proto.RangeID) {
+// led returns the ranges that this node leads, in the order of their ids.
+func (c *collector) led() (led []*replica.Status) {
 	c.store.Statuses(func(st *replica.Status) bool {
-		if st.Leads {
-			ids = append(ids, st.Range)
+		if st.Leads && st.Descriptor != nil {
+			led = append(led, st)
 		}
 		return true
 	})
-	slices.Sort(ids)
-	return ids
+	slices.SortFunc(led, byRange)
+	return led
 }
 
-// round walks once over all ranges that this node leads. The walks share one timestamp, so that an idle range costs no
-// call to the oracle.
+func byRange(a, b *replica.Status) int { return cmp.Compare(a.Range, b.Range) }
+
+// round walks once over all ranges that this node leads. The walks share one timestamp and one read of the barriers, so
+// that an idle range costs no call to another node.
 func (c *collector) round(ctx context.Context) {
 	now, err := c.oracle.Timestamps(ctx, 1)
 	if err != nil {
 		return // the next round tries again
 	}
-	safe := proto.MakeTimestamp(now.Physical()-c.history.Milliseconds(), 0)
-	for _, id := range c.led() {
-		if err := c.walk(ctx, id, safe); err != nil && ctx.Err() == nil && !transient(err) {
-			c.log.Warn("garbage collection failed", "range", uint64(id), "error", err)
+	points, err := c.safePoints(ctx, now)
+	if err != nil {
+		c.warn(ctx, "garbage collection cannot read the barriers", proto.SystemRange, err)
+		return
+	}
+	for _, st := range c.led() {
+		safe, border := points.of(st.Descriptor) // also right after a split: the span only shrinks
+		if border != nil {
+			_, err := c.ranges.split(ctx, st.Range, border)
+			c.warn(ctx, "a tenant with a barrier did not get ranges of its own", st.Range, err)
 		}
+		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, safe))
+	}
+}
+
+// warn logs an error, unless it is nil or transient.
+func (c *collector) warn(ctx context.Context, message string, id proto.RangeID, err error) {
+	if err != nil && ctx.Err() == nil && !transient(err) {
+		c.log.Warn(message, "range", uint64(id), "error", err)
 	}
 }
 

@@ -198,8 +198,6 @@ func (m *Member) Assemble(
 		return m.commits.Push(ctx, t, met, at)
 	}
 	m.executor = txn.NewExecutor(ec)
-	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine, oracle: ec.Oracle,
-		history: ec.History, wait: m.cfg.Wait, evenMs: m.cfg.EvenMs, log: m.cfg.Logger}
 	m.ranges = &rangesServer{store: calls, executor: m.executor}
 	if err := m.openPlacement(calls, id); err != nil {
 		return err
@@ -213,6 +211,9 @@ func (m *Member) Assemble(
 		rc.Attempt = m.cfg.Attempt
 	}
 	m.router = route.New(rc)
+	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine, oracle: ec.Oracle,
+		ranges: m.ranges, system: m.SystemKV(),
+		history: ec.History, wait: m.cfg.Wait, evenMs: m.cfg.EvenMs, log: m.cfg.Logger}
 	calls.OnLeader(m.heard)
 	cc := coordinator.DefaultConfig()
 	cc.Ranges, cc.Oracle, cc.Wait, cc.Jitter = m.router, ec.Oracle, m.cfg.Wait, m.cfg.Jitter

@@ -48,11 +48,12 @@ func methods(pkg protoreflect.FullName) (names []string) {
 // list, so that its permission is a decision.
 func TestRules(t *testing.T) {
 	reads := map[string]string{
-		"KV": "Get BatchGet Scan Begin Versions Locks Locate", "Streams": "Read Head BatchHead List",
+		"KV": "Get BatchGet Scan Begin Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
 		"Admin": "GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile",
 	}
 	writes := map[string]string{
-		"KV": "Put Delete DeleteRange Add SetMax Lock Commit", "Streams": "Append BatchAppend Replace Redact Truncate Retain",
+		"KV":      "Put Delete DeleteRange Add SetMax Lock Commit SetBarrier ReleaseBarrier",
+		"Streams": "Append BatchAppend Replace Redact Truncate Retain",
 		"Admin": "CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
 			"RemoveNode DrainNode",

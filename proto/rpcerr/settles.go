@@ -44,7 +44,7 @@ func Settles(err error, request any) bool {
 		}
 		return settlesWrite(err, nil)
 	case *vipkvpb.AddRequest, *vipkvpb.SetMaxRequest, *vipkvpb.BatchAppendRequest,
-		*vipkvpb.DeleteRangeRequest:
+		*vipkvpb.DeleteRangeRequest, *vipkvpb.SetBarrierRequest, *vipkvpb.ReleaseBarrierRequest:
 		return settlesWrite(err, nil)
 	case *vipkvpb.TruncateRequest, *vipkvpb.ReplaceRequest, *vipkvpb.RedactRequest,
 		*vipkvpb.RetainRequest:

@@ -163,10 +163,12 @@
 //	I9. While the head of a stream has an intent, the stream's tail block does not change, and the new records are only
 //	    in the intent. So an abort leaves no gap, no read finds a record before its commit, and the commit succeeds
 //	    with the numbers of the prewrite.
+//	I10. A tenant's safe point (SafePoint) never decreases: a barrier is accepted only at or above the safe point at the
+//	    barrier's commit. So a safe point that was computed before that commit does not pass the barrier either.
 //
 // To test: go test ./txn/mvcc. It has models of plain keys and of streams, which are split into ranges at random,
 // with a recount after each command and garbage collection in between, and stories of garbage collection in testdata.
 //
 // Decided in ADR 0005 (rows of streams), 0015 (request ids), 0017 (ids of records), 0021 (garbage), 0027
-// (transactions).
+// (transactions), 0035 (barriers).
 package mvcc

@@ -47,6 +47,8 @@ type Env struct {
 	// SafePoint is the range's safe point in Reader, or a later one. Versions that are visible only to reads below it
 	// may have been removed.
 	SafePoint proto.Timestamp
+	// HistoryMillis is how far the safe point of a tenant without barriers lies in the past.
+	HistoryMillis int64
 	// Applied is a log index at or after that of every write whose latches were released before Reader was taken.
 	Applied uint64
 	// RequestWindow says how old, and how far in the future, an accepted request id may be. The versions that hold the

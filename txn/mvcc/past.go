@@ -8,7 +8,9 @@ import (
 
 // ofPast parses an internal request that serves reads in the past, and passes on any other.
 func (c *Command) ofPast() error {
-	switch c.Message.(type) {
+	switch r := c.Message.(type) {
+	case *internalpb.TenantBarriersRequest:
+		return c.barriers(r)
 	case *internalpb.CloseTimestampRequest:
 		return c.closeTimestamp()
 	}

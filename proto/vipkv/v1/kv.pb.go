@@ -1670,6 +1670,268 @@ func (x *CommitResponse) GetAppended() []*AppendResponse {
 	return nil
 }
 
+// Barrier holds a tenant's safe point at or below a timestamp. Owner and timestamp together identify it.
+type Barrier struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
+	ExpiresMs     int64                  `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // by the cluster's time
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Barrier) Reset() {
+	*x = Barrier{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Barrier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Barrier) ProtoMessage() {}
+
+func (x *Barrier) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
+func (*Barrier) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Barrier) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Barrier) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Barrier) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+type SetBarrierRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`               // 1 to 64 bytes, such as the name of a job
+	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`                    // required: from Begin, a read or a write
+	TtlMs         int64                  `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // from now; required. The barrier must end within 7 days after its timestamp
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetBarrierRequest) Reset() {
+	*x = SetBarrierRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetBarrierRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetBarrierRequest) ProtoMessage() {}
+
+func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetBarrierRequest.ProtoReflect.Descriptor instead.
+func (*SetBarrierRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *SetBarrierRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *SetBarrierRequest) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *SetBarrierRequest) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+type ReleaseBarrierRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseBarrierRequest) Reset() {
+	*x = ReleaseBarrierRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseBarrierRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseBarrierRequest) ProtoMessage() {}
+
+func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ReleaseBarrierRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *ReleaseBarrierRequest) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+type BarriersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BarriersRequest) Reset() {
+	*x = BarriersRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BarriersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BarriersRequest) ProtoMessage() {}
+
+func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BarriersRequest.ProtoReflect.Descriptor instead.
+func (*BarriersRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+}
+
+// BarriersResponse is the state after the call.
+type BarriersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SafePoint     uint64                 `protobuf:"varint,1,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // reads below it may fail with BelowSafePoint
+	Barriers      []*Barrier             `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`                     // those that have not expired, in the order of their creation
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BarriersResponse) Reset() {
+	*x = BarriersResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BarriersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BarriersResponse) ProtoMessage() {}
+
+func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BarriersResponse.ProtoReflect.Descriptor instead.
+func (*BarriersResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *BarriersResponse) GetSafePoint() uint64 {
+	if x != nil {
+		return x.SafePoint
+	}
+	return 0
+}
+
+func (x *BarriersResponse) GetBarriers() []*Barrier {
+	if x != nil {
+		return x.Barriers
+	}
+	return nil
+}
+
 type VersionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1680,7 +1942,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1954,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1967,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -1733,7 +1995,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2007,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2020,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -1796,7 +2058,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +2070,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +2083,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -1879,7 +2141,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +2153,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +2166,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -1946,7 +2208,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2220,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2233,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -1997,7 +2259,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2271,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2284,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -2042,7 +2304,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2316,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2329,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2095,7 +2357,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2369,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2382,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2154,7 +2416,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2428,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2441,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2325,7 +2587,24 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
-	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\";\n" +
+	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"N\n" +
+	"\aBarrier\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x03 \x01(\x03R\texpiresMs\"P\n" +
+	"\x11SetBarrierRequest\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x15\n" +
+	"\x06ttl_ms\x18\x03 \x01(\x03R\x05ttlMs\"=\n" +
+	"\x15ReleaseBarrierRequest\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\"\x11\n" +
+	"\x0fBarriersRequest\"`\n" +
+	"\x10BarriersResponse\x12\x1d\n" +
+	"\n" +
+	"safe_point\x18\x01 \x01(\x04R\tsafePoint\x12-\n" +
+	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriers\";\n" +
 	"\x0fVersionsRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\"\x7f\n" +
@@ -2361,7 +2640,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xee\x06\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xcc\b\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -2373,7 +2652,11 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
 	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Lock\x12\x15.vipkv.v1.LockRequest\x1a\x16.vipkv.v1.LockResponse\x12;\n" +
-	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
+	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12E\n" +
+	"\n" +
+	"SetBarrier\x12\x1b.vipkv.v1.SetBarrierRequest\x1a\x1a.vipkv.v1.BarriersResponse\x12M\n" +
+	"\x0eReleaseBarrier\x12\x1f.vipkv.v1.ReleaseBarrierRequest\x1a\x1a.vipkv.v1.BarriersResponse\x12F\n" +
+	"\bBarriers\x12\x19.vipkv.v1.BarriersRequest\x1a\x1a.vipkv.v1.BarriersResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bVersions\x12\x19.vipkv.v1.VersionsRequest\x1a\x1a.vipkv.v1.VersionsResponse\"\x03\x90\x02\x01\x12=\n" +
 	"\x05Locks\x12\x16.vipkv.v1.LocksRequest\x1a\x17.vipkv.v1.LocksResponse\"\x03\x90\x02\x01\x12@\n" +
 	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
@@ -2390,47 +2673,52 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_vipkv_v1_kv_proto_goTypes = []any{
-	(*FollowerRead)(nil),        // 0: vipkv.v1.FollowerRead
-	(*GetRequest)(nil),          // 1: vipkv.v1.GetRequest
-	(*GetResponse)(nil),         // 2: vipkv.v1.GetResponse
-	(*BatchGetRequest)(nil),     // 3: vipkv.v1.BatchGetRequest
-	(*Item)(nil),                // 4: vipkv.v1.Item
-	(*BatchGetResponse)(nil),    // 5: vipkv.v1.BatchGetResponse
-	(*ScanRequest)(nil),         // 6: vipkv.v1.ScanRequest
-	(*ScanResponse)(nil),        // 7: vipkv.v1.ScanResponse
-	(*PutRequest)(nil),          // 8: vipkv.v1.PutRequest
-	(*PutResponse)(nil),         // 9: vipkv.v1.PutResponse
-	(*DeleteRequest)(nil),       // 10: vipkv.v1.DeleteRequest
-	(*DeleteResponse)(nil),      // 11: vipkv.v1.DeleteResponse
-	(*DeleteRangeRequest)(nil),  // 12: vipkv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil), // 13: vipkv.v1.DeleteRangeResponse
-	(*BeginRequest)(nil),        // 14: vipkv.v1.BeginRequest
-	(*BeginResponse)(nil),       // 15: vipkv.v1.BeginResponse
-	(*LockRequest)(nil),         // 16: vipkv.v1.LockRequest
-	(*LockResponse)(nil),        // 17: vipkv.v1.LockResponse
-	(*AddRequest)(nil),          // 18: vipkv.v1.AddRequest
-	(*SetMaxRequest)(nil),       // 19: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),      // 20: vipkv.v1.NumberResponse
-	(*Condition)(nil),           // 21: vipkv.v1.Condition
-	(*Unchanged)(nil),           // 22: vipkv.v1.Unchanged
-	(*Mutation)(nil),            // 23: vipkv.v1.Mutation
-	(*CommitRequest)(nil),       // 24: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),      // 25: vipkv.v1.CommitResponse
-	(*VersionsRequest)(nil),     // 26: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),    // 27: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),       // 28: vipkv.v1.StoredVersion
-	(*Lock)(nil),                // 29: vipkv.v1.Lock
-	(*Lockable)(nil),            // 30: vipkv.v1.Lockable
-	(*LocksRequest)(nil),        // 31: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),       // 32: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),       // 33: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),      // 34: vipkv.v1.LocateResponse
-	(*RequestId)(nil),           // 35: vipkv.v1.RequestId
-	(*AppendRequest)(nil),       // 36: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 37: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),          // 38: vipkv.v1.RangeRoute
+	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
+	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
+	(*GetResponse)(nil),           // 2: vipkv.v1.GetResponse
+	(*BatchGetRequest)(nil),       // 3: vipkv.v1.BatchGetRequest
+	(*Item)(nil),                  // 4: vipkv.v1.Item
+	(*BatchGetResponse)(nil),      // 5: vipkv.v1.BatchGetResponse
+	(*ScanRequest)(nil),           // 6: vipkv.v1.ScanRequest
+	(*ScanResponse)(nil),          // 7: vipkv.v1.ScanResponse
+	(*PutRequest)(nil),            // 8: vipkv.v1.PutRequest
+	(*PutResponse)(nil),           // 9: vipkv.v1.PutResponse
+	(*DeleteRequest)(nil),         // 10: vipkv.v1.DeleteRequest
+	(*DeleteResponse)(nil),        // 11: vipkv.v1.DeleteResponse
+	(*DeleteRangeRequest)(nil),    // 12: vipkv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),   // 13: vipkv.v1.DeleteRangeResponse
+	(*BeginRequest)(nil),          // 14: vipkv.v1.BeginRequest
+	(*BeginResponse)(nil),         // 15: vipkv.v1.BeginResponse
+	(*LockRequest)(nil),           // 16: vipkv.v1.LockRequest
+	(*LockResponse)(nil),          // 17: vipkv.v1.LockResponse
+	(*AddRequest)(nil),            // 18: vipkv.v1.AddRequest
+	(*SetMaxRequest)(nil),         // 19: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),        // 20: vipkv.v1.NumberResponse
+	(*Condition)(nil),             // 21: vipkv.v1.Condition
+	(*Unchanged)(nil),             // 22: vipkv.v1.Unchanged
+	(*Mutation)(nil),              // 23: vipkv.v1.Mutation
+	(*CommitRequest)(nil),         // 24: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),        // 25: vipkv.v1.CommitResponse
+	(*Barrier)(nil),               // 26: vipkv.v1.Barrier
+	(*SetBarrierRequest)(nil),     // 27: vipkv.v1.SetBarrierRequest
+	(*ReleaseBarrierRequest)(nil), // 28: vipkv.v1.ReleaseBarrierRequest
+	(*BarriersRequest)(nil),       // 29: vipkv.v1.BarriersRequest
+	(*BarriersResponse)(nil),      // 30: vipkv.v1.BarriersResponse
+	(*VersionsRequest)(nil),       // 31: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),      // 32: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),         // 33: vipkv.v1.StoredVersion
+	(*Lock)(nil),                  // 34: vipkv.v1.Lock
+	(*Lockable)(nil),              // 35: vipkv.v1.Lockable
+	(*LocksRequest)(nil),          // 36: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),         // 37: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),         // 38: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),        // 39: vipkv.v1.LocateResponse
+	(*RequestId)(nil),             // 40: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 41: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),        // 42: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),            // 43: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -2438,56 +2726,63 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	35, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	35, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	35, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
-	35, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	35, // 9: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	40, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	40, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	40, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	40, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	40, // 9: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	21, // 10: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	23, // 11: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	35, // 12: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	40, // 12: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	22, // 13: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	36, // 14: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	37, // 15: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	29, // 16: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	28, // 17: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	30, // 18: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	30, // 19: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	29, // 20: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	38, // 21: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	1,  // 22: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 23: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 24: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 25: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 26: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 27: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	18, // 28: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	19, // 29: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 30: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 31: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	24, // 32: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	26, // 33: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	31, // 34: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	33, // 35: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 36: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 37: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 38: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 39: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 40: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 41: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	20, // 42: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	20, // 43: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 44: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	17, // 45: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	25, // 46: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	27, // 47: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	32, // 48: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	34, // 49: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	36, // [36:50] is the sub-list for method output_type
-	22, // [22:36] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	41, // 14: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	42, // 15: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	26, // 16: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	34, // 17: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	33, // 18: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	35, // 19: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	35, // 20: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	34, // 21: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	43, // 22: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	1,  // 23: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 24: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 25: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 26: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 27: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 28: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	18, // 29: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	19, // 30: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 31: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 32: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	24, // 33: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	27, // 34: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	28, // 35: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	29, // 36: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	31, // 37: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	36, // 38: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	38, // 39: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 40: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 41: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 42: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 43: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 44: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 45: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	20, // 46: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	20, // 47: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 48: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	17, // 49: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	25, // 50: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	30, // 51: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	30, // 52: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	30, // 53: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	32, // 54: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	37, // 55: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	39, // 56: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	40, // [40:57] is the sub-list for method output_type
+	23, // [23:40] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -2508,7 +2803,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,20 +19,23 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	KV_Get_FullMethodName         = "/vipkv.v1.KV/Get"
-	KV_BatchGet_FullMethodName    = "/vipkv.v1.KV/BatchGet"
-	KV_Scan_FullMethodName        = "/vipkv.v1.KV/Scan"
-	KV_Put_FullMethodName         = "/vipkv.v1.KV/Put"
-	KV_Delete_FullMethodName      = "/vipkv.v1.KV/Delete"
-	KV_DeleteRange_FullMethodName = "/vipkv.v1.KV/DeleteRange"
-	KV_Add_FullMethodName         = "/vipkv.v1.KV/Add"
-	KV_SetMax_FullMethodName      = "/vipkv.v1.KV/SetMax"
-	KV_Begin_FullMethodName       = "/vipkv.v1.KV/Begin"
-	KV_Lock_FullMethodName        = "/vipkv.v1.KV/Lock"
-	KV_Commit_FullMethodName      = "/vipkv.v1.KV/Commit"
-	KV_Versions_FullMethodName    = "/vipkv.v1.KV/Versions"
-	KV_Locks_FullMethodName       = "/vipkv.v1.KV/Locks"
-	KV_Locate_FullMethodName      = "/vipkv.v1.KV/Locate"
+	KV_Get_FullMethodName            = "/vipkv.v1.KV/Get"
+	KV_BatchGet_FullMethodName       = "/vipkv.v1.KV/BatchGet"
+	KV_Scan_FullMethodName           = "/vipkv.v1.KV/Scan"
+	KV_Put_FullMethodName            = "/vipkv.v1.KV/Put"
+	KV_Delete_FullMethodName         = "/vipkv.v1.KV/Delete"
+	KV_DeleteRange_FullMethodName    = "/vipkv.v1.KV/DeleteRange"
+	KV_Add_FullMethodName            = "/vipkv.v1.KV/Add"
+	KV_SetMax_FullMethodName         = "/vipkv.v1.KV/SetMax"
+	KV_Begin_FullMethodName          = "/vipkv.v1.KV/Begin"
+	KV_Lock_FullMethodName           = "/vipkv.v1.KV/Lock"
+	KV_Commit_FullMethodName         = "/vipkv.v1.KV/Commit"
+	KV_SetBarrier_FullMethodName     = "/vipkv.v1.KV/SetBarrier"
+	KV_ReleaseBarrier_FullMethodName = "/vipkv.v1.KV/ReleaseBarrier"
+	KV_Barriers_FullMethodName       = "/vipkv.v1.KV/Barriers"
+	KV_Versions_FullMethodName       = "/vipkv.v1.KV/Versions"
+	KV_Locks_FullMethodName          = "/vipkv.v1.KV/Locks"
+	KV_Locate_FullMethodName         = "/vipkv.v1.KV/Locate"
 )
 
 // KVClient is the client API for KV service.
@@ -66,6 +69,14 @@ type KVClient interface {
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// SetBarrier keeps the tenant's plain keys readable at a timestamp, and at all later ones, for a time. To renew a
+	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
+	// have 16 barriers, and change them four times a second.
+	SetBarrier(ctx context.Context, in *SetBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
+	// ReleaseBarrier removes a barrier, if it exists.
+	ReleaseBarrier(ctx context.Context, in *ReleaseBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
+	// Barriers returns the tenant's safe point and barriers.
+	Barriers(ctx context.Context, in *BarriersRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
 	// Versions is for debugging. It returns the lock and the stored versions of a key, without values. It waits for no
 	// transaction.
 	Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error)
@@ -194,6 +205,36 @@ func (c *kVClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *kVClient) SetBarrier(ctx context.Context, in *SetBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BarriersResponse)
+	err := c.cc.Invoke(ctx, KV_SetBarrier_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) ReleaseBarrier(ctx context.Context, in *ReleaseBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BarriersResponse)
+	err := c.cc.Invoke(ctx, KV_ReleaseBarrier_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) Barriers(ctx context.Context, in *BarriersRequest, opts ...grpc.CallOption) (*BarriersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BarriersResponse)
+	err := c.cc.Invoke(ctx, KV_Barriers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VersionsResponse)
@@ -255,6 +296,14 @@ type KVServer interface {
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
+	// SetBarrier keeps the tenant's plain keys readable at a timestamp, and at all later ones, for a time. To renew a
+	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
+	// have 16 barriers, and change them four times a second.
+	SetBarrier(context.Context, *SetBarrierRequest) (*BarriersResponse, error)
+	// ReleaseBarrier removes a barrier, if it exists.
+	ReleaseBarrier(context.Context, *ReleaseBarrierRequest) (*BarriersResponse, error)
+	// Barriers returns the tenant's safe point and barriers.
+	Barriers(context.Context, *BarriersRequest) (*BarriersResponse, error)
 	// Versions is for debugging. It returns the lock and the stored versions of a key, without values. It waits for no
 	// transaction.
 	Versions(context.Context, *VersionsRequest) (*VersionsResponse, error)
@@ -305,6 +354,15 @@ func (UnimplementedKVServer) Lock(context.Context, *LockRequest) (*LockResponse,
 }
 func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
+}
+func (UnimplementedKVServer) SetBarrier(context.Context, *SetBarrierRequest) (*BarriersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetBarrier not implemented")
+}
+func (UnimplementedKVServer) ReleaseBarrier(context.Context, *ReleaseBarrierRequest) (*BarriersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseBarrier not implemented")
+}
+func (UnimplementedKVServer) Barriers(context.Context, *BarriersRequest) (*BarriersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Barriers not implemented")
 }
 func (UnimplementedKVServer) Versions(context.Context, *VersionsRequest) (*VersionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Versions not implemented")
@@ -534,6 +592,60 @@ func _KV_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_SetBarrier_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetBarrierRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).SetBarrier(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_SetBarrier_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).SetBarrier(ctx, req.(*SetBarrierRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_ReleaseBarrier_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseBarrierRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).ReleaseBarrier(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_ReleaseBarrier_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).ReleaseBarrier(ctx, req.(*ReleaseBarrierRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_Barriers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BarriersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Barriers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Barriers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Barriers(ctx, req.(*BarriersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Versions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(VersionsRequest)
 	if err := dec(in); err != nil {
@@ -638,6 +750,18 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Commit",
 			Handler:    _KV_Commit_Handler,
+		},
+		{
+			MethodName: "SetBarrier",
+			Handler:    _KV_SetBarrier_Handler,
+		},
+		{
+			MethodName: "ReleaseBarrier",
+			Handler:    _KV_ReleaseBarrier_Handler,
+		},
+		{
+			MethodName: "Barriers",
+			Handler:    _KV_Barriers_Handler,
 		},
 		{
 			MethodName: "Versions",

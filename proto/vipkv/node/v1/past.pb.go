@@ -7,6 +7,7 @@
 package internalpb
 
 import (
+	v1 "github.com/vipkv/vipkv/proto/vipkv/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -128,17 +129,138 @@ func (x *ClosedTimestamp) GetEnd() []byte {
 	return nil
 }
 
+// TenantBarriersRequest is a command for the system range. It returns a tenant's barriers after at most one change.
+type TenantBarriersRequest struct {
+	state         protoimpl.MessageState    `protogen:"open.v1"`
+	Tenant        uint32                    `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Set           *v1.SetBarrierRequest     `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Release       *v1.ReleaseBarrierRequest `protobuf:"bytes,3,opt,name=release,proto3" json:"release,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantBarriersRequest) Reset() {
+	*x = TenantBarriersRequest{}
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantBarriersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantBarriersRequest) ProtoMessage() {}
+
+func (x *TenantBarriersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantBarriersRequest.ProtoReflect.Descriptor instead.
+func (*TenantBarriersRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TenantBarriersRequest) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *TenantBarriersRequest) GetSet() *v1.SetBarrierRequest {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *TenantBarriersRequest) GetRelease() *v1.ReleaseBarrierRequest {
+	if x != nil {
+		return x.Release
+	}
+	return nil
+}
+
+// BarriersRecord has the barriers of a tenant, in the system range. It expires with the last of them.
+type BarriersRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Barriers      []*v1.Barrier          `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BarriersRecord) Reset() {
+	*x = BarriersRecord{}
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BarriersRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BarriersRecord) ProtoMessage() {}
+
+func (x *BarriersRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BarriersRecord.ProtoReflect.Descriptor instead.
+func (*BarriersRecord) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BarriersRecord) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *BarriersRecord) GetBarriers() []*v1.Barrier {
+	if x != nil {
+		return x.Barriers
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_past_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/past.proto\x12\rvipkv.node.v1\"\x17\n" +
+	"\x18vipkv/node/v1/past.proto\x12\rvipkv.node.v1\x1a\x11vipkv/v1/kv.proto\"\x17\n" +
 	"\x15CloseTimestampRequest\"_\n" +
 	"\x0fClosedTimestamp\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x04 \x01(\fR\x03endB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x03end\x18\x04 \x01(\fR\x03end\"\x99\x01\n" +
+	"\x15TenantBarriersRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
+	"\x03set\x18\x02 \x01(\v2\x1b.vipkv.v1.SetBarrierRequestR\x03set\x129\n" +
+	"\arelease\x18\x03 \x01(\v2\x1f.vipkv.v1.ReleaseBarrierRequestR\arelease\"W\n" +
+	"\x0eBarriersRecord\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
+	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriersB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_past_proto_rawDescOnce sync.Once
@@ -152,17 +274,25 @@ func file_vipkv_node_v1_past_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_past_proto_rawDescData
 }
 
-var file_vipkv_node_v1_past_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_vipkv_node_v1_past_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_vipkv_node_v1_past_proto_goTypes = []any{
-	(*CloseTimestampRequest)(nil), // 0: vipkv.node.v1.CloseTimestampRequest
-	(*ClosedTimestamp)(nil),       // 1: vipkv.node.v1.ClosedTimestamp
+	(*CloseTimestampRequest)(nil),    // 0: vipkv.node.v1.CloseTimestampRequest
+	(*ClosedTimestamp)(nil),          // 1: vipkv.node.v1.ClosedTimestamp
+	(*TenantBarriersRequest)(nil),    // 2: vipkv.node.v1.TenantBarriersRequest
+	(*BarriersRecord)(nil),           // 3: vipkv.node.v1.BarriersRecord
+	(*v1.SetBarrierRequest)(nil),     // 4: vipkv.v1.SetBarrierRequest
+	(*v1.ReleaseBarrierRequest)(nil), // 5: vipkv.v1.ReleaseBarrierRequest
+	(*v1.Barrier)(nil),               // 6: vipkv.v1.Barrier
 }
 var file_vipkv_node_v1_past_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	4, // 0: vipkv.node.v1.TenantBarriersRequest.set:type_name -> vipkv.v1.SetBarrierRequest
+	5, // 1: vipkv.node.v1.TenantBarriersRequest.release:type_name -> vipkv.v1.ReleaseBarrierRequest
+	6, // 2: vipkv.node.v1.BarriersRecord.barriers:type_name -> vipkv.v1.Barrier
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_past_proto_init() }
@@ -176,7 +306,7 @@ func file_vipkv_node_v1_past_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_past_proto_rawDesc), len(file_vipkv_node_v1_past_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+func newBarrier(a *app) *cobra.Command {
+	return newGroup("barrier", "Keep past versions readable",
+		newBarrierSet(a), newBarrierRelease(a), newBarrierList(a))
+}
+
+func newBarrierSet(a *app) *cobra.Command {
+	var at uint64
+	var ttl time.Duration
+	c := &cobra.Command{
+		Use: "set OWNER", Short: "Set or renew a barrier", Args: argsBetween(1, 1),
+		Long: "Keeps the tenant's keys readable at a timestamp, and prints that timestamp.\n" +
+			"To renew the barrier, pass the timestamp as --at.",
+		RunE: func(c *cobra.Command, args []string) error {
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if at == 0 {
+				if at, err = cl.Begin(c.Context()); err != nil {
+					return err
+				}
+			}
+			if err := cl.SetBarrier(c.Context(), args[0], at, ttl); err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(object{"owner": args[0], "at": at})
+			}
+			return a.printf("%d\n", at)
+		},
+	}
+	c.Flags().Uint64Var(&at, "at", 0, "timestamp that stays readable (default: now)")
+	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "time after which the barrier expires")
+	return c
+}
+
+func newBarrierRelease(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "release OWNER TIMESTAMP", Short: "Remove a barrier", Args: argsBetween(2, 2),
+		RunE: func(c *cobra.Command, args []string) error {
+			at, err := strconv.ParseUint(args[1], 10, 64)
+			if err != nil {
+				return usagef("vipkv kv barrier list shows it", "%q is not a timestamp", args[1])
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if err := cl.ReleaseBarrier(c.Context(), args[0], at); err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(object{"owner": args[0], "at": at})
+			}
+			return a.printf("ok\n")
+		},
+	}
+}
+
+func newBarrierList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "Show the safe point and the barriers", Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			list, safe, err := cl.Barriers(c.Context())
+			if err != nil {
+				return err
+			}
+			rows, objects := [][]string{{"OWNER", "TIMESTAMP", "EXPIRES"}}, []object{}
+			for _, b := range list {
+				objects = append(objects, object{"owner": b.Owner, "at": b.At}.expires(b.Expires))
+				rows = append(rows, []string{
+					quote([]byte(b.Owner)), strconv.FormatUint(b.At, 10), b.Expires.UTC().Format(time.RFC3339)})
+			}
+			if a.json {
+				return a.printJSON(object{"safe_point": safe, "barriers": objects})
+			}
+			return errors.Join(a.printf("safe point %d\n", safe), a.table(rows))
+		},
+	}
+}

@@ -1,0 +1,56 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Barrier keeps the tenant's keys readable at the timestamp At and all later ones, for instance for a long export.
+// While it exists, replaced and deleted values keep their disk space. It does not keep truncated records of streams.
+// Owner and At together identify it.
+type Barrier struct {
+	Owner   string
+	At      uint64
+	Expires time.Time
+}
+
+// SetBarrier sets a barrier at a timestamp, such as one from Begin, for at least ttl from now. Call it again to renew
+// the barrier, up to 7 days after its timestamp. A tenant may have 16 barriers. If the timestamp is too old, the error
+// is a *rpcerr.BelowSafePointError.
+func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl time.Duration) error {
+	req := &vipkvpb.SetBarrierRequest{Owner: owner, At: at, TtlMs: wholeMs(ttl)}
+	return c.do(ctx, call{name: "set barrier", writes: true,
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
+			_, err := vipkvpb.NewKVClient(conn).SetBarrier(ctx, req, opts...)
+			return err
+		}})
+}
+
+// ReleaseBarrier removes a barrier, if it exists. Do not set the same barrier again afterwards: a delayed attempt of
+// this call would remove it.
+func (c *Client) ReleaseBarrier(ctx context.Context, owner string, at uint64) error {
+	req := &vipkvpb.ReleaseBarrierRequest{Owner: owner, At: at}
+	return c.do(ctx, call{name: "release barrier", writes: true,
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
+			_, err := vipkvpb.NewKVClient(conn).ReleaseBarrier(ctx, req, opts...)
+			return err
+		}})
+}
+
+// Barriers returns the tenant's barriers, and its safe point: reads below that timestamp may be refused.
+func (c *Client) Barriers(ctx context.Context) (list []Barrier, safePoint uint64, err error) {
+	var res *vipkvpb.BarriersResponse
+	err = c.do(ctx, call{name: "list barriers",
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			res, err = vipkvpb.NewKVClient(conn).Barriers(ctx, &vipkvpb.BarriersRequest{}, opts...)
+			return err
+		}})
+	for _, b := range res.GetBarriers() {
+		list = append(list, Barrier{Owner: b.Owner, At: b.At, Expires: fromMillis(b.ExpiresMs)})
+	}
+	return list, res.GetSafePoint(), err
+}

@@ -1,0 +1,50 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// SetBarrier implements vipkvpb.KVServer.
+func (g *Gateway) SetBarrier(
+	ctx context.Context, req *vipkvpb.SetBarrierRequest,
+) (*vipkvpb.BarriersResponse, error) {
+	return g.barriers(ctx, &internalpb.TenantBarriersRequest{Set: req})
+}
+
+// ReleaseBarrier implements vipkvpb.KVServer.
+func (g *Gateway) ReleaseBarrier(
+	ctx context.Context, req *vipkvpb.ReleaseBarrierRequest,
+) (*vipkvpb.BarriersResponse, error) {
+	return g.barriers(ctx, &internalpb.TenantBarriersRequest{Release: req})
+}
+
+// Barriers implements vipkvpb.KVServer.
+func (g *Gateway) Barriers(
+	ctx context.Context, _ *vipkvpb.BarriersRequest,
+) (*vipkvpb.BarriersResponse, error) {
+	return g.barriers(ctx, &internalpb.TenantBarriersRequest{})
+}
+
+// barriers sends a request for the caller's barriers to the system range. This is the only command of a tenant outside
+// its own keys. The key follows from the credential alone.
+func (g *Gateway) barriers(
+	ctx context.Context, req *internalpb.TenantBarriersRequest,
+) (*vipkvpb.BarriersResponse, error) {
+	t := principal(ctx).Tenant()
+	req.Tenant = uint32(t)
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: proto.SystemTenant, Message: req})
+	if err != nil {
+		return nil, err
+	}
+	if err := g.systemTurns.Take(ctx, t); err != nil {
+		return nil, err
+	}
+	defer g.systemTurns.Give(t)
+	resp, err := g.cfg.Router.Send(ctx, cmd)
+	return mvcc.AnswerOf[*vipkvpb.BarriersResponse](resp), err
+}

@@ -1,0 +1,69 @@
+package member
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// safePoints are the safe points of all tenants at one timestamp.
+type safePoints struct {
+	usual proto.Timestamp // of the tenants that are not in held
+	held  []heldTenant    // in the order of the tenants' ids
+}
+
+// heldTenant is a tenant with a barrier below the usual safe point.
+type heldTenant struct {
+	id   proto.TenantID
+	safe proto.Timestamp
+}
+
+// safePoints reads the barriers of all tenants. now must have been taken before the call (see mvcc.SafePoint).
+func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePoints, error) {
+	history := c.history.Milliseconds()
+	s := safePoints{usual: mvcc.SafePoint(now, history, nil)}
+	items, err := c.system.Scan(ctx, mvcc.BarriersPrefix)
+	if err != nil {
+		return s, err
+	}
+	for _, item := range items {
+		record := &internalpb.BarriersRecord{}
+		if err := gproto.Unmarshal(item.Value, record); err != nil {
+			return s, fmt.Errorf("decode %s: %w", item.Key, err)
+		}
+		if safe := mvcc.SafePoint(now, history, record.Barriers); safe < s.usual {
+			s.held = append(s.held, heldTenant{proto.TenantID(record.Tenant), safe})
+		}
+	}
+	return s, nil
+}
+
+// of returns the safe point for a range: the lowest one of the tenants in its span. If a held tenant shares the range,
+// border is a key at which a split separates tenants, so that a barrier does not keep the garbage of other tenants.
+func (s safePoints) of(d *internalpb.Descriptor) (safe proto.Timestamp, border []byte) {
+	safe = s.usual
+	var borders [][]byte
+	for _, t := range s.held {
+		if _, _, ok := keys.Clip(t.id, d.Start, d.End); !ok {
+			continue
+		}
+		safe = min(safe, t.safe)
+		start, end := keys.TenantSpan(t.id)
+		for _, key := range [][]byte{start, end} {
+			if keys.Within(key, d.Start, d.End) && !bytes.Equal(key, d.Start) {
+				borders = append(borders, key)
+			}
+		}
+	}
+	if len(borders) == 0 {
+		return safe, nil
+	}
+	return safe, borders[len(borders)/2]
+}

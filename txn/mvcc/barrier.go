@@ -1,0 +1,137 @@
+package mvcc
+
+import (
+	"fmt"
+	"slices"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// BarriersPrefix begins the plain keys of the system tenant that hold an internalpb.BarriersRecord.
+const BarriersPrefix = "barriers/"
+
+const (
+	maxBarriers       = 16 // of one tenant
+	maxOwnerBytes     = 64
+	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // from a barrier's timestamp to its expiry
+	barrierGapMillis  = 250                  // between two writes of a tenant to the system range
+	barrierRetryNanos = barrierGapMillis * 1e6
+)
+
+// SafePoint returns the safe point of a tenant at the timestamp now. The barriers must have been read at now or later.
+func SafePoint(
+	now proto.Timestamp, historyMillis int64, barriers []*vipkvpb.Barrier,
+) proto.Timestamp {
+	safe := proto.MakeTimestamp(now.Physical()-historyMillis, 0)
+	for _, b := range barriers {
+		if b.ExpiresMs > now.Physical() {
+			safe = min(safe, proto.Timestamp(b.At))
+		}
+	}
+	return safe
+}
+
+func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
+	switch s := r.Set; {
+	case c.Tenant != proto.SystemTenant:
+		return rpcerr.Invalid("barriers", "are records of tenant 0")
+	case s == nil:
+	case s.Owner == "" || len(s.Owner) > maxOwnerBytes:
+		return rpcerr.Invalid("owner", "must have 1 to 64 bytes")
+	case s.At == 0:
+		return rpcerr.Invalid("at", "is required")
+	case s.TtlMs <= 0:
+		return rpcerr.Invalid("ttl_ms", "must be positive")
+	}
+	key := keys.Plain(c.Tenant, fmt.Appendf(nil, "%s%010d", BarriersPrefix, r.Tenant))
+	c.writes(nil, nil, key)
+	if r.Set != nil {
+		c.Written = r.Set
+	} else if r.Release != nil {
+		c.Written = r.Release
+	}
+	c.Alone = true // a group that waits for timestamps would hold up the oracle's own writes
+	c.run = func(e *eval) (gproto.Message, error) { return e.barriers(key, r) }
+	return nil
+}
+
+// barriers makes the requested change in the record at key, and returns the result.
+func (e *eval) barriers(
+	key []byte, r *internalpb.TenantBarriersRequest,
+) (*vipkvpb.BarriersResponse, error) {
+	last, err := e.lookup(key, 0)
+	if err != nil {
+		return nil, err
+	}
+	now, was := e.Now.Physical(), &internalpb.BarriersRecord{Tenant: r.Tenant}
+	if last.exists(now) {
+		_, value, err := e.open(&last.header, key, last.rest)
+		if err != nil {
+			return nil, err
+		}
+		if err := gproto.Unmarshal(value, was); err != nil {
+			return nil, rpcerr.Integrity("a record of barriers is malformed")
+		}
+	}
+	was.Barriers = slices.DeleteFunc(was.Barriers,
+		func(b *vipkvpb.Barrier) bool { return b.ExpiresMs <= now })
+	record := gproto.CloneOf(was)
+	if r.Set != nil {
+		err = e.setBarrier(record, r.Set)
+	} else if r.Release != nil {
+		record.Barriers = slices.DeleteFunc(record.Barriers, isBarrier(r.Release.Owner, r.Release.At))
+	}
+	if err == nil && !gproto.Equal(record, was) {
+		err = e.writeBarriers(key, &last, record)
+	}
+	return &vipkvpb.BarriersResponse{Barriers: record.Barriers,
+		SafePoint: uint64(SafePoint(e.Now, e.HistoryMillis, record.Barriers))}, err
+}
+
+func isBarrier(owner string, at uint64) func(*vipkvpb.Barrier) bool {
+	return func(b *vipkvpb.Barrier) bool { return b.Owner == owner && b.At == at }
+}
+
+// setBarrier adds a barrier to the record, or renews it. It refuses a barrier below the tenant's safe point (I10).
+func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarrierRequest) error {
+	at, now := proto.Timestamp(r.At), e.Now.Physical()
+	safe := SafePoint(e.Now, e.HistoryMillis, record.Barriers)
+	switch i := slices.IndexFunc(record.Barriers, isBarrier(r.Owner, r.At)); {
+	case at < safe:
+		return belowSafePoint(at, safe)
+	case at > e.Now:
+		return rpcerr.Invalid("at", "lies in the future")
+	case r.TtlMs > at.Physical()+maxBarrierMillis-now:
+		return rpcerr.Invalid("ttl_ms", "must end within 7 days after the barrier's timestamp")
+	case i >= 0:
+		record.Barriers[i].ExpiresMs = max(record.Barriers[i].ExpiresMs, now+r.TtlMs)
+	case len(record.Barriers) >= maxBarriers:
+		return rpcerr.TooLarge("list of barriers", len(record.Barriers)+1, maxBarriers)
+	default:
+		record.Barriers = append(record.Barriers,
+			&vipkvpb.Barrier{Owner: r.Owner, At: r.At, ExpiresMs: now + r.TtlMs})
+	}
+	return nil
+}
+
+// writeBarriers writes the record after its version last. It expires, so a deleted tenant leaves no record for ever.
+func (e *eval) writeBarriers(key []byte, last *found, record *internalpb.BarriersRecord) error {
+	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
+		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
+	}
+	h := header{kind: kindPut, start: e.Now, expiry: e.Now.Physical()}
+	for _, b := range record.Barriers {
+		h.expiry = max(h.expiry, b.ExpiresMs)
+	}
+	value, err := gproto.MarshalOptions{Deterministic: true}.Marshal(record)
+	if err != nil {
+		return fmt.Errorf("encode barriers: %w", err)
+	}
+	return e.write(key, last, &h, nil, value)
+}
