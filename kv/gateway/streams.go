@@ -37,7 +37,7 @@ func (g *Gateway) Read(
 }
 
 // Truncate implements vipkvpb.StreamsServer. It succeeds once the stream's floor has moved. If the deletion of records
-// in other ranges fails then, the next Truncate repeats it.
+// in other ranges fails then, garbage collection repeats it.
 func (g *Gateway) Truncate(
 	ctx context.Context, req *vipkvpb.TruncateRequest,
 ) (*vipkvpb.TruncateResponse, error) {

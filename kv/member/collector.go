@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/vipkv/vipkv/kv/route"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -160,6 +161,7 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 		}
 		c.removed.Add(w.Removed() - before)
 		took := c.evenMs() - begun
+		c.truncate(ctx, id, w) // mostly waits, so it needs no rest
 		if done && took == 0 {
 			break // a rest would cost more than the walk of an idle range did
 		}
@@ -168,6 +170,23 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 		}
 	}
 	return nil
+}
+
+// truncate removes the garbage of the streams that a step has found. After a failure it leaves that tenant's streams to
+// the next round.
+func (c *collector) truncate(ctx context.Context, id proto.RangeID, w *mvcc.Walk) {
+	failed := proto.SystemTenant // has no streams
+	for _, plan := range w.Truncations() {
+		first, _ := plan.Next()
+		if first.Request.Tenant == failed {
+			continue
+		}
+		if err := c.system.router.Run(ctx, plan, route.Own); err != nil {
+			c.warn(ctx, "the garbage of a stream was not removed", id, err)
+			w.Unfinished()
+			failed = first.Request.Tenant
+		}
+	}
 }
 
 // rest returns how long the collector rests after a step that took this many milliseconds.

@@ -129,7 +129,7 @@
 //   - Truncate. The first command moves the floor. Each command deletes up to 10,000 records of its range below the
 //     floor, the newest first. The records below ResumeKey remain to be deleted. The next command has before_seq =
 //     ResumeKey, and goes to the range that holds the keys just before the record with this number. If the caller
-//     stops, records remain below the floor. They are never visible, and the stream's next Truncate deletes them.
+//     stops, records remain below the floor. They are never visible, and garbage collection deletes them.
 //
 //   - Replace and Redact go to the range of their record. If the head lies in another range, the caller must have
 //     compared the record with the floor before.

@@ -62,6 +62,7 @@ type Walk struct {
 	removed  int64           // bytes removed, in all steps
 	changed  bool            // Past must be written at the end even if no more versions are removed
 	open     []*LockedError  // see Open
+	streams  []*TruncatePlan // see Truncations
 	// whole is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
 	// unfinished transaction, which may still write versions below the safe point.
 	whole proto.Timestamp
@@ -84,7 +85,7 @@ func (w *Walk) Open() []*LockedError { return w.open }
 func (w *Walk) Step(
 	r storage.Reader, state *internalpb.RangeState,
 ) (cmd *internalpb.CollectCommand, done bool, err error) {
-	w.open = nil
+	w.open, w.streams = nil, nil
 	if !w.begun {
 		if uint64(w.safe) <= state.Past.GetSafePoint() {
 			return nil, true, nil
@@ -92,7 +93,7 @@ func (w *Walk) Step(
 		w.begin(state)
 	}
 	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
-	s := &sweep{Walk: w}
+	s := &sweep{Walk: w, start: state.Desc.Start}
 	if s.all, err = r.NewIter(storage.IterOptions{Lower: lower, Upper: upper}); err != nil {
 		return nil, false, fmt.Errorf("look for garbage: %w", err)
 	}
@@ -107,6 +108,7 @@ func (w *Walk) Step(
 		return nil, false, fmt.Errorf("look for garbage: %w", err)
 	}
 	w.removed -= s.delta
+	done = done && len(w.streams) == 0 // progress is recorded only after the truncations
 	return s.command(state.Past, done), done, nil
 }
 
@@ -140,6 +142,7 @@ func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCom
 // sweep is one step of a walk.
 type sweep struct {
 	*Walk
+	start []byte       // of the range
 	all   storage.Iter // every version
 	fresh storage.Iter // skips blocks without a version in (since, safe] where it can
 
@@ -176,6 +179,11 @@ func (s *sweep) run() (done bool, err error) {
 			return false, nil
 		}
 		s.remove(&p)
+		if prefix, _, ok := streamPart(key); ok {
+			if err := s.stream(streamKeys{prefix}); err != nil {
+				return false, err
+			}
+		}
 		s.next = append(key, 0)
 		if s.spent() {
 			return false, nil

@@ -350,7 +350,7 @@ func (p *ReadPlan) Response() *vipkvpb.ReadResponse { return p.resp }
 
 // TruncatePlan drives a Truncate. The range of the tail moves the floor; then the ranges delete the records below it,
 // from the newest to the oldest. After the first response (FloorMoved) the Truncate has taken effect for every reader.
-// The other commands only free disk space; if the caller gives up, the stream's next Truncate does that.
+// The other commands only free disk space; if the caller gives up, garbage collection does that.
 type TruncatePlan struct {
 	// KeptMs, if not 0, is the retention time on which the caller based this Truncate. If the stream has another one by
 	// now, the Truncate fails with a conflict.

@@ -199,14 +199,14 @@ func (e *eval) truncate(
 }
 
 // moveFloor raises the floor to r.BeforeSeq and returns it. If the floor is already there or higher, it returns the
-// present floor, so a retry changes nothing. It saves the ids of the removed records first, because a client may still
-// retry their Append.
+// present floor, and deletes only expired ids. It saves the ids of the removed records first, because a client may
+// still retry their Append.
 func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 	if r.BeforeSeq > a.h.last+1 {
 		return 0, a.conflict("before_seq is above the stream's next sequence number")
 	}
 	if r.BeforeSeq <= a.h.floor {
-		return a.h.floor, nil
+		return a.h.floor, a.dropExpiredIDs()
 	}
 	a.h.floor = r.BeforeSeq
 	if a.h.floor > a.h.saved+1 {

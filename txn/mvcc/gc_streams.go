@@ -1,0 +1,87 @@
+package mvcc
+
+import (
+	"bytes"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Truncations returns a plan for each stream in which the last step has found garbage. The plans move no floor. The
+// caller runs them before the next step, and calls Unfinished if one fails.
+func (w *Walk) Truncations() []*TruncatePlan { return w.streams }
+
+// Unfinished makes the range's next walk visit the keys of this one again.
+func (w *Walk) Unfinished() { w.whole = min(w.whole, w.since) }
+
+// stream looks for garbage of a stream whose head has changed since the previous walk: expired id blocks, which
+// otherwise only appends delete, and records that an interrupted Truncate has left below the floor.
+func (s *sweep) stream(k streamKeys) error {
+	key := k.row(rowHead)
+	if !s.all.SeekGE(keys.Version(key, keys.NewestVersion)) {
+		return nil
+	}
+	item, value := s.all.Item()
+	if !bytes.Equal(item[:keys.Split(item)], keys.Data(key)) {
+		return nil // the stream does not exist yet
+	}
+	f, err := parseItem(item, value)
+	if err != nil || f.ts <= s.since {
+		return err
+	}
+	var h headRow
+	if err := h.parse(f.rest); err != nil {
+		return err
+	}
+	if h.idsExpired(s.safe) || s.mayHaveBelow(k, h.floor) {
+		s.streams = append(s.streams, &TruncatePlan{tenant: keys.TenantOf(key),
+			req: &vipkvpb.TruncateRequest{Stream: streamName(k.prefix), BeforeSeq: 1}})
+		s.changed = true
+	}
+	if h.blocks > 0 && f.ts <= s.safe && !h.idsExpired(s.safe) {
+		expiry := h.lastVersion.Physical() + rememberMillis + 1
+		s.expiring, s.changed = s.expiring.add(expiry, s.safe.Physical(), uint64(h.blocks)), true
+	}
+	return nil
+}
+
+// mayHaveBelow reports whether this range has records of the stream below the floor, or other ranges may have some.
+func (s *sweep) mayHaveBelow(k streamKeys, floor uint64) bool {
+	if floor <= 1 {
+		return false
+	}
+	if bytes.Compare(k.record(1), s.start) < 0 {
+		return true
+	}
+	if !s.all.SeekGE(keys.Data(k.record(1))) {
+		return false
+	}
+	first, _ := s.all.Item()
+	return keys.Compare(first, keys.Data(k.record(floor))) < 0
+}
+
+// idsExpired reports whether the stream has id blocks, and all ids in them have expired.
+func (h *headRow) idsExpired(now proto.Timestamp) bool {
+	return h.blocks > 0 && !remembered(h.lastVersion.Physical(), now)
+}
+
+// rangeDeleteIDBytes is the size of id blocks from which one range delete removes them. A block has about 1 KiB.
+const rangeDeleteIDBytes = rangeDeleteFrom << 10
+
+// dropExpiredIDs deletes all id blocks if all their ids have expired. The head's new version invalidates the window.
+func (a *appender) dropExpiredIDs() error {
+	if !a.h.idsExpired(a.Now) {
+		return nil
+	}
+	lower, upper := keys.DataSpan(a.keys.row(rowIDs), a.keys.row(rowIDs+1))
+	drop := func(k, v []byte) error { a.drop(k, len(v)); return nil }
+	if a.h.blocks >= rangeDeleteIDBytes {
+		a.batch.DeleteRange(lower, upper)
+		a.delta -= a.h.blocks
+	} else if err := a.each(lower, upper, drop); err != nil {
+		return err
+	}
+	a.h.blocks = 0
+	return a.writeHead(a.keys, &a.h)
+}
