@@ -46,8 +46,8 @@ type collector struct {
 	evenMs   func() int64 // a monotonic clock, in milliseconds
 	log      *slog.Logger
 
-	largest map[proto.RangeID]uint64 // each range's largest size on this store, for reclaim
-	removed atomic.Int64             // total bytes of removed keys and values
+	largest map[proto.RangeID]peak // for reclaim
+	removed atomic.Int64           // total bytes of removed keys and values
 }
 
 // run collects the garbage of all ranges that this node leads, round after round, until ctx ends.
@@ -61,38 +61,61 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// reclaim compacts replicas while disk space is low, so that the space of deleted data becomes free. It chooses the
-// replicas that have shrunk by more than an eighth of their largest size. This is needed because the engine starts
-// compactions only when new data arrives, and a node with a full disk accepts no new data.
-func (c *collector) reclaim(ctx context.Context) error {
-	low, largest := c.low(), map[proto.RangeID]uint64{}
-	var shrunk []*replica.Status
+// peak is the largest size of a replica since its last compaction, with the version of the range's epoch.
+type peak struct{ bytes, epoch uint64 }
+
+// reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
+const reclaimBytesMin = 4 << 20
+
+// shrunk returns the replicas that have lost half of their largest size, or an eighth while disk space is low.
+func (c *collector) shrunk() (shrunk []*replica.Status) {
+	low, largest := c.low(), map[proto.RangeID]peak{}
 	c.store.Statuses(func(st *replica.Status) bool {
-		was := max(c.largest[st.Range], st.Bytes)
-		largest[st.Range] = was
-		if low && st.Descriptor != nil && st.Bytes < was-was/8 {
+		was, epoch := max(c.largest[st.Range].bytes, st.Bytes), st.Descriptor.GetEpoch().GetVersion()
+		if !low && epoch != c.largest[st.Range].epoch {
+			was = st.Bytes // a split deletes nothing
+		}
+		largest[st.Range] = peak{was, epoch}
+		lost := was - st.Bytes
+		if st.Descriptor != nil && (low && lost > was/8 || lost > max(was/2, reclaimBytesMin)) {
 			shrunk = append(shrunk, st)
 		}
 		return true
 	})
 	c.largest = largest
 	slices.SortFunc(shrunk, byRange)
-	for _, st := range shrunk {
-		disk := c.store.Space()
-		if disk.FreeBytes < st.Bytes+disk.ReserveBytes/8 {
-			continue // the compaction would fill the disk
+	return shrunk
+}
+
+// reclaim compacts the replicas that have shrunk, and their raft logs, which also held the data. This is needed because
+// the engine starts compactions only when new data arrives, and a node with a full disk accepts no new data.
+func (c *collector) reclaim(ctx context.Context) error {
+	for _, st := range c.shrunk() {
+		begun := c.evenMs()
+		if c.fits(st.Bytes) {
+			lower, upper := keys.DataSpan(st.Descriptor.Start, st.Descriptor.End)
+			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
+				return err
+			}
+			c.largest[st.Range] = peak{st.Bytes, st.Descriptor.Epoch.Version}
 		}
-		lower, upper := keys.DataSpan(st.Descriptor.Start, st.Descriptor.End)
-		if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
+		if c.fits(st.LogBytes) {
+			lower, upper := keys.LocalSpan(st.Range)
+			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
+				return err
+			}
+		}
+		if err := c.wait.Sleep(ctx, min(c.rest(c.evenMs()-begun), roundMax)); err != nil {
 			return err
 		}
-		c.largest[st.Range] = st.Bytes
 	}
-	if len(shrunk) == 0 {
-		return nil
-	}
-	lower, upper := keys.AllLocal() // the raft logs, which also held the data
-	return c.engine.Compact(ctx, engine.Span{Start: lower, End: upper})
+	return nil
+}
+
+// fits reports whether the disk has room for a compaction that writes this many bytes, or is of unknown size.
+func (c *collector) fits(bytes uint64) bool {
+	disk := c.store.Space()
+	return disk.TotalBytes == 0 || disk.FreeBytes >= bytes+disk.ReserveBytes/8
 }
 
 // low reports whether the free disk space is less than twice the reserve.

@@ -34,6 +34,7 @@ type cluster struct {
 	dir   string // of the stores; the keyfile lies beside it
 	home  string
 	nodes []*testNode
+	tune  []func(*node.Tunables)
 	admin *client.Client
 	ahead [9]atomic.Int64 // ms by which the wall clock of each node is ahead, from node 1 on
 }
@@ -49,11 +50,11 @@ const patience = 5 * time.Minute
 
 // newCluster starts n nodes and returns when they form one cluster. Tests with clusters run in parallel, because they
 // mostly wait for heartbeats and elections.
-func newCluster(t *testing.T, n int) *cluster {
+func newCluster(t *testing.T, n int, tune ...func(*node.Tunables)) *cluster {
 	t.Helper()
 	t.Parallel()
 	home := t.TempDir()
-	c := &cluster{t: t, home: home, dir: filepath.Join(home, "data")}
+	c := &cluster{t: t, home: home, tune: tune, dir: filepath.Join(home, "data")}
 	if err := encryption.CreateKeyfile(filepath.Join(home, "keyfile")); err != nil {
 		t.Fatal(err)
 	}
@@ -85,6 +86,9 @@ func (c *cluster) config(i int) node.Config {
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})).With("node", i),
 		Tunables: node.DefaultTunables(),
 		WallMs:   func() int64 { return time.Now().UnixMilli() + c.ahead[i].Load() },
+	}
+	for _, tune := range c.tune {
+		tune(&cfg.Tunables)
 	}
 	if i <= len(c.nodes) {
 		old := c.nodes[i-1].addrs

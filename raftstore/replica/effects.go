@@ -165,6 +165,7 @@ type Status struct {
 	FirstIndex  uint64
 	LastIndex   uint64
 	Bytes       uint64
+	LogBytes    uint64
 	Removed     bool // this store has no replica of the range any more; all fields but Range are empty
 	// LeaderlessTicks counts the ticks since the replica led the range or heard from a leader. A change of this field
 	// alone triggers a new Status only every five election timeouts. A replica that was removed while its store was

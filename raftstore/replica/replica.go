@@ -446,7 +446,7 @@ func (r *replica) publish() {
 		Leads:       r.leads() && r.doomed == 0,
 		AppliedTerm: r.acked.AppliedTerm, Applied: r.acked.AppliedIndex, Commit: r.soft.HardState.GetCommit(),
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.acked.Bytes)),
-		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.full,
+		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.full, LogBytes: r.log.bytes,
 		SafePoint: proto.Timestamp(r.state.Past.GetSafePoint()),
 		mayLease:  mayLease, promises: r.promises,
 	})
