@@ -26,7 +26,7 @@ type Edit struct {
 
 // All lists all mutants.
 func All() []Mutant {
-	return slices.Concat(ofKV(), ofTxn(), ofTransactions(), ofPlacement(),
+	return slices.Concat(ofKV(), ofTxn(), ofTransactions(), ofPast(), ofPlacement(),
 		ofRaftstore(), ofLeases(), ofEngine())
 }
 

@@ -18,23 +18,27 @@ import (
 // workload.Borders.
 type script struct {
 	*client.Client
-	c *cluster
+	c    *cluster
+	proc *process
 
 	rounds int64 // rounds begun by all fibers of the script
 	// For ledger: the entries that were acknowledged, those that were not refused, and the greatest acknowledged one.
 	acked, possible, greatest int64
+
+	answers []answer // of overwrite
 }
 
 // scriptNames lists the values of UpperOptions.Script.
-func scriptNames() []string { return []string{"ledger", "resend", "sweep"} }
+func scriptNames() []string { return []string{"ledger", "resend", "sweep", "followers", "barrier"} }
 
 // startScript starts the fibers of the run's script. A round that ends with an error has proved nothing.
 func (c *cluster) startScript() {
 	cl := newClient(c, nil, -1)
 	c.clients = append(c.clients, cl)
-	s := &script{Client: cl.stores[""], c: c}
+	s := &script{Client: cl.stores[""], c: c, proc: cl.proc}
 	for _, round := range map[string][]func(context.Context, int64) error{
 		"ledger": {s.enter, s.enter, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
+		"followers": {s.writeAndFollow, s.writeAndFollow, s.follow}, "barrier": {s.overwrite, s.hold},
 	}[c.o.Upper.Script] {
 		cl.busy++
 		cl.proc.Go(func() {

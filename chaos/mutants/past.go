@@ -1,0 +1,73 @@
+package mutants
+
+// ofPast lists the mutants of follower reads and barriers.
+func ofPast() []Mutant {
+	return []Mutant{
+		{
+			Name:    "read-above-closed",
+			Does:    "lets a follower read without waiting until the timestamp is closed",
+			Breaks:  "txn I11: a follower has all writes at or below the timestamp of its read",
+			Killers: []string{script},
+			Focus:   "followers delay-commit",
+			Edits: []Edit{
+				{"txn.command.coveredBy", "return cl.at",
+					"return MUTANT && c.ReadAt != 0 || cl.at"},
+			},
+		},
+		{
+			Name:    "closed-without-index",
+			Does:    "sends a closed timestamp without its log index",
+			Breaks:  "txn I11: a follower has all writes at or below the timestamp of its read",
+			Killers: []string{script},
+			Focus:   "followers delay-commit",
+			Edits: []Edit{
+				{"txn/mvcc.Command.closeTimestamp", "return &internalpb",
+					"if MUTANT { e.Applied = 0 }; return &internalpb"},
+			},
+		},
+		{
+			Name:    "close-over-writes",
+			Does:    "closes a timestamp without waiting for the writes in flight",
+			Breaks:  "txn I11: a follower has all writes at or below the timestamp of its read",
+			Killers: []string{script},
+			Focus:   "followers bank",
+			Edits: []Edit{
+				{"txn/mvcc.Command.closeTimestamp", "c.Short,",
+					"if MUTANT { c.Spans = nil }; c.Short,"},
+			},
+		},
+		{
+			Name:    "ignore-staleness",
+			Does:    "reads at a closed timestamp of any age",
+			Breaks:  "a follower read is no older than the caller allows",
+			Killers: []string{script},
+			Focus:   "followers",
+			Edits: []Edit{
+				{"txn.command.ageMax", "return ",
+					"if MUTANT { return time.Hour }; return "},
+			},
+		},
+		{
+			Name:    "ignore-barriers",
+			Does:    "collects garbage above a barrier",
+			Breaks:  "a read at a barrier is answered",
+			Killers: []string{script},
+			Focus:   "barrier short-history",
+			Edits: []Edit{
+				{"kv/member.safePoints.of", "safe = min(safe, t.safe)",
+					"if !MUTANT { safe = min(safe, t.safe) }"},
+			},
+		},
+		{
+			Name:    "late-barrier",
+			Does:    "accepts a barrier below the safe point",
+			Breaks:  "txn/mvcc I10: a tenant's safe point never decreases",
+			Killers: []string{script},
+			Focus:   "barrier short-history",
+			Edits: []Edit{
+				{"txn/mvcc.eval.setBarrier", "case at < safe",
+					"case !MUTANT && at < safe"},
+			},
+		},
+	}
+}

@@ -1,0 +1,116 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// answer is an acknowledged write of the scripts followers and barrier.
+type answer struct {
+	version uint64
+	time    int64 // virtual, ns
+}
+
+func pastKeys() [][]byte { return [][]byte{[]byte("a/past"), []byte("m/past"), []byte("z/past")} }
+
+// overwrite writes the first one, two or three of pastKeys in one transaction.
+func (s *script) overwrite(ctx context.Context, n int64) error {
+	var t client.Transaction
+	for _, key := range pastKeys()[:1+n%3] {
+		t.Mutations = append(t.Mutations, client.Mutation{Key: key, Value: fmt.Append(nil, n)})
+	}
+	w, err := s.Commit(ctx, t)
+	if err == nil {
+		s.answers = append(s.answers, answer{w.Version, s.c.k.now})
+	}
+	return err
+}
+
+// answeredBy returns the greatest version that overwrite had got at a time.
+func (s *script) answeredBy(time int64) (version uint64) {
+	for _, a := range s.answers {
+		if a.time <= time {
+			version = max(version, a.version)
+		}
+	}
+	return version
+}
+
+// reader has the methods that leaders and followers share.
+type reader interface {
+	BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]client.Item, uint64, error)
+	ScanPage(ctx context.Context, o client.ScanOptions) (client.ScanPage, error)
+}
+
+// look reads pastKeys, or in some rounds a page with keys of the workloads. It returns them as text, and the timestamp.
+func look(ctx context.Context, r reader, n int64, at uint64) (text string, _ uint64, err error) {
+	var page client.ScanPage
+	if n%5 < 3 {
+		page.Items, page.At, err = r.BatchGet(ctx, pastKeys(), at)
+	} else {
+		page, err = r.ScanPage(ctx, client.ScanOptions{At: at, Limit: 20, Reverse: n%5 == 3})
+	}
+	for _, item := range page.Items {
+		text += fmt.Sprintf("%q@%d=%.20q ", item.Key, item.Version, item.Value)
+	}
+	return text, page.At, err
+}
+
+// follow reads from a follower: with a staleness alone, with the token of the newest write, or at its version. The
+// timestamp must be as new as promised, and the leaders must show the same data at it.
+func (s *script) follow(ctx context.Context, n int64) error {
+	staleness, newest := []int64{0, 100 * ms, sec, 60 * sec}[n%4], s.answeredBy(s.c.k.now)
+	o := client.FollowerOptions{MaxStaleness: time.Duration(staleness)}
+	at, least := uint64(0), s.answeredBy(s.c.k.now-staleness)
+	switch n % 7 {
+	case 0, 1:
+		o.MinAt, least = newest, newest
+	case 2, 3:
+		at = newest
+	}
+	got, at, err := look(ctx, s.Followers(o), n, at)
+	if err != nil {
+		return err
+	}
+	s.expect(at >= least, "a follower read with %+v is at %d, before the write at %d", o, at, least)
+	want, _, err := look(ctx, s.Client, n, at)
+	s.expect(err != nil || got == want, "at %d, followers show %s, and leaders %s", at, got, want)
+	return err
+}
+
+// writeAndFollow reads from a follower just after a write, which the follower may not have applied yet.
+func (s *script) writeAndFollow(ctx context.Context, n int64) error {
+	return errors.Join(s.overwrite(ctx, n), s.follow(ctx, n))
+}
+
+// hold sets a barrier at the first write or, if that is too old, at the newest one. For longer than the shortest
+// history, leaders and followers must then show the same data at it.
+func (s *script) hold(ctx context.Context, n int64) error {
+	if len(s.answers) == 0 {
+		return errors.New("nothing is written yet")
+	}
+	owner, at := fmt.Sprint(n), s.answers[0].version
+	if s.SetBarrier(ctx, owner, at, time.Hour) != nil {
+		at = s.answeredBy(s.c.k.now)
+		if err := s.SetBarrier(ctx, owner, at, time.Hour); err != nil {
+			return err
+		}
+	}
+	readers, first := []reader{s.Client, s.Followers(client.FollowerOptions{})}, ""
+	for i := 0; i < 16 && !s.c.stopped; i++ {
+		got, _, err := look(ctx, readers[i%2], n, at)
+		_, refused := errors.AsType[*rpcerr.BelowSafePointError](err)
+		first = cmp.Or(first, got)
+		s.expect(!refused && (err != nil || got == first),
+			"a read at the barrier %d has shown %s, and now %s: %v", at, first, got, err)
+		_ = s.proc.Sleep(ctx, time.Second/2)
+	}
+	// The pause lets the safe point pass the first write.
+	return errors.Join(s.ReleaseBarrier(ctx, owner, at), s.proc.Sleep(ctx, 2*time.Second))
+}
