@@ -29,7 +29,7 @@ export CGO_ENABLED := 0
 RACED := CGO_ENABLED=1 go test -race -tags pebblegozstd
 
 # The compiler and the linters spend less time collecting garbage this way.
-lint unit race: export GOGC := 400
+lint: export GOGC := 400
 
 .DEFAULT_GOAL := help
 
