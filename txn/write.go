@@ -24,8 +24,9 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err // a retry may have been answered already
 	}
+	// A group of the system's writes would hold up the oracle's own write while it waits for the oracle.
 	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{}),
-		alone: c.At != 0 || c.Term != 0 || c.Alone}
+		alone: c.At != 0 || c.Term != 0 || c.Alone || c.Tenant == proto.SystemTenant}
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}

@@ -56,7 +56,6 @@ func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	} else if r.Release != nil {
 		c.Written = r.Release
 	}
-	c.Alone = true // a group that waits for timestamps would hold up the oracle's own writes
 	c.run = func(e *eval) (gproto.Message, error) { return e.barriers(key, r) }
 	return nil
 }
