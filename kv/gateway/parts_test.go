@@ -28,7 +28,10 @@ func TestEmptyPartsAreCharged(t *testing.T) {
 	var charged int64
 	s.kv.committing = func() { charged, _ = s.control.Held() }
 	commit := func(n int) error {
-		r := &vipkvpb.CommitRequest{Mutations: slices.Repeat([]*vipkvpb.Mutation{{}}, n)}
+		// Encoding millions of messages could take longer than the server waits, so this repeats the bytes of one.
+		one, _ := gproto.Marshal(&vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{}}})
+		r := &vipkvpb.CommitRequest{}
+		r.ProtoReflect().SetUnknown(slices.Repeat(one, n))
 		_, err := kv.Commit(ctx, r)
 		charged -= int64(gproto.Size(r))
 		return rpcerr.Decode(err)
