@@ -85,8 +85,8 @@ func TestRawRequestsRefused(t *testing.T) {
 	put := "/vipkv.v1.KV/Put"
 	mib := bytes.Repeat([]byte("x"), 1<<20)
 	big := &vipkvpb.CommitRequest{RequestId: requestID()}
-	for _, k := range []string{"a", "b", "c", "d", "e"} {
-		big.Mutations = append(big.Mutations, &vipkvpb.Mutation{Key: []byte(k), Value: mib})
+	for k := range byte(17) {
+		big.Mutations = append(big.Mutations, &vipkvpb.Mutation{Key: []byte{k}, Value: mib})
 	}
 	old := reqid.New(time.Now().Add(-time.Hour).UnixMilli(), [reqid.Length]byte{})
 	random := old
