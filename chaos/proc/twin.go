@@ -78,7 +78,7 @@ func Waits(ctx context.Context, t http.RoundTripper, addr string) (reason string
 	return said.Reason, err
 }
 
-// Get returns the body of a page at a node's HTTP address, whatever the status code.
+// Get returns the body of a page at a node's HTTP address. It ignores the status code.
 func Get(ctx context.Context, t http.RoundTripper, addr, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
 	if err != nil {

@@ -1018,7 +1018,7 @@ func (x *PushResponse) GetPushed() bool {
 	return false
 }
 
-// LockOwnerRequest asks who has an advisory lock, and which lock that owner waits for.
+// LockOwnerRequest asks for the owner of an advisory lock, and for the lock that this owner waits for.
 type LockOwnerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
