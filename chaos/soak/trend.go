@@ -30,14 +30,14 @@ type Bound struct {
 	Slack    float64
 }
 
-// Bounds returns the bounds of all measurements. They allow for a memtable of 64 MiB, and for a heap that doubles
-// between two garbage collections.
+// Bounds returns the bounds of all measurements. They allow for a memtable of 64 MiB, for a heap that doubles between
+// two garbage collections, and for the 256 idle goroutines that a pipe server keeps after a burst of calls.
 func Bounds() []Bound {
 	const mib = 1 << 20
 	return []Bound{
 		{"resident bytes", func(s Sample) float64 { return s.Resident }, 0.2, 160 * mib},
 		{"heap bytes", func(s Sample) float64 { return s.Heap }, 0.2, 160 * mib},
-		{"goroutines", func(s Sample) float64 { return s.Goroutines }, 0.1, 20},
+		{"goroutines", func(s Sample) float64 { return s.Goroutines }, 0.1, 256 + 20},
 		{"open files", func(s Sample) float64 { return s.Files }, 0.1, 40},
 	}
 }
