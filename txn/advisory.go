@@ -25,18 +25,19 @@ const (
 	advisoryWait = 250 * time.Millisecond
 	// advisoryWaitHolding replaces advisoryWait if the owner has other locks. The gateway then looks for a deadlock.
 	advisoryWaitHolding = 50 * time.Millisecond
-	// notedBytesMax bounds the keys in the noted waits of one tenant. Further waits are not noted, so their deadlocks end
-	// only when a lock expires.
+	// notedBytesMax limits the total size of the keys that one tenant stores in advisoryLock.note for deadlock
+	// detection. Waits beyond the limit are not recorded, so a deadlock that involves them lasts until a lock expires.
 	notedBytesMax = 1 << 20
 )
 
-// advisory has the locks of KV.Lock. They only order the attempts of transactions: no promise about data depends on
-// them (ADR 0032). There is no goroutine: each call releases the locks that have expired.
+// advisory is the table of locks taken with KV.Lock. These locks only reduce conflicts by letting transactions take
+// turns; correctness never depends on them (ADR 0032). Expired locks are released by later calls, not by a background
+// goroutine.
 type advisory struct {
 	wait       wait.Scheduler
-	waitersMax int // for one key; further calls get a ThrottledError
+	waitersMax int // waiters allowed per key; further calls get a ThrottledError
 
-	mu    sync.Mutex // guards the rest, and all locks
+	mu    sync.Mutex // guards the fields below and every advisoryLock
 	byKey map[advisoryKey]*advisoryLock
 	byAge list.List              // of *advisoryLock, in the order in which their owners got them
 	noted map[proto.TenantID]int // bytes of the keys in advisoryLock.note
@@ -46,14 +47,14 @@ type advisory struct {
 // small hash instead of the key.
 type advisoryKey [sha256.Size]byte
 
-// advisoryLock exists while it has an owner.
+// advisoryLock is a lock that is currently held. Free locks are not stored.
 type advisoryLock struct {
 	key     advisoryKey
 	owner   string             // the id in LockRequest.Owner, a UUIDv7
 	expired func() error       // returns an error once advisoryHold has passed
 	stop    context.CancelFunc // frees the timer of expired
 	place   *list.Element      // in advisory.byAge
-	waiters []*advisoryWaiter  // oldest owner first: an id begins with its time
+	waiters []*advisoryWaiter  // sorted by owner; UUIDv7 ids sort oldest first
 	note    *vipkvpb.LockWait  // the owner's latest wait for another lock, or nil
 	tenant  proto.TenantID     // set with note
 }
@@ -148,7 +149,8 @@ func (a *advisory) release(key advisoryKey, owner string) {
 	}
 }
 
-// ownerWait returns the noted wait of a lock's owner, or nil. If note is a wait of that owner, it is noted first.
+// ownerWait returns the lock that the owner of key was last known to be waiting for, or nil. The gateway follows these
+// waits to detect deadlocks. If note describes a wait of the current owner, ownerWait first records it.
 func (a *advisory) ownerWait(
 	tenant proto.TenantID, key advisoryKey, note *vipkvpb.LockWait,
 ) *vipkvpb.LockWait {

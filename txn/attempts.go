@@ -14,8 +14,8 @@ type attempts struct {
 	left int // bytes (mvcc.Command.Price) of the writes without a caller
 }
 
-// addCaller registers a caller of w. If an earlier attempt of the same request is in flight, addCaller returns that
-// write, with one caller more; else it returns w.
+// addCaller registers a caller of w. If an earlier attempt of the same request is in flight, addCaller adds the caller
+// to the earlier write and returns that write. Otherwise it returns w.
 func (l *lane) addCaller(w *write) *write {
 	l.attempts.Lock()
 	earlier := l.attempts.byID[w.id]
@@ -35,15 +35,19 @@ func (l *lane) addCaller(w *write) *write {
 	if gproto.Equal(earlier.c.Written, w.c.Written) {
 		return earlier
 	}
-	// Another request with the same id is in flight. The evaluation of w refuses it, since w runs later.
+	// A different request is in flight under the same id. Queue w separately, and leave it to evaluation to reject the
+	// reused id.
 	l.leave(earlier)
 	w.id, w.callers = "", 1
 	return w
 }
 
-// leave removes a caller that no longer waits for the outcome. A write without callers keeps its place for a retry, if
-// it has a request id and the lane's writes without callers total at most groupBytesMax (a single one may be larger).
-// Otherwise leave drops the write, if no group has taken it yet: dropped is true and the write is not carried out.
+// leave unregisters a caller that has stopped waiting for w, and reports whether w was dropped. A dropped write is
+// never executed.
+//
+// When its last caller leaves, a write with a request id stays queued so that a retry can join it. A lane keeps up to
+// groupBytesMax of such writes, or a single write of any size. Any other write without callers is dropped, unless a
+// group has already started to evaluate it.
 func (l *lane) leave(w *write) (dropped bool) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()
@@ -59,9 +63,9 @@ func (l *lane) leave(w *write) (dropped bool) {
 	return true
 }
 
-// answer reports the outcomes of writes to their callers. err is the error of their whole group. It replaces every
-// response that rests on the state that the group read or wrote. Later attempts run as new writes and find the versions
-// that the answered writes stored.
+// answer delivers the outcomes of writes to their callers. A non-nil err means that the whole group failed, and
+// replaces every outcome that depends on the state that the group read or wrote (see isAnswer). A retry that arrives
+// afterwards runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()

@@ -1,86 +1,106 @@
 // Package txn carries out commands on the ranges that this store leads. It decides in which order commands on the same
 // keys run and at which timestamp, and when a response may be sent.
 //
-// Package mvcc says what a command does, and package raftstore replicates the result, behind the interface Engine. A
-// command touches one range. Package coordinator makes a transaction over several ranges out of commands.
+// A command is a request that touches a single range. Package mvcc evaluates a command, that is, computes its response
+// and its writes. Package raftstore, behind the Engine interface, replicates the writes. Package coordinator builds
+// multi-range transactions out of commands.
+//
+// Terms:
+//
+//   - A latch is an in-memory lock on a span of keys, held while one command is evaluated and replicated.
+//   - A lane is the queue of one tenant's writes to one range.
+//   - A group is a sequence of writes from one lane that are replicated as a single log entry.
+//   - A view is a snapshot of the store's applied state.
+//   - A range's epoch is a version number that changes when the range splits.
+//   - The oracle is the cluster's source of strictly increasing timestamps.
+//   - The safe point is the oldest timestamp at which a range can be read. Garbage collection advances it.
+//   - An intent is a provisional version written by a multi-range transaction. It locks its key until the transaction
+//     ends. The command that writes intents is called a prewrite.
+//   - A timestamp is closed once every write at or below it is in the range's log, at or before a known index.
 //
 // The life of a write (Executor.Execute, command.write):
 //
 //  1. command.execute checks that this store leads the range (Engine.Begin) and that the caller knows the range's
 //     current epoch. It fetches the tenant's sealer, which encrypts values.
-//  2. lane.enter: the write latches the spans of its command, in order of arrival. A lane is the queue of one tenant's
-//     writes on one range. When the write has all its latches, it is ready. If a caller times out and sends the same
-//     request again, the retry waits for the write in flight (attempts).
-//  3. lane.take makes a group of the ready writes, and of those that wait only for writes of the group.
+//  2. lane.enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
+//     latches is ready. If a caller times out and resends the request, the retry waits for the outcome of the write
+//     that is already in flight (attempts.go).
+//  3. lane.take forms a group from the ready writes, and adds any writes that are blocked only by members of that
+//     group.
 //  4. group.evaluate calls Begin again, since the writes may have waited, and takes all timestamps in one call to the
-//     oracle. It waits for a turn (one of the tenant's Config.EvaluationsMax slots) and takes a view, a snapshot of the
-//     applied state. One more Begin, in the same term, ensures that the view shows the span of this epoch. Then it
-//     calls mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a chain: each write
-//     sees the effects of the earlier ones.
+//     oracle. It waits for one of the tenant's evaluation slots (Config.EvaluationsMax) and takes a view. It calls
+//     Begin once more, to detect a split or a change of leader that happened before the view was taken. Then it calls
+//     mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a chain: each write sees the
+//     effects of the earlier ones.
 //  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When it
 //     returns, the group releases its latches and each caller gets its response. If there is nothing to write
-//     (duplicate requests, failed conditions), Engine.Confirm takes the place of Propose. A caller that leaves before
-//     the end gets an AmbiguousError, unless its write is dropped (lane.leave).
+//     (duplicate requests, failed conditions), Engine.Confirm takes the place of Propose. A caller whose context ends
+//     first gets an AmbiguousError, unless its write could be dropped before evaluation (lane.leave).
 //
 // While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. So groups grow with the
 // load, and a single write does not wait for others. A write that cannot share a log entry (write.alone) is a
 // group by itself.
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin and Confirm, takes a view, calls Begin
-// again, and is evaluated. For a Get of a key that was read before, the version in memory (newest) takes the place of
-// the view. If the read meets a value with an expiry, it takes a timestamp and starts again. A read at a timestamp
-// (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. Before Confirm, it chooses its timestamp and
-// waits for the writers that hold latches in its spans (Latches.Wait).
+// again, and is evaluated. For a Get of a key that was read before, a cached version (newest.go) is used instead of a
+// view. If the read meets a value with an expiry, it takes a timestamp and starts again.
 //
-// A transaction over several ranges first writes intents: provisional versions that lock their keys. If a command meets
-// an intent whose transaction may have committed (mvcc.LockedError), the command releases its latches, waits in the
-// key's queue, and starts again (locks.go). If the transaction's coordinator seems to have failed, Config.Recover
-// commits or aborts the transaction. A read passes the intents of a large transaction if Config.Push allows it.
+// A read at a timestamp (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. Before Confirm, it
+// chooses its timestamp and waits for the writers that hold latches in its spans (Latches.Wait).
 //
-// The advisory locks of KV.Lock are only in memory, under a mutex of their own (advisory.go). No other command looks at
-// them. The heartbeats of transactions are only in memory too, under another mutex (heartbeats.go).
+// If a command meets an intent whose transaction may have committed (mvcc.LockedError), the command releases its
+// latches, waits in the key's queue, and starts again (locks.go). If the transaction's coordinator seems to have
+// failed, Config.Recover commits or aborts the transaction. A read need not wait for a large transaction if Config.Push
+// confirms that the transaction can only commit after the read.
 //
-// A follower read (command.readLocal) runs on any replica. It needs a closed timestamp with its log index, which it
-// remembers or asks the leader for. When a view shows that index as applied, the read is evaluated on that view.
+// The executor also keeps two kinds of state that are not replicated, each under its own mutex: the advisory locks of
+// KV.Lock, which all other commands ignore (advisory.go), and the heartbeats of transactions (heartbeats.go).
+//
+// A follower read (command.readLocal) runs on any replica. It uses a cached closed timestamp or asks the leader for a
+// new one, waits until the replica has applied the corresponding log index, and is then evaluated locally.
 //
 // Garbage collection is a command without latches (Executor.Collect). It calls Begin, runs mvcc.Walk.Step on a view,
 // and proposes the deletions.
 //
 // Invariants:
 //
-//	I1. If one command writes a key that another one uses, the two do not overlap between step 3 and the outcome in
-//	    step 5. If both are in one group, they take place one after the other.
+//	I1. If one write changes a key that another write uses, the two are never in steps 3 to 5 at the same time, unless
+//	    they belong to the same group. Within a group, they are evaluated in order.
 //	I2. A write's timestamp is taken under the latches of its group. So it is greater than that of every version of
 //	    its keys, and greater than every timestamp at which a command has read or reads them.
 //	I3. A read at a timestamp sees all writes at or below it. Writers that already had such a timestamp held latches,
 //	    so the read waited for them. Later writers get a greater timestamp. A transaction commits at or above the
 //	    timestamps of its intents, so the read waits only for intents at or below its own.
-//	I4. Every response, refusals included, rests on a state that was confirmed to be the newest at some moment of the
-//	    call. A response that rests on a write of the same group waits for the group's log entry.
-//	I5. Latches are held until the proposal's outcome is known or settled (see Engine.Propose), even if the caller
-//	    leaves.
+//	I4. Every response, including a refusal, is based on state that was confirmed to be current at some point during
+//	    the call. A response that depends on another write of the same group is not sent until the group is applied.
+//	I5. Latches are held until Engine.Propose returns, even if the caller has stopped waiting.
 //	I6. A guard (a command's place in the queue for latches) waits only for guards that came before it. So there is no
 //	    deadlock and no starvation.
-//	I7. A read at a timestamp, and a write with a request id, are checked against the safe point that Engine.Begin
-//	    returns after their view was taken: replication raises that safe point before it removes versions.
-//	I8. A write takes effect only in the range's term in which it has entered its lane. In a later term, another
-//	    leader may have answered a retry that changed nothing, and so left no trace of the request.
-//	I9. A version in memory (newest) is the newest one of its key while this store leads the range in the term in
-//	    which the version was read: all changes in that term are proposals of this executor, which removes the version
-//	    first. Values in memory are sealed.
-//	I10. A prewrite writes no intent on a key while a read or an older request waits for that key. A waiting command
-//	    has places only in the queues of that key and of smaller ones. So waits end, and form no cycle.
-//	I11. A follower read is at or below a closed timestamp, on a view that has the timestamp's log index applied. The
-//	    leader has closed the timestamp by a read at it (I3), so the view has each write at or below it, as a version
-//	    or as an intent. The range's span and safe point come from the same view.
+//	I7. Reads at a timestamp, and the duplicate check of writes with a request id, depend on old versions. Both take
+//	    their view first and then check the safe point that Engine.Begin returns. The safe point is raised before
+//	    versions are removed, so the check fails whenever the view could be missing a version that they need.
+//	I8. A write takes effect only in the Raft term in which it entered its lane. By a later term, another leader may
+//	    have answered a retry of the request without writing anything, for example because a condition failed. The
+//	    duplicate check cannot see such a retry, and the original write would contradict its response.
+//	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every change to
+//	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
+//	    values remain encrypted.
+//	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A
+//	    command that waits for a key may stay queued for smaller keys but never for greater keys, so waits cannot form
+//	    a cycle.
+//	I11. A follower read runs at or below a closed timestamp, on a view in which the corresponding log index is
+//	    applied. The leader closes a timestamp by performing a read at that timestamp. By I3, the view therefore
+//	    contains every write up to the timestamp, as a version or as an intent. The range's span and safe point are
+//	    read from the same view.
 //
-// Goroutines: one for each group, which ends with its outcome (Executor.Drain waits for all). Locks, none of them
-// held while waiting: Executor.mu guards the map of lanes; Latches.mu guards one lane's latches and ready writes;
-// lane.attempts the callers of writes; windows.mu the windows of streams; newestShard.mu cached versions;
-// Executor.locks the commands that wait for intents.
+// Each group runs on its own goroutine, which exits once the group's outcome is known. Executor.Drain waits for these
+// goroutines. No mutex is held while waiting. Executor.mu guards the map of lanes, and Latches.mu guards one lane's
+// latches and ready writes. The types attempts, windows, newestShard, followers and locks each have a mutex for their
+// own fields.
 //
-// To test: go test ./txn/... has the latches against a model (latch_test.go), groups (group_test.go), executors over
-// txntest.Engine with lost proposals and responses (executor_test.go), and txntest.RunEngine for any engine.
+// To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and
+// runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the
+// conformance suite for implementations of Engine.
 //
 // Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory), 0034 (follower reads).
 package txn

@@ -27,10 +27,11 @@ type Evaluation struct {
 	// FullDisks are the stores without disk space for new data of the range. If there are any, the range refuses new
 	// data.
 	FullDisks []proto.StoreID
-	// SafePoint is a committed safe point of the range. No view that was taken before Begin has a greater one (I7).
+	// SafePoint is a committed safe point of the range. It is at least as high as the safe point in any view that was
+	// taken before Begin was called (I7).
 	SafePoint proto.Timestamp
-	// Applied is a committed log index, at or after those of all proposals that returned nil before Begin, and those of
-	// all earlier terms.
+	// Applied is a committed log index. It covers every proposal that succeeded before Begin was called, and every
+	// entry that was committed in an earlier term.
 	Applied uint64
 }
 
@@ -50,9 +51,10 @@ type Engine interface {
 	Confirm(ctx context.Context, id proto.RangeID, term uint64) error
 	// Propose returns nil when the command was applied here. *rpcerr.StaleEpochError, *rpcerr.NotLeaderError and
 	// *rpcerr.ThrottledError mean that it had no effect, *rpcerr.AmbiguousError that the outcome is unknown. Propose
-	// always returns in bounded time. After an AmbiguousError, Begin succeeds for the range in the same or a later term
-	// only when the command's outcome is settled. Otherwise a command that is evaluated in between would miss its
-	// effect.
+	// always returns in bounded time.
+	//
+	// After an AmbiguousError, Begin must fail for the range until the command has either been applied or can no longer
+	// be applied. Otherwise the next command could be evaluated without seeing its effect.
 	Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error
 }
 
@@ -76,23 +78,24 @@ type Config struct {
 	Push func(ctx context.Context, t proto.TenantID, met *mvcc.LockedError, at proto.Timestamp) bool
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
-	// Send carries out a command on the leader of its range. Clock is monotonic, and at most a fifth too slow. Only
-	// follower reads (mvcc.Command.Local) need the two.
+	// Send and Clock are needed only for follower reads (mvcc.Command.Local). Send executes a command on the leader of
+	// its range. Clock is a monotonic clock that may run slow by at most 20%.
 	Send  func(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error)
 	Clock func() time.Duration
 	// History is how long old versions are kept for reads in the past. Request ids are accepted for a shorter time (see
 	// reqid.WindowWithin). Default 15 min; must be the same on all nodes.
 	History time.Duration
-	// LatchWaitersMax is the number of commands of one tenant on one range that may wait for latches, with 256 keys each
-	// on average; further ones are refused with *rpcerr.ThrottledError. Default 4096, at least 1.
+	// LatchWaitersMax is the number of commands of one tenant on one range that may wait for latches. Together they may
+	// wait for 256 times that many spans. Further commands are refused with *rpcerr.ThrottledError. Default 4096, at
+	// least 1.
 	LatchWaitersMax int
-	// WindowBytes is the memory for the windows of streams and busy keys (mvcc.Window). Default 256 MiB. An evicted
-	// window is read again when it is needed.
+	// WindowBytes is the size of the cache of recent record and request ids, which is used to detect retries
+	// (mvcc.Window). Default 256 MiB. An evicted window is read again when it is needed.
 	WindowBytes int64
-	// NewestBytes is the memory for the newest versions of keys that Gets have read. Default 64 MiB; 0: none.
+	// NewestBytes is the size of the cache of newest versions, which serves Gets. Default 64 MiB; 0 disables it.
 	NewestBytes int64
-	// EvaluationsMax is the number of evaluations of one tenant that run at a time: one limit for its writes, and one
-	// for its reads other than Get and Head. Default 2; a node sets the number of its processors.
+	// EvaluationsMax limits a tenant's concurrent evaluations. The limit applies separately to writes and to reads; Get
+	// and Head are exempt. Default 2; a node sets it to its number of processors.
 	EvaluationsMax int
 	// Wait schedules the waits for latches and outcomes. Default wait.Real.
 	Wait wait.Scheduler
@@ -119,7 +122,8 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// turnUser is a tenant's reads or its writes. The two have separate turns, so writes do not wait for reads.
+// turnUser identifies a pool of evaluation slots. Each tenant has one pool for reads and another for writes, so that
+// writes do not wait for reads.
 type turnUser struct {
 	tenant proto.TenantID
 	writes bool
@@ -137,7 +141,7 @@ type Executor struct {
 	locks      locks
 	advisory   advisory
 	heartbeats heartbeats
-	// Long evaluations of one tenant take turns, so that they leave processors to other tenants.
+	// turns enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	turns *wait.Turns[turnUser]
 
 	followers followers
@@ -224,7 +228,7 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 }
 
 // timestamps takes count consecutive timestamps. If this node is stopping, it returns a NotLeaderError, so that the
-// caller sends the command elsewhere: it has had no effect yet.
+// caller sends the command to another node. That is safe because the command has had no effect yet.
 func (c *command) timestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
 	first, err = c.e.cfg.Oracle.Timestamps(ctx, count)
 	if errors.Is(err, wait.ErrStopping) {
@@ -279,19 +283,20 @@ type command struct {
 	// start of the Get. known is the cached version; its At is 0 after a cache miss.
 	began moment
 	known mvcc.Version
-	// moment is the timestamp of a read at a timestamp. It stays when the read starts again after it met an intent:
-	// otherwise it could meet new ones for ever.
+	// moment is the read timestamp chosen by readAt. It is reused when the read restarts after waiting for an intent.
+	// With a fresh timestamp each time, the read could keep running into newer intents.
 	moment proto.Timestamp
 	looks  int // number of waits for an intent that timed out, for the backoff in await
-	// firstWait is the timestamp at which a read of streams first met an intent (mvcc.Env.Began). Without it, a read of
-	// many busy streams could meet new intents for ever. A Get takes it only to push a transaction.
+	// firstWait is a timestamp that a read of the newest state takes when it first meets an intent. The read ignores
+	// intents written after that (mvcc.Env.Began), so that a read of many busy streams cannot starve. A Get sets
+	// firstWait only if it needs a timestamp for Config.Push.
 	firstWait proto.Timestamp
 	pushed    []proto.Timestamp // mvcc.Env.Pushed
 }
 
-// begin checks that this store leads the range, in the given term unless that is 0, and renews c.at. A command calls
-// begin again, with the same term, after it has taken a view or a cached version. This ensures that the data it reads
-// is valid for the span in c.at.
+// begin checks that this store leads the range, and refreshes c.at. If term is not 0, the range must be in that term. A
+// command calls begin again after taking a view or a cached version, so that it notices any split or change of leader
+// that happened in between.
 func (c *command) begin(ctx context.Context, term uint64) error {
 	at, err := c.e.cfg.Engine.Begin(ctx, c.Range)
 	if err != nil {
@@ -346,13 +351,15 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 	if err != nil {
 		return nil, err
 	}
-	if c.known.At == 0 && res.Newest.At != 0 && c.firstWait == 0 { // it has ignored no intent
+	// A read with firstWait set may have skipped an intent, so its result is not cached.
+	if c.known.At == 0 && res.Newest.At != 0 && c.firstWait == 0 {
 		c.e.newest.keep(c, res.Newest)
 	}
 	return res.Response, nil
 }
 
-// withView calls f with a fresh view, in a turn of the tenant. It closes the view even if f panics.
+// withView calls f with a fresh view. Unless the command is Short, it first waits for one of the tenant's evaluation
+// slots. It closes the view even if f panics.
 func (c *command) withView(ctx context.Context, f func(view storage.View) error) (err error) {
 	if !c.Short {
 		u := turnUser{c.Tenant, c.Kind == mvcc.KindWrite}
@@ -361,7 +368,8 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 		}
 		defer c.e.turns.Give(u)
 	}
-	_ = ctx.Done() // tells a pipe that this call may wait for the disk (pipe.Handler)
+	// Calling Done signals to package pipe that this handler may block on the disk (see pipe.Handler).
+	_ = ctx.Done()
 	view := c.e.cfg.Engine.NewView()
 	defer func() {
 		if closeErr := view.Close(); err == nil && closeErr != nil {
@@ -443,8 +451,8 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 			return nil, err
 		}
 	}
-	// Writers that have a timestamp already, which may be at or below this one, hold latches until their writes are
-	// applied. Later writers take a greater timestamp.
+	// A write that already has its timestamp may commit at or below c.moment. Such a write holds its latches until it
+	// is applied, so wait for the current holders. All other writes will get a timestamp above c.moment.
 	l := c.e.lane(laneID{c.Range, c.Tenant})
 	err := l.Wait(ctx, c.Spans)
 	c.e.releaseLane(l, 1)

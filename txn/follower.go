@@ -17,16 +17,18 @@ import (
 )
 
 const (
-	// closingsMax bounds the closed timestamps in memory. At this number, all are forgotten.
+	// closingsMax limits the number of cached closed timestamps. The cache is cleared when it is full.
 	closingsMax = 1 << 15
-	// catchUpMax is how long after the request for a closed timestamp reads wait for its log index to be applied here.
+	// catchUpMax limits how long reads wait for the local replica to apply the log index of a closed timestamp. It is
+	// measured from the time at which the closed timestamp was requested.
 	catchUpMax = 200 * time.Millisecond
 )
 
 // errBehind is the error of a follower read that only the leader can answer now.
 var errBehind = errors.New("this store's replica is behind the timestamp of the read")
 
-// followers has the closed timestamps that this store has got from leaders (I11). The zero value is ready.
+// followers caches the closed timestamps that this store has received from leaders (I11). The zero value is ready to
+// use.
 type followers struct {
 	answered, refused atomic.Uint64 // numbers of reads
 
@@ -34,13 +36,14 @@ type followers struct {
 	closings map[closingID]*closing
 }
 
-// closingID names the plain keys of one tenant in one epoch of a range.
+// closingID identifies the keys that a closed timestamp covers: one tenant's keys, excluding streams, in one epoch of a
+// range.
 type closingID struct {
 	laneID
 	epoch uint64
 }
 
-// closing is the newest closed timestamp of some keys, and the request for the next one.
+// closing holds the newest closed timestamp for a closingID, and tracks the pending request for a newer one.
 type closing struct {
 	newest closed
 	asking chan struct{} // closed when the request in flight ends; nil: there is none
@@ -51,7 +54,9 @@ type closing struct {
 type closed struct {
 	at    proto.Timestamp // 0: none
 	index uint64
-	asked time.Duration // Config.Clock before the request: at is above all writes answered by then
+	// asked is the reading of Config.Clock just before the leader was asked. Every write that had been acknowledged by
+	// then is below the closed timestamp.
+	asked time.Duration
 }
 
 // FollowerReads returns how many follower reads this store's replicas have answered, and how many they have left to
@@ -61,7 +66,8 @@ func (e *Executor) FollowerReads() (answered, refused uint64) {
 }
 
 // readLocal answers a read from this store's replica, whether it leads or not. After any error the caller asks the
-// leader. So only leaders wait for intents, and have their transactions recovered.
+// leader. In particular, readLocal fails if it meets an intent: only the leader waits for intents and starts the
+// recovery of their transactions.
 func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error) {
 	defer func() {
 		if err == nil {
@@ -123,19 +129,21 @@ func (f *followers) closingLocked(id closingID) *closing {
 	return f.closings[id]
 }
 
-// coveredBy reports whether a closed timestamp is at or above the timestamps that the caller has named.
+// coveredBy reports whether cl is at or above both the read timestamp and the minimum timestamp that the caller has
+// requested.
 func (c *command) coveredBy(cl closed) bool {
 	return cl.at != 0 && uint64(cl.at) >= max(c.ReadAt, c.Follower.MinAt)
 }
 
-// ageMax returns the age from which a closed timestamp is too old for the read. It allows for a slow clock, and keeps
-// the read well above the safe point.
+// ageMax returns the maximum age of a closed timestamp that the read can use. Capping it at half of Config.History
+// keeps the read well above the safe point, and the factor 4/5 allows for a slow clock.
 func (c *command) ageMax() time.Duration {
 	return min(time.Duration(c.Follower.MaxStalenessMs)*time.Millisecond, c.e.cfg.History/2) * 4 / 5
 }
 
-// askLeader has the leader close a fresh timestamp, and stores it in k in place of known. The caller has set k.asking.
-// A replica asks only when it has caught up with known: otherwise each read of a lagging replica would wait in vain.
+// askLeader asks the leader to close a fresh timestamp, and stores the result in k. The caller must have set k.asking.
+// known is the previous closed timestamp. If the replica cannot even catch up with known, askLeader fails without
+// asking, so that reads on a lagging replica fail fast instead of each waiting for catchUpMax.
 func (c *command) askLeader(ctx context.Context, k *closing, known closed) (closed, error) {
 	defer func() {
 		c.e.followers.mu.Lock()
@@ -159,7 +167,7 @@ func (c *command) askLeader(ctx context.Context, k *closing, known closed) (clos
 	}
 	a, d := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), c.at.Descriptor
 	if !bytes.Equal(a.GetStart(), d.GetStart()) || !bytes.Equal(a.GetEnd(), d.GetEnd()) {
-		return closed{}, errBehind // the range was split, and the index may be one of another log
+		return closed{}, errBehind // the range was split, so the index may refer to another range's log
 	}
 	known = closed{at: proto.Timestamp(a.GetAt()), index: a.GetIndex(), asked: asked}
 	if !c.coveredBy(known) {
@@ -169,8 +177,9 @@ func (c *command) askLeader(ctx context.Context, k *closing, known closed) (clos
 }
 
 // whenApplied calls f with a view in which the replica has applied the index of a closed timestamp, and sets c.at to
-// the range's state in that view. Applies, splits, range snapshots and removals each change state and data in one
-// step, so no race with them is possible. It polls, so that applying an entry need not look for waiting reads.
+// the range's state in that view. The state always matches the data in the view, because applies, splits, range
+// snapshots and replica removals update both atomically. whenApplied polls, so that the apply path does not have to
+// track waiting reads.
 func (c *command) whenApplied(ctx context.Context, cl closed, f func(storage.View) error) error {
 	for pause := time.Millisecond / 2; ; pause += pause / 2 {
 		err := c.withView(ctx, func(view storage.View) error {

@@ -7,15 +7,17 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// heartbeatKeepMillis is how long a time limit is kept at least. It is longer than the time that a heartbeat grants.
+// heartbeatKeepMillis is the minimum time for which an entry stays in heartbeats.until. It exceeds the extension that a
+// heartbeat grants, so only expired entries are removed.
 const heartbeatKeepMillis = 10_000
 
-// heartbeats has the extended time limits of transactions whose primary keys this store leads. They are not replicated:
-// only transactions of two rounds send heartbeats, and it is safe to abort such a transaction at any time.
+// heartbeats records how far transactions have extended their time limits. It covers the transactions whose primary key
+// is in a range that this store leads. The limits need not be replicated: only two-round transactions send heartbeats,
+// and those can safely be aborted at any time before they commit (see package coordinator).
 type heartbeats struct {
 	sync.Mutex
 	until   map[uint64]int64 // by start timestamp, in milliseconds since 1970
-	sweptAt int64            // the time limit of the heartbeat at which old ones were last removed
+	sweptAt int64            // UntilMs of the heartbeat that triggered the last cleanup
 }
 
 // keepAlive extends the time limit of a transaction, and returns the limit.

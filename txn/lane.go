@@ -15,8 +15,8 @@ const (
 	groupBytesMax  = 1 << 20 // by mvcc.Command.Price
 	groupWritesMax = 512
 	// groupsMax is the number of groups of a lane that are evaluated or replicated at a time. It bounds a tenant's
-	// share of the range's log; more load leads to larger groups. While the groups in flight have groupBytesMax
-	// together, no other group starts, so that other tenants find room in the log between large writes.
+	// share of the range's log; more load leads to larger groups. No new group starts either while the groups in flight
+	// total groupBytesMax or more, so that other tenants find room in the log between large writes.
 	groupsMax = 4
 )
 
@@ -43,7 +43,7 @@ type write struct {
 const (
 	writeWaiting = iota
 	writeTaken   // a group evaluates the write
-	writeLeft    // all callers left before that: the write is not carried out
+	writeLeft    // all callers left before evaluation; the write is dropped
 )
 
 // laneID identifies a lane. Tenants on the same range share no latch, no queue and no mutex.
@@ -88,14 +88,15 @@ func (l *lane) enter(w *write) error {
 type group struct {
 	writes []*write
 	guards []*Guard // guards of the writes, and of abandoned writes between them
-	alone  bool     // it is one write that must be alone; other groups do not wait for it
+	alone  bool     // a single write with write.alone set; exempt from the lane's limits
 	chain  bool     // some of the writes touch the same keys
 	users  int      // subtracted from lane.users when the group ends
 	bytes  int      // price of the writes
 }
 
-// take makes a group of the ready writes and of those that wait only for writes of the group, or of one write that must
-// be alone. It returns nil if no write is ready or the lane has no room for another group.
+// take forms the next group from the ready writes and any writes that are blocked only by members of the group. A write
+// that needs its own log entry forms a group by itself. take returns nil if no write is ready, another group is being
+// evaluated, or the lane is at its limit of groups in flight.
 func (l *lane) take() *group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,7 +147,7 @@ func (g *group) checkLatches() {
 	}
 }
 
-// finish releases the latches of a group and its room in the lane.
+// finish releases a group's latches and stops counting the group against the lane's limits.
 func (l *lane) finish(g *group) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

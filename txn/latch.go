@@ -43,7 +43,7 @@ type point struct {
 
 // Guard is a command's place in the order of the latches. A guard waits until all conflicting guards that came before
 // it are released. Then its turn has come: it holds its latches until it is released. Its fields are guarded by the
-// mutex of its Latches; write does not change any more when the guard holds its latches.
+// mutex of its Latches. The write field no longer changes once the guard holds its latches.
 type Guard struct {
 	spans  []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
 	writes int         // number of written spans
@@ -54,7 +54,7 @@ type Guard struct {
 	turn     func()
 	write    *write        // the write, if it can join groups; nil after Abandon
 	waits    int           // number of guards that it waits for
-	inside   int           // used by joinLocked: how many of these are in the group
+	inside   int           // scratch for joinLocked: how many of its blockers are in the group
 	blocks   []*Guard      // guards that wait for this one, each once
 	held     bool          // it holds its latches
 	gone     bool          // it was abandoned while it waited
@@ -70,8 +70,8 @@ func newLatches(waitersMax int, w wait.Scheduler) *Latches {
 	return l
 }
 
-// waiterSpans is the average number of spans that waiting commands may have. An abandoned command keeps about 100 bytes
-// for each key that it writes until its turn.
+// waiterSpans is the average number of spans allowed per waiting command. It bounds memory: even an abandoned command
+// retains about 100 bytes per written key until its turn comes.
 const waiterSpans = 256
 
 // throttledRetry is the time after which a refused caller may retry.
@@ -101,8 +101,8 @@ func (l *Latches) Enter(g *Guard) error {
 	return nil
 }
 
-// fullLocked returns true if a guard with this many spans may not wait. If no other guard waits, the number of spans is
-// not limited.
+// fullLocked reports whether the queue is too full to accept a waiting guard with the given number of spans. The first
+// waiting guard may have any number of spans.
 func (l *Latches) fullLocked(spans int) bool {
 	return l.mu.waiters >= l.waitersMax ||
 		l.mu.waiting > 0 && l.mu.waiting+spans > l.waitersMax*waiterSpans
@@ -114,10 +114,12 @@ func (l *Latches) proceedLocked(g *Guard) {
 	l.mu.waiting -= len(g.spans)
 }
 
-// Abandon gives up a waiting guard because its command will not run. The guard stays queued for the keys that it writes
-// until its turn, since later guards are ordered after earlier ones only through it; then it is released. Its other
-// latches and its write are freed at once. Abandon returns false if the guard's turn has come already. The caller must
-// then release it.
+// Abandon cancels a waiting guard whose command will not run. It returns false if the guard already holds its latches,
+// in which case the caller must release it.
+//
+// The guard's read latches and its write field are freed at once, but it stays queued for the keys that it writes, and
+// is released when its turn comes. This is because a guard waits only for the previous writer of a key: if A, B and C
+// write the same key, removing B would let C run concurrently with A.
 func (l *Latches) Abandon(g *Guard) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,7 +136,7 @@ func (l *Latches) Abandon(g *Guard) bool {
 
 // joinLocked extends a group by the guards that wait only for members of the group, and returns it. Each guard comes
 // after those that it waits for. The added guards hold their latches too, so the whole group must be released together.
-// add gets the write of each such guard, and returns false if the group has no room for it.
+// add is called with the write of each such guard, and returns false if the group has no room for it.
 func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	var touched []*Guard
 	first := len(group)
@@ -164,8 +166,8 @@ func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	return group
 }
 
-// Wait waits for the writers that hold latches in the spans at the time of the call, until they are released. It does
-// not wait for writers that are still waiting themselves. It fails with the context's error or *rpcerr.ThrottledError.
+// Wait blocks until the writers that currently hold latches in the spans have released them. It does not wait for
+// writers that are still waiting themselves. It fails with the context's error or *rpcerr.ThrottledError.
 func (l *Latches) Wait(ctx context.Context, spans []mvcc.Span) error {
 	l.mu.Lock()
 	releases := l.releasesLocked(spans)
@@ -201,8 +203,8 @@ func errFull() error {
 }
 
 // releasesLocked returns a channel for each writer that holds a latch in the spans. The channel is closed when the
-// writer is released. For a longer span it searches the spans of each holder, not all latched keys: a Commit may have
-// 100,000.
+// writer is released. For a multi-key span, it binary-searches the spans of each holder instead of visiting every
+// latched key, because a single Commit may latch 100,000 keys.
 func (l *Latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
 	add := func(o *Guard) {
 		if o.released == nil {
@@ -291,7 +293,7 @@ func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
 	return p
 }
 
-// afterPointsLocked makes the guard wait for the points inside a longer span.
+// afterPointsLocked makes g wait for the conflicting single-key latches inside the multi-key span s.
 func (l *Latches) afterPointsLocked(g *Guard, s mvcc.Span) {
 	l.mu.points.AscendRange(&point{key: s.Start}, &point{key: s.End}, func(p *point) bool {
 		g.after(p.writer)
@@ -309,7 +311,7 @@ func isPoint(s mvcc.Span) bool {
 	return len(s.End) == n+1 && s.End[n] == 0 && bytes.Equal(s.Start, s.End[:n])
 }
 
-// conflicts reports whether one of the guard's longer spans overlaps s and at least one of the two is written.
+// conflicts reports whether one of the guard's multi-key spans overlaps s and at least one of the two is written.
 func (g *Guard) conflicts(s mvcc.Span) bool {
 	for i, o := range g.spans {
 		if g.points[i] == nil && (o.Write || s.Write) &&
@@ -327,7 +329,8 @@ func (g *Guard) writesIn(s mvcc.Span) bool {
 	return i < g.writes && bytes.Compare(g.spans[i].Start, s.End) < 0
 }
 
-// after makes g wait for o, once. g is the newest guard: if it waits for o already, it is the last in o.blocks.
+// after makes g wait for o, unless it already does. Because g is the newest guard, it is enough to check the last
+// element of o.blocks.
 func (g *Guard) after(o *Guard) {
 	if o == nil || o == g {
 		return
@@ -394,7 +397,7 @@ func (l *Latches) releaseLocked(guards []*Guard) {
 	}
 }
 
-// leavePointsLocked removes the guard's latches on single keys, from the span with index first on.
+// leavePointsLocked removes the guard's single-key latches for g.spans[first:].
 func (l *Latches) leavePointsLocked(g *Guard, first int) {
 	for i, p := range g.points[first:] {
 		if p == nil {

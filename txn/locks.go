@@ -18,8 +18,8 @@ import (
 )
 
 // lockPatience is how long a command at the front of a queue waits before it checks whether the intent's coordinator
-// has failed, or the range has moved. The time doubles with each check, up to lockPatienceMax, which also applies to
-// the rest of the queue: thousands of commands may wait.
+// has failed, or the range has moved. The time doubles with each check, up to lockPatienceMax. Commands further back
+// always wait for lockPatienceMax, because there may be thousands of them.
 const (
 	lockPatience    = 50 * time.Millisecond
 	lockPatienceMax = 400 * time.Millisecond
@@ -40,14 +40,15 @@ type waiter struct {
 	// issued is the time in the request id, so a request that is sent again gets its old place. It is 0 for reads and
 	// other commands without an id.
 	issued int64
-	locker proto.Timestamp // the transaction, if the command is a prewrite; else 0
+	locker proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
 	writes bool
 	asked  proto.Timestamp // the last transaction that the command has tried to push
 	wake   chan struct{}   // signalled when the command should try again
-	// keys are those in whose queues the command has a place, in ascending order. It waits for the last one.
+	// keys lists the keys for which the command is queued, in ascending order. It is currently blocked on the last key.
 	keys []string
-	// timer ends the wait for the transaction awaited. It keeps running when the command is woken and meets that
-	// transaction again. Otherwise frequent wake-ups would prevent the recovery.
+	// timer limits the wait for the transaction whose start timestamp is in awaited. It is not reset if the command
+	// wakes up and meets the same transaction again. Otherwise frequent wake-ups could postpone the timeout, and with
+	// it the transaction's recovery, indefinitely.
 	timer     context.Context
 	stopTimer context.CancelFunc
 	awaited   proto.Timestamp
@@ -63,8 +64,9 @@ func newWaiter(c *mvcc.Command) *waiter {
 	return w
 }
 
-// front returns the commands whose turn it is when the key has no intent: one prewrite, or all commands before the
-// first prewrite. These leave no intent, so they can run together and share a log entry.
+// front returns the commands that may run once the key is unlocked. If the first command is a prewrite, it runs alone.
+// Otherwise all commands before the first prewrite run: they write no intents, so they do not block each other and can
+// share a log entry.
 func (q queue) front() queue {
 	if n := slices.IndexFunc(q, func(w *waiter) bool { return w.locker != 0 }); n >= 0 {
 		return q[:max(n, 1)]
@@ -86,11 +88,11 @@ func (l *locks) MayLock(key []byte, start proto.Timestamp) bool {
 	return len(q) == 0 || q[0].locker == start
 }
 
-// enter gives w a place in the queue for key, unless it has one, and reports whether the place is at the front. The
-// caller must call leave in the end.
+// enter adds w to the queue for key, unless it is already queued, and reports whether w is at the front. The caller
+// must eventually call leave.
 //
-// A write keeps its places for smaller keys. Otherwise it might never find several busy keys free at the same time.
-// It gives up those for greater keys, so that waits cannot form a cycle.
+// A write stays in the queues of smaller keys, because otherwise it might never find several contended keys free at the
+// same time. It leaves the queues of greater keys, so that waits cannot form a cycle.
 func (l *locks) enter(w *waiter, key string) (front bool) {
 	l.Lock()
 	defer l.Unlock()
@@ -137,7 +139,7 @@ func (l *locks) leaveLocked(w *waiter, keep int) {
 	w.keys = w.keys[:keep]
 }
 
-// settled wakes the commands that are next for the keys whose intents c has removed.
+// settled is called after c has removed intents. It wakes the commands at the front of the queues for c's keys.
 func (l *locks) settled(c *mvcc.Command) {
 	l.Lock()
 	defer l.Unlock()
@@ -169,14 +171,14 @@ func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Res
 	}
 }
 
-// push lets a read pass the intents of a large transaction, if that will commit after the read. It tries once for each
-// transaction, and reports whether it has succeeded.
+// push reports whether a read may ignore the intents of a large transaction, because the transaction can only commit
+// after the read's timestamp. It does not ask twice in a row about the same transaction.
 func (c *command) push(ctx context.Context, w *waiter, met *mvcc.LockedError) bool {
 	if w.writes || !met.Large || w.asked == met.Start || c.e.cfg.Push == nil {
 		return false
 	}
 	w.asked = met.Start
-	c.e.locks.leave(w) // other commands must not wait for the call to another range
+	c.e.locks.leave(w) // do not block the queue during the call to another range
 	if !c.e.cfg.Push(ctx, c.Tenant, met, cmp.Or(c.moment, c.firstWait)) {
 		return false
 	}
@@ -202,7 +204,8 @@ func (c *command) await(ctx context.Context, w *waiter, met *mvcc.LockedError) e
 		return nil
 	}
 	w.timer = nil
-	// Recover also if the caller has left: all callers may have deadlines below lockPatience.
+	// Start recovery even if the wait ended because ctx is done. If every caller had a deadline shorter than
+	// lockPatience, the transaction would otherwise never be recovered.
 	if met.Start != 0 {
 		c.looks = min(c.looks+1, 10)
 		c.e.cfg.Recover(ctx, c.Tenant, met)

@@ -22,14 +22,14 @@ const (
 
 // newest is a cache of the newest versions of plain keys, as they are stored: their values are sealed (I9).
 //
-// A Get uses an entry only in the term in which it was read. In that term, all changes of the key go through change,
-// which removes the entry before the proposal. A Get that began before the outcome of a change was known does not cache
-// its result, because its view may be older than the change.
+// A Get uses an entry only in the term in which it was read. In that term, every write to the key goes through
+// newest.change, which removes the entry before the proposal. A Get that began before the outcome of a change was known
+// does not cache its result, because its view may be older than the change.
 type newest struct {
 	// changes has the change counters, indexed by the hash of the key. The lower 32 bits of a counter are the number of
 	// changes in progress. The upper 32 bits grow whenever a change begins or ends, so values do not repeat.
 	changes [newestCounters]atomic.Uint64
-	// spans is such a counter for the deletions of spans, which concern all keys.
+	// spans is a counter of the same form for span deletions, each of which invalidates the whole cache.
 	spans        atomic.Uint64
 	shards       [newestShards]newestShard
 	hits, misses atomic.Uint64

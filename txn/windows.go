@@ -8,8 +8,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// windows is a cache of the windows of recently written streams and busy keys. Only one evaluation uses a window at a
-// time: it has the latch of the window's stream or key.
+// windows is an LRU cache of mvcc.Window values, which hold the recent ids of a stream or a frequently written key. A
+// window is used by one evaluation at a time, because the evaluation must hold the latch on the stream or key.
 type windows struct {
 	bytesMax int64
 
@@ -62,7 +62,7 @@ func (w *windows) keep(name string, window *mvcc.Window) {
 	if w.byName == nil {
 		w.byName = make(map[string]*list.Element)
 	}
-	if e := w.byName[name]; e != nil { // two lanes had the stream while its range was split
+	if e := w.byName[name]; e != nil { // during a split, two lanes may each have built a window
 		w.removeLocked(e)
 	}
 	k := &keptWindow{name, window, window.Bytes() + int64(len(name))}

@@ -24,7 +24,8 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err // a retry may have been answered already
 	}
-	// A group of the system's writes would hold up the oracle's own write while it waits for the oracle.
+	// Writes of the system tenant are never grouped. The oracle persists its own state with such a write, which would
+	// deadlock if it were queued behind a group that is waiting for a timestamp.
 	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{}),
 		alone: c.At != 0 || c.Term != 0 || c.Alone || c.Tenant == proto.SystemTenant}
 	if c.RequestID != nil {
@@ -62,7 +63,7 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 	return w.resp, w.err
 }
 
-// startGroups starts the groups that the lane has ready and has room for.
+// startGroups starts as many groups as the lane's ready writes and limits allow.
 func (e *Executor) startGroups(ctx context.Context, l *lane) {
 	for g := l.take(); g != nil; g = l.take() {
 		e.runners.Add(1)
@@ -117,7 +118,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	var batch *storage.Batch
 	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		if c.Keyless { // it removes versions of plain keys, and is alone in its log entry
+		if c.Keyless { // a Keyless write erases versions, and has a log entry of its own
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
@@ -195,9 +196,12 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 	return res
 }
 
-// confirm ensures that responses without a proposal do not rest on an outdated state (I4). The view may have missed a
-// split that other stores had already applied, and another leader may have written to the right-hand side. Confirm
-// returns after the split is applied here, so the epoch shows it.
+// confirm is called instead of Propose when the group has nothing to write. It checks that the responses are not based
+// on stale state (I4).
+//
+// Confirming leadership is not enough. Other stores may have applied a split that the view does not show yet, and the
+// new range's leader may have changed the keys. Confirm waits until any such split is applied locally, so checking the
+// epoch afterwards detects it.
 func (g *group) confirm(ctx context.Context) error {
 	for _, w := range g.writes {
 		if w.panicked != nil || !isAnswer(w.err) {
@@ -214,8 +218,9 @@ func (g *group) confirm(ctx context.Context) error {
 	return nil
 }
 
-// isAnswer reports whether the outcome of an evaluation rests on the stored state. That is so for every error that ends
-// the caller's request, and for a full window of ids, which the client retries itself.
+// isAnswer reports whether an evaluation that returned err tells the client something about the stored state. This is
+// true of success, of errors that are not retried, and of a TailFullError, which is left to the client to retry. It is
+// not true of a LockedError, after which the executor runs the command again.
 func isAnswer(err error) bool {
 	var met *mvcc.LockedError
 	var full *rpcerr.TailFullError
