@@ -28,7 +28,7 @@ const (
 	primaryBytesMax = 12 << 20
 	// recordOverhead is the approximate size of a stored record without its key, client id and body.
 	recordOverhead = 80
-	// drainMax is the time that Drain leaves to the transactions that are being settled.
+	// drainMax is how long Drain lets background work run before cancelling it.
 	drainMax = time.Second
 	// settlingMax bounds the transactions that are settled in the background. A tenant gets another slot only while it
 	// uses fewer slots than remain free. Transactions without a slot are settled before their callers get the answer.
@@ -158,7 +158,7 @@ func (c *Coordinator) Commit(
 }
 
 // inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax). A large
-// transaction gets none: its memory is charged to the tenant only until the call returns.
+// transaction never gets a slot, because its memory is charged to the tenant only until the call returns.
 func (t *transaction) inBackground(ctx context.Context, f func(context.Context)) {
 	c, tenant := t.c, t.tenant
 	ctx, cancel := c.outlive(ctx)

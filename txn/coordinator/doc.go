@@ -1,16 +1,26 @@
-// Package coordinator commits transactions whose keys lie in several ranges, and ends those whose coordinator has
-// failed. A Commit of up to 4 MiB in one range needs no coordinator: package txn carries it out as one command.
+// Package coordinator commits transactions whose keys lie in several ranges, and recovers transactions whose
+// coordinator has failed. A Commit of up to 4 MiB in one range needs no coordinator: package txn carries it out as one
+// command.
+//
+// Terms:
+//
+//   - An intent is a provisional version that locks its key. A prewrite is the command that writes intents.
+//   - The primary key is the one key of a transaction on which its outcome is decided. Every other intent points to it.
+//   - A mark is the record of that outcome, stored with the primary key.
+//   - To settle a transaction is to turn its intents into versions after a commit, or to remove them after an abort.
+//   - A one-round transaction is committed as soon as all its intents are written. A two-round transaction needs a
+//     second round of replication, which commits the primary key.
 //
 // The life of a commit (Coordinator.Commit):
 //
-//  1. A start timestamp from the oracle, which is also the transaction's id.
-//  2. Prewrite: each range writes intents for its part of the mutations, in one command, after it has checked the
-//     conditions on their keys. All ranges work at the same time. The intents lock their keys.
-//  3. If all conditions are on keys that the transaction changes, it is now committed: the caller gets the answer after
-//     one round of log entries. Otherwise the other conditions are checked at the commit timestamp, without log
-//     entries. Then the transaction is committed when its primary key has its new version: a second round.
-//  4. In the background, the transaction is settled. Its intents become versions: first that of the primary key, then
-//     all others. A mark on the primary key keeps the outcome until no intents are left.
+//  1. The coordinator takes a start timestamp from the oracle. It also serves as the transaction's id.
+//  2. It sends a prewrite to each range, in parallel. The range checks the conditions on the keys that it will change,
+//     and writes their intents.
+//  3. If the transaction is small and has no conditions on other keys, it is now committed, in one round. Otherwise the
+//     coordinator checks the remaining conditions by reading at the commit timestamp, and commits the primary key in a
+//     second round.
+//  4. The transaction is settled in the background, starting with the primary key. The mark preserves the outcome until
+//     no intents are left.
 //
 // An append is a mutation of its stream's head. The primary key is that of the first mutation or, without mutations,
 // the head of the first stream. Only the primary key's range decides whether the request is a duplicate. For a
@@ -22,32 +32,34 @@
 // those it has locked. So there is no deadlock.
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
-// two rounds, and is settled before the answer. Reads pass its intents until the primary has one (Coordinator.Push).
+// two rounds, and is settled before the answer. Until its primary key has an intent, reads can ignore its other intents
+// (Coordinator.Push).
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
-// node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A transaction of two
-// rounds extends its limit by heartbeats. A request that has overrun the limit of its first attempt takes two rounds.
+// node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round transaction
+// extends its limit by sending heartbeats. If a request is still being retried after the limit of its first attempt,
+// further attempts use two rounds so that they can send heartbeats.
 //
 // Invariants:
 //
-//	C1. The commit timestamp is the newest timestamp of the intents. Each intent takes its timestamp under its
-//	    latches, as every write does. So reads at or above the commit timestamp see all versions of the
-//	    transaction, and no read below it sees any: a read at a timestamp waits for the intents at or below that.
+//	C1. The commit timestamp is the greatest timestamp of the intents. A prewrite takes its timestamp while holding
+//	    its latches, like every write, and a read waits for all intents at or below its read timestamp. A read
+//	    therefore sees the whole transaction if it is at or above the commit timestamp, and none of it otherwise.
 //	C2. The outcome is decided on the primary key, and never changes: its intent is replaced by a mark in the same log
 //	    entry. While the primary key has its intent, no other intent of the transaction has become a version.
 //	C3. A committed transaction keeps its mark until all its intents are gone. So an intent is aborted if its primary
 //	    key has neither an intent nor such a mark.
-//	C4. Each transaction has a time limit (lockMillis), and other nodes end the transaction only after it. Ranges write
-//	    the intents of a transaction of one round only before the limit. So when another node looks for them, no
-//	    further intent can appear. A transaction of two rounds may write intents later. So a node that finds neither
-//	    an intent nor a mark on the primary key leaves the mark of an abort there.
-//	C5. Prewrites and all steps to settle are idempotent, and may be delivered late. A mark on the primary key refuses
-//	    its late prewrite. A late prewrite of another key may leave an intent, which the next command that meets it
-//	    removes without effect.
+//	C4. Other nodes recover a transaction only after its time limit (lockMillis). Ranges reject the prewrites of a
+//	    one-round transaction after that limit, so an intent that is missing during recovery can never appear later.
+//	    The prewrites of a two-round transaction are still accepted. If recovery finds neither an intent nor a mark on
+//	    the primary key, it therefore writes an abort mark, which prevents a later commit.
+//	C5. Prewrite and settle commands are idempotent, and may be delivered late. A late prewrite of the primary key is
+//	    rejected because of the mark. A late prewrite of another key may leave a stray intent. That intent never
+//	    becomes a version, and is removed when a command meets it.
 //
-// Goroutines: those of step 4, of heartbeats and of Recover, which Drain waits for. Coordinator.mu guards the running
-// recoveries and the counts of background work, and the mutex of answers guards the fields of answers; no goroutine
-// waits while it holds one of them.
+// Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
+// running recoveries and the counts of background work. Each transaction has a mutex for its prewrite responses (type
+// answers). Neither mutex is held while waiting.
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //

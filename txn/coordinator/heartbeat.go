@@ -11,8 +11,8 @@ import (
 // heartbeatsMax bounds the time for which heartbeats keep a transaction alive.
 const heartbeatsMax = time.Minute
 
-// startHeartbeats extends the time limit of a transaction of two rounds in the background, three times in each time to
-// live. The goroutine ends with ctx or after a call of stop. The limit of a transaction of one round is fixed (C4).
+// startHeartbeats starts a goroutine that extends the time limit of a two-round transaction every ttlMillis/3, until
+// ctx is done or stop is called. It does nothing for a one-round transaction, whose limit is fixed (C4).
 func (t *transaction) startHeartbeats(ctx context.Context) (stop func()) {
 	if t.oneRound {
 		return func() {}
@@ -31,8 +31,8 @@ func (t *transaction) startHeartbeats(ctx context.Context) (stop func()) {
 	return stop
 }
 
-// keepAlive extends the transaction's time limit, unless untilMillis is 0. It returns the greatest limit that the
-// leader of the primary key has got in this way.
+// keepAlive extends the transaction's time limit to untilMillis, and returns the latest limit known to the leader of
+// the primary key's range. If untilMillis is 0, it only queries the limit.
 func (s *settler) keepAlive(ctx context.Context, untilMillis int64) (int64, error) {
 	resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.KeepAliveRequest{
 		Primary: s.primary, Start: uint64(s.start), UntilMs: untilMillis}})

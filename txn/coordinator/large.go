@@ -39,8 +39,8 @@ func (t *transaction) cut(sizes []int) (batches [][]int) {
 
 func (t *transaction) large() bool { return len(t.batches) > 1 }
 
-// prewriteBatches sends the prewrites, batch by batch. Unless inOrder is true, the batch with the primary key is the
-// last one, because reads can push the transaction until then.
+// prewriteBatches sends the prewrites, batch by batch. Unless inOrder is true, the batch with the primary key is sent
+// last, because reads need not wait for the transaction until the primary key has its intent (see Push).
 func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err error) {
 	key := func(i int) []byte { return t.locks[i] }
 	send := func(part []int) error { return t.prewritePart(ctx, part, inOrder) }
@@ -51,7 +51,8 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 	for i := 0; i < len(t.batches) && err == nil; i++ {
 		switch batch := t.batches[(first+i)%len(t.batches)]; {
 		case t.answers.refusal != nil && batch[0] != 0:
-			// It only remains to ask the primary key whether the request is a duplicate.
+			// A range has refused the request, so skip this batch. The batch with the primary key is still sent, to
+			// find out whether an earlier attempt has committed.
 		case inOrder:
 			err = InParts(ctx, t.c.cfg.Ranges, batch, key, send)
 		default:
@@ -61,8 +62,9 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 	return err
 }
 
-// Push reports whether the transaction of an intent is certain not to commit at or below at, a timestamp of the oracle.
-// It succeeds if the primary key had no intent yet at that timestamp (C1). It writes nothing.
+// Push reports whether the transaction that wrote an intent is certain not to commit at or below the given timestamp,
+// which must come from the oracle. This holds if the primary key had no intent yet at that timestamp, because a
+// transaction never commits below any of its intents (C1). Push writes nothing.
 func (c *Coordinator) Push(
 	ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError, at proto.Timestamp,
 ) bool {

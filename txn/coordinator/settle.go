@@ -21,7 +21,7 @@ type settler struct {
 	tenant  proto.TenantID
 	start   proto.Timestamp // start timestamp, which identifies the transaction
 	primary []byte          // primary key, without the tenant prefix (keys.Routing)
-	bytes   int             // about the size of all keys and values; 0: unknown
+	bytes   int             // approximate size of all keys and values; 0: unknown
 }
 
 func (s *settler) send(
@@ -38,7 +38,8 @@ func (s *settler) send(
 	return s.c.cfg.Ranges.Send(ctx, cmd)
 }
 
-// duplicate sends one copy of a command now and another after a random delay, and ignores the answers (C5).
+// duplicate is used for fault injection. It sends one copy of a command now and another after a random delay, and
+// ignores the answers (C5).
 func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
 	cfg, late := &s.c.cfg, cmd
 	cfg.Wait.Go(func() {
@@ -78,7 +79,7 @@ func (s *settler) settle(
 		}
 		return nil
 	}
-	// Sorted keys make batches for few ranges each.
+	// Sort the keys so that each batch touches few ranges.
 	sorted := slices.SortedFunc(slices.Values(r.Keys), bytes.Compare)
 	for batch := range slices.Chunk(sorted, batchKeys) {
 		if err := AtOnce(ctx, s.c, batch, key, send); err != nil {
@@ -174,7 +175,9 @@ func (c *Coordinator) recover(
 	if !slices.ContainsFunc(left, func(k []byte) bool { return bytes.Equal(k, here) }) {
 		left = append(left, here) // a late prewrite has left this intent
 	}
-	if len(left) > batchKeys { // an unavailable range in an earlier batch must not hold up this key
+	// Settle the key that the command is waiting for first, so that an unavailable range in an earlier batch cannot
+	// delay it.
+	if len(left) > batchKeys {
 		step := internalpb.SettleRequest_STEP_ABORT
 		if ended.Committed != 0 {
 			step = internalpb.SettleRequest_STEP_COMMIT
@@ -232,7 +235,8 @@ func (s *settler) own(locks []*vipkvpb.Lock) (own [][]byte) {
 	return own
 }
 
-// decide returns the outcome of the transaction, and decides it if it is open (C2, C4).
+// decide returns the outcome of the transaction. If there is no outcome yet, it commits a one-round transaction that
+// has written all its intents, and aborts any other transaction (C2, C4).
 func (s *settler) decide(ctx context.Context) (*internalpb.SettleResponse, error) {
 	p, err := s.settlePrimary(ctx, internalpb.SettleRequest_STEP_CHECK, 0)
 	if err != nil || p.Committed != 0 || p.Aborted {

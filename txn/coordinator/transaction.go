@@ -36,22 +36,23 @@ type transaction struct {
 	elsewhere  []int
 	oneRound   bool  // the transaction is committed as soon as all its intents are written
 	late       bool  // see newTransaction
-	ttlMillis  int64 // from the start or a heartbeat to the time limit
+	ttlMillis  int64 // time limit, relative to the start or the last heartbeat
 	answers    answers
 }
 
 // answers collects the responses of the ranges to the prewrites.
 type answers struct {
 	sync.Mutex
-	written          proto.Timestamp // newest timestamp of the intents
-	duplicate        uint64          // commit timestamp of an earlier attempt of the request, or 0
-	known            bool            // the request only appends, and its first stream has the records
-	notDuplicate     bool            // the range of the primary key knows no earlier attempt
-	refusal          error           // the request cannot succeed now or later
-	refusedByPrimary bool            // refusal is from the range of the primary key
-	again            *againError     // another attempt may succeed
-	expiring         bool            // a value that the transaction needs may expire too early
-	expires          int64           // earliest expiry of such values; 0: none expires
+	written   proto.Timestamp // newest timestamp of the intents
+	duplicate uint64          // commit timestamp of an earlier attempt of the request, or 0
+	// known is true if the request has only appends, and its first stream already contains the records.
+	known            bool
+	notDuplicate     bool        // the primary key's range found no earlier commit
+	refusal          error       // the request cannot succeed now or later
+	refusedByPrimary bool        // refusal is from the range of the primary key
+	again            *againError // another attempt may succeed
+	expiring         bool        // a value that the transaction depends on may expire first
+	expires          int64       // earliest expiry of such values; 0: none expires
 
 	appended []*vipkvpb.AppendResponse // for each append, without a version
 }
@@ -167,7 +168,7 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 		if abortErr != nil {
 			ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
 			if err != nil || ended.Committed != 0 {
-				return // commands that meet the intents end the transaction
+				return // the transaction is recovered when a command meets one of its intents
 			}
 		}
 		_, _ = t.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, t.others)
@@ -235,8 +236,8 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 }
 
 // prewritePart writes the intents for the keys of t.locks whose indexes are in part. The keys are expected to lie in
-// one range. It adds the range's answer to t.answers. It returns an error if the other ranges need not be asked any
-// more.
+// one range. It adds the range's answer to t.answers. It returns an error if there is no point in sending the remaining
+// prewrites.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary, Large: t.large(),
 		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
@@ -292,10 +293,12 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 
 var errStop = errors.New("the transaction cannot be committed")
 
-// refuse notes that a range refuses the request. The refusal of the primary key's range takes precedence. While that
-// range refuses the request, an earlier attempt may still commit and change the other keys, so a failed condition on
-// those keys does not prove that the request had no effect. Among failed conditions of other ranges, the lowest index
-// wins.
+// refuse records that a range has refused the request, and chooses which refusal to report. Among failed conditions,
+// the one with the lowest index wins.
+//
+// A refusal from the primary key's range overrides all others, because only that range detects duplicates. A condition
+// in another range may have failed merely because an earlier attempt of the same request has committed and changed the
+// key. Reporting that failure would wrongly tell the client that the request had no effect.
 func (a *answers) refuse(err error, primary bool) {
 	var was, now *rpcerr.ConditionFailedError
 	first := errors.As(a.refusal, &was) && errors.As(err, &now) && now.Index < was.Index
@@ -322,9 +325,9 @@ func renumber(err error, conditions []int) error {
 	return err
 }
 
-// check checks the request's unchanged spans and the conditions in t.elsewhere at a timestamp. noWait
-// makes it fail with an againError when it meets the intent of another transaction: the two could wait for each
-// other.
+// check checks the request's unchanged spans and the conditions in t.elsewhere at a timestamp. noWait makes it fail
+// with an againError when it meets the intent of another transaction, because waiting while holding intents could
+// deadlock.
 func (t *transaction) check(ctx context.Context, at proto.Timestamp, noWait bool) error {
 	for i, u := range t.req.Unchanged {
 		if err := t.checkSpan(ctx, at, noWait, len(t.req.Conditions)+i, u); err != nil {
