@@ -48,7 +48,8 @@ func (e *eval) append(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error)
 	return a.write(r)
 }
 
-// check returns the response of a duplicate if the stream has the records already, and nil if they may be appended.
+// check decides whether the records may be appended, and returns nil, nil if so. If the stream already contains them,
+// it returns the response for a duplicate.
 func (a *appender) check(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	if err := a.checkTimes(r); err != nil {
 		return nil, err
@@ -62,7 +63,7 @@ func (a *appender) check(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, err
 	return nil, a.expectations(r)
 }
 
-// checkTimes refuses request ids and client ids that are older than the stream's memory of ids.
+// checkTimes refuses request ids and client ids so old that the stream may have forgotten them.
 func (a *appender) checkTimes(r *vipkvpb.AppendRequest) error {
 	if err := a.checkIssued(r.RequestId); err != nil {
 		return err
@@ -98,8 +99,8 @@ type known struct {
 
 // duplicate looks up the ids of the request's records. If the stream has all of them, in a row and with the same
 // bodies, it returns the response of a duplicate. If it has none, the request is new and duplicate returns nil.
-// Anything else is a conflict. duplicate stops at the first difference, so it decrypts no more than the request's own
-// bytes and one body.
+// Anything else is a conflict. duplicate stops at the first difference, so the amount that it decrypts is limited to
+// the size of the request plus one record.
 func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	var first *known
 	for i := range r.Records {
@@ -137,8 +138,8 @@ func (a *appender) different(r *vipkvpb.AppendRequest) error {
 		"other positions")
 }
 
-// seqOf returns the sequence number of the record with the hash of an id. ok is false if the stream has none or has
-// forgotten it.
+// seqOf looks up id in the window, by its hash alone, and returns the record's sequence number. ok is false if the id
+// is unknown or has expired.
 func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
 	return a.window.find(id.hash(a.h.epoch), a.Now)
 }
@@ -297,8 +298,8 @@ func (a *appender) deleteIDs(b *idBlock) {
 	a.h.blocks -= a.drop(keys.Version(a.keys.ids(b.first), b.version), headerBytes+b.size)
 }
 
-// evict deletes expired id blocks and returns the others. It deletes at most evictBlocks, and more only while need
-// bytes do not fit into the tail block.
+// evict deletes expired id blocks and returns the remaining blocks. It stops after evictBlocks deletions, unless more
+// are required to make room for a new block, whose size is given by need.
 func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
 	for n := 0; len(blocks) > 0 && !remembered(blocks[0].newest, a.Now); n++ {
 		if n >= evictBlocks && a.h.blocks+need <= TailBytesMax {
@@ -322,8 +323,8 @@ func (a *appender) full(blocks []idBlock) error {
 	}}
 }
 
-// retain sets how long the stream keeps its records. A request that was issued before the last one that took effect
-// does nothing.
+// retain sets how long the stream keeps its records. If the current setting comes from a request that was issued later
+// than r, retain does nothing.
 func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error) {
 	a, err := e.load(r.Stream)
 	if err != nil {
@@ -346,7 +347,8 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	return &vipkvpb.RetainResponse{}, a.replaceHead()
 }
 
-// replaceHead writes the head row without a change of the ids in the window.
+// replaceHead rewrites the head row after a change that does not affect record ids. If the window was up to date, it
+// remains valid for the new version of the head.
 func (a *appender) replaceHead() error {
 	was := a.h.version
 	if err := a.writeHead(a.keys, &a.h); err != nil {

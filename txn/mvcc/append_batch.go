@@ -60,8 +60,8 @@ func (e *eval) batchAppend(r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendR
 	return resp, nil
 }
 
-// A batch is not charged for the stored records with which it conflicts. When it has decrypted wastedMax bytes of them,
-// its remaining appends are throttled for wastedPauseMs.
+// Detecting a conflict can require decrypting a large stored record, and the tenant is not charged for that work. Once
+// a batch has decrypted wastedMax bytes of conflicting records, its remaining appends are throttled for wastedPauseMs.
 const (
 	wastedMax     = 1 << 20
 	wastedPauseMs = 100

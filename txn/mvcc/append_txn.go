@@ -56,7 +56,8 @@ func WithID(appends []*vipkvpb.AppendRequest, id *vipkvpb.RequestId) []*vipkvpb.
 	return out
 }
 
-// loadOneOf is load for one of Command.Streams. It fills the stream's window.
+// loadOneOf is like load, for a command that appends to several streams. It takes the stream's window from Env.Streams
+// and fills it.
 func (e *eval) loadOneOf(name []byte) (*appender, error) {
 	a, err := e.load(name)
 	if err != nil {
@@ -127,8 +128,8 @@ func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendR
 	return out, nil
 }
 
-// writeAppends checks all appends before it writes the first one. A write changes the stream's window, and after a
-// refusal the next command might have to fill that window again.
+// writeAppends checks all appends before it writes the first one. Writing updates a stream's window, so if a later
+// append were refused, the windows of the earlier streams might have to be rebuilt.
 func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendResponse, error) {
 	var err error
 	checked := make([]*appender, len(appends))
@@ -149,8 +150,9 @@ func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.Append
 	return out, nil
 }
 
-// checkNew checks an append of a Commit that is no duplicate. If the stream has its records, another request has
-// appended them. That request may have made the mutations too, or not, so the Commit is refused.
+// checkNew checks one append of a Commit that is known not to be a retry. If the stream already contains the records, a
+// different request must have appended them. There is no way to tell whether that request also made the Commit's other
+// changes, so the Commit is refused.
 func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
 	a, err := e.loadOneOf(r.Stream)
 	if err != nil {
@@ -165,8 +167,8 @@ func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
 	return nil, conflict
 }
 
-// lockStream writes the intent of one append, unless the stream's head has it already, and adds it to the response. It
-// fails with errEnded if the transaction has ended.
+// lockStream writes the intent for one append on the stream's head, unless the intent already exists, and adds the
+// reserved sequence numbers to resp. It fails with errEnded if the transaction has ended.
 func (e *eval) lockStream(
 	r *internalpb.PrewriteRequest, add *vipkvpb.AppendRequest, resp *internalpb.PrewriteResponse,
 ) error {
@@ -229,7 +231,8 @@ func (a *appender) checkRoom(count int) error {
 }
 
 // commitStream appends the records in the intent on a stream's head. The records get the commit timestamp. The rows of
-// the tail block get Env.Now, so that no two evaluations make the same version of a head (Window).
+// the tail block get Env.Now instead. A Window is validated by the version of the head, so two evaluations must never
+// produce the same version.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
 	a, err := e.loadOneOf(streamName(prefix))
 	if err != nil || a.h.lastVersion >= commit { // see commitIntent

@@ -13,14 +13,14 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// BarriersPrefix begins the plain keys of the system tenant that hold an internalpb.BarriersRecord.
+// BarriersPrefix is the prefix of the system tenant's keys that hold an internalpb.BarriersRecord.
 const BarriersPrefix = "barriers/"
 
 const (
 	maxBarriers       = 16 // of one tenant
 	maxOwnerBytes     = 64
 	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // from a barrier's timestamp to its expiry
-	barrierGapMillis  = 250                  // between two writes of a tenant to the system range
+	barrierGapMillis  = 250                  // minimum time between changes to a tenant's barriers
 	barrierRetryNanos = barrierGapMillis * 1e6
 )
 
@@ -119,7 +119,8 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 	return nil
 }
 
-// writeBarriers writes the record after its version last. It expires, so a deleted tenant leaves no record for ever.
+// writeBarriers stores record as the new version of key; last is the current version. The record expires together with
+// its last barrier, so a deleted tenant leaves nothing behind.
 func (e *eval) writeBarriers(key []byte, last *found, record *internalpb.BarriersRecord) error {
 	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
 		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)

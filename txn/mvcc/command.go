@@ -16,7 +16,7 @@ type Request struct {
 	// Message is what the client has sent, such as a *vipkvpb.PutRequest, or an internal message. Its keys have no tenant
 	// prefix.
 	Message gproto.Message
-	Tenant  proto.TenantID // the authenticated one
+	Tenant  proto.TenantID // the authenticated tenant
 	// Range and Epoch are the range that gets the command, and the version of its epoch that the sender knows. The router
 	// sets them.
 	Range proto.RangeID
@@ -33,10 +33,12 @@ type Request struct {
 // Response is a range's answer to a command.
 type Response struct {
 	Message gproto.Message // for the client, such as a *vipkvpb.PutResponse
-	// ResumeKey is where the next command of a plan continues; empty: the plan is done. For a Scan it is the tenant's key
-	// (forward: the first unread one; reverse: the exclusive end), for an EraseTenant the replicated key.
+	// ResumeKey is where the next command of a plan continues; empty: the plan is done. For a forward Scan it is the
+	// first unread key, and for a reverse Scan the exclusive end of the unread span, both without the tenant prefix.
+	// For an EraseTenant it is a replicated key.
 	ResumeKey []byte
-	// Tired is true if a Scan has reached its limit of work, so that the page ends here.
+	// Tired is true if a Scan stopped early because it reached maxScanVisits or maxScanBytes. The page then ends even
+	// if it is not full.
 	Tired bool
 }
 
@@ -57,7 +59,7 @@ type Command struct {
 	// ReadAt is the timestamp at which a command of KindSnapshot reads; 0: a fresh one.
 	ReadAt uint64
 	// Follower is set if any replica may answer the read. The router first sends such a read to its own node with Local
-	// set, which selects that node's replica and a closed timestamp.
+	// set, which makes the local replica serve it at a closed timestamp (see package txn).
 	Follower *vipkvpb.FollowerRead
 	Local    bool
 	// AddsData is true if the command stores new values or records. It is refused while the range has no disk space for
@@ -69,7 +71,8 @@ type Command struct {
 	// Keyless is true if the command neither encrypts nor decrypts values. It also works after the tenant's encryption
 	// keys were destroyed.
 	Keyless bool
-	// Dated is true if the command comes from another node with a timestamp of the oracle, and needs no fresh one.
+	// Dated is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one from
+	// the oracle.
 	Dated bool
 	// Settles is true if the command removes the intents of a transaction.
 	Settles bool
@@ -79,8 +82,8 @@ type Command struct {
 	// They are never changed, since earlier attempts may still use them. All writes to one stream latch the key of its
 	// head, wherever the changed records lie.
 	Spans []Span
-	// Route leads to the range that evaluates the command: that of the first span, unless a plan says otherwise, or the
-	// command is a Replace or Redact, which goes to the range of its record.
+	// Route selects the range that evaluates the command. By default this is the range of the first span. Replace and
+	// Redact go to the range of their record, and plans set their own routes.
 	Route Route
 	// Together is true if the range must hold all spans.
 	Together bool
@@ -99,17 +102,19 @@ type Command struct {
 	Written gproto.Message
 	// RequestID points to the request id in a write that can have one, else it is nil.
 	RequestID **vipkvpb.RequestId
-	// Term is the only term of the range in which the command may be evaluated; 0: any. At is the timestamp at which it
-	// writes; 0: a fresh one. A nonzero At must be above all versions of the keys, and reads of those keys at a
-	// timestamp are not repeatable. Parse leaves both 0. Only the node that leads the system range sets them, for its
-	// own records, so they are never sent to other nodes.
+	// Term, if not 0, restricts evaluation to that Raft term. At, if not 0, is used as the write timestamp instead of a
+	// fresh one. It must be above all versions of the keys. Because it may be below the timestamp of an earlier read,
+	// reads of those keys are not repeatable.
+	//
+	// Parse leaves both fields 0. Only the leader of the system range sets them, for its own records, so they are never
+	// sent to other nodes.
 	Term uint64
 	At   proto.Timestamp
 	// Price estimates the cost of the command in bytes before its evaluation: the bytes that it writes, and the memory
 	// that its conditions take until it is done.
 	Price int
 
-	// run evaluates the command. The answer does not count if there is an error.
+	// run evaluates the command. The answer is ignored if there is an error.
 	run func(*eval) (answer gproto.Message, err error)
 }
 
@@ -124,7 +129,8 @@ const (
 	KindSnapshot
 	// KindWrite takes latches, then a fresh timestamp.
 	KindWrite
-	// KindLock reads or changes the state of locks that is only in the leader's memory. It is not evaluated.
+	// KindLock reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a command
+	// is not passed to Evaluate.
 	KindLock
 )
 

@@ -9,7 +9,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ofKV parses a request of the service KV, and passes on any other.
+// ofKV parses a request of the KV service. It passes other requests to ofStreams.
 func (c *Command) ofKV() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.GetRequest:

@@ -7,7 +7,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ofStreams parses a request of the service Streams, and passes on any other.
+// ofStreams parses a request of the Streams service. It passes other requests to ofTransactions.
 func (c *Command) ofStreams() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.AppendRequest:

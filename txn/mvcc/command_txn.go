@@ -12,10 +12,11 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// alonePrice is the price of a command whose cost is not known: it gets a log entry of its own.
+// alonePrice is the price of a command whose cost is not known. It is high enough that the command gets a log entry of
+// its own.
 const alonePrice = 1 << 20
 
-// ofTransactions parses a request that nodes send for transactions, and passes on any other.
+// ofTransactions parses an internal request of the transaction protocol. It passes other requests to ofPast.
 func (c *Command) ofTransactions() error {
 	switch r := c.Message.(type) {
 	case *internalpb.PrewriteRequest:
@@ -135,7 +136,8 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	return nil
 }
 
-// findAppends is a write that changes nothing: only a command with the latch of a stream may use its window.
+// findAppends parses a request to look up earlier appends. The command changes nothing, but runs as a write because it
+// needs the streams' latches in order to use their windows.
 func (c *Command) findAppends(r *internalpb.FindAppendsRequest) error {
 	part := &vipkvpb.CommitRequest{Appends: r.Appends}
 	if err := validCommit(part); err != nil {

@@ -21,7 +21,8 @@ func (c *Command) versions(r *vipkvpb.VersionsRequest) error {
 	key := keys.Plain(c.Tenant, r.Key)
 	c.reads(KindLatest, key)
 	c.run = func(e *eval) (gproto.Message, error) {
-		return e.versions(key, min(proto.Timestamp(r.Before-1), keys.NewestVersion)) // 0 wraps around
+		// If Before is 0, the subtraction wraps around and the page starts at the newest version.
+		return e.versions(key, min(proto.Timestamp(r.Before-1), keys.NewestVersion))
 	}
 	return validKey("key", r.Key)
 }
@@ -34,7 +35,7 @@ func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsRe
 	resp := &vipkvpb.VersionsResponse{}
 	_, err := e.lookup(key, 0)
 	if met, ok := errors.AsType[*LockedError](err); ok {
-		resp.Lock, e.own, err = e.describe(met), met.Start, nil // the next lookup passes the intent
+		resp.Lock, e.own, err = e.describe(met), met.Start, nil // the next lookup ignores the intent
 	}
 	if err != nil || newest == 0 {
 		return resp, err
@@ -83,8 +84,8 @@ func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	return nil
 }
 
-// locks returns the first intents of a span. It asks for a timestamp that no version has, so the engine skips all
-// blocks without intents.
+// locks returns the first intents of a span. It restricts the iterator to a timestamp that no version has, so the
+// engine skips all blocks without intents.
 func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
 	if err := e.checkHolds(s.lo); err != nil {
 		return nil, err

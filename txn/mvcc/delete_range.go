@@ -12,8 +12,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The limits of one DeleteRange command, during which no other command can write to its span: keys visited, and bytes
-// of tombstones. maxScanBytes applies too.
+// A DeleteRange command blocks all other writes to its span, so its work is limited. It stops after visiting
+// maxDeleteVisits keys, writing maxDeleteBytes of tombstones, or reading maxScanBytes.
 const (
 	maxDeleteVisits = 10_000
 	maxDeleteBytes  = alonePrice
@@ -38,8 +38,8 @@ func (c *Command) deleteRange(r *vipkvpb.DeleteRangeRequest) error {
 	return nil
 }
 
-// deleteRange writes tombstones for the first keys of a span whose newest versions are at or below at. Later writes get
-// timestamps above at, so the command is idempotent.
+// deleteRange writes tombstones for the keys in s, in order, until it reaches a limit. It skips keys that were written
+// after the given timestamp, so repeating the command never deletes newer data.
 func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResponse, error) {
 	if at >= e.Now {
 		return nil, rpcerr.Invalid("at", "lies in the future")

@@ -1,8 +1,22 @@
 // Package mvcc evaluates one command on one range: it reads a storage.Reader and returns the response and a
 // storage.Batch with the writes. It is PURE: it has no clock, goroutines or I/O of its own.
 //
-// Package txn calls it: that package orders the commands, takes latches and timestamps, and has the results
-// replicated. Env.Sealer encrypts the values.
+// Package txn calls it: that package orders the commands, takes latches and timestamps, and has the results replicated.
+// Env.Sealer encrypts the values.
+//
+// Terms:
+//
+//   - A plain key is a key of the KV API. A stream is an append-only sequence of records, numbered from 1.
+//   - A stream's head is the row that holds its state. Its floor is the first sequence number that has not been
+//     truncated. Its epoch is a random id chosen when the stream is created.
+//   - A replicated key is a key with its tenant prefix, as shown below. The routing form of a key omits the tenant. An
+//     engine key is the encoding of a replicated key on disk, usually with a timestamp.
+//   - To seal a value is to encrypt and authenticate it. The result is an envelope.
+//   - A request id lets a range recognise a retried write. It contains the time at which the client issued it.
+//   - An intent is a transaction's provisional version of a key, and locks the key. A mark records the transaction's
+//     outcome on one designated key, its primary key.
+//   - The safe point is the oldest timestamp that can be read. A barrier temporarily keeps it from advancing.
+//   - A plan turns a request that spans several ranges into a sequence of commands.
 //
 // The life of a command: Parse checks its limits, and says whether it needs a timestamp and which keys to latch.
 // Evaluate carries it out, by get, batchGet (read.go), scan (scan.go), change (Put, Delete and Commit: write.go),
@@ -67,23 +81,23 @@
 //	8     milliseconds for which records are kept
 //	8     time of issue of the request that set this retention time
 //
-// The payload of an id block has for each record a hash of its id (8; 0 without an id), and the milliseconds since the
-// record before it as a uvarint.
+// The payload of an id block has two fields per record: the hash of the record's id (8 bytes; 0 if it has no id), and
+// the milliseconds since the previous record (a uvarint).
 //
 // Tail rows and records have one version: a new one replaces the old one. Nothing in a tail block is sealed: stream
 // names, ids, sequence numbers and times are metadata that the envelope does not cover.
 //
 // # How a stream detects duplicate records
 //
-// A record's id is its client id or, when it has none, the request id and the record's place in the request. An
-// Append looks up the ids of its records in the stream's Window: a table from hashes of ids to sequence numbers, for
-// the last 10 minutes. The leader keeps windows between evaluations (Env.Window). Without one, the Append reads the
-// id blocks and the records after them. The ids of these open records become a block when there are enough of them,
-// and before a Truncate removes the records. When a hash matches, the Append compares the id with the record's,
-// unless the record was truncated or lies in another range.
+// A record's id is its client id or, when it has none, the request id and the record's index in the request. An Append
+// looks up the ids of its records in the stream's Window: a table from hashes of ids to sequence numbers, for the last
+// 10 minutes. The leader keeps windows between evaluations (Env.Window). If the window is not cached, the Append
+// rebuilds it from the id blocks and the open records. The ids of the open records are saved in a new block when there
+// are enough of them, and before a Truncate removes the records. When a hash matches, the Append compares the id with
+// the record's, unless the record was truncated or lies in another range.
 //
-// A plain key keeps the request ids in its versions. The Window of a busy key holds those of its newest versions
-// (recent).
+// For a plain key, each version stores the id of the request that wrote it. If the key is written often (a busy key), a
+// Window caches the ids of its newest versions (recent.go).
 //
 // # Transactions over several ranges
 //
@@ -97,12 +111,12 @@
 //	8     start timestamp
 //	8     timestamp of the intent: the transaction commits at it or later
 //	8     time until which only the coordinator may end the transaction, ms since 1970
-//	...   number of keys as a uvarint, and each with its length: all other keys of the transaction, or, if the key is
-//	      not the primary one, the primary one. Keys are without the tenant
-//	...   the stored version that a commit writes, without the field ahead
+//	...   number of keys as a uvarint, then each key in routing form, prefixed by its length. The primary key's
+//	      intent lists all other keys of the transaction; every other intent lists only the primary key
+//	...   the stored version that a commit writes, without the "ahead" field
 //
-// The intent of an append lies on the stream's head row (append_txn.go). In the place of the version it has the first
-// sequence number (8), the stream's epoch (16), and the stored records as a list like that of the keys.
+// The intent of an append lies on the stream's head row (append_txn.go). Instead of a version, it holds the first
+// sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys.
 //
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
 // and before all versions. It is stored like a version. The mark of a committed transaction continues with the
@@ -111,11 +125,11 @@
 //
 // # Streams over several ranges
 //
-// A stream's records may lie in several ranges. The last of these ranges, the tail range, has the tail block and the
-// place of the next record. Append and Head go to the tail range (keys.StreamTail). Read and Truncate may need a
-// sequence of commands, of which the first goes to the tail range. The other commands are Continued.
-// Each response names in ResumeKey where the next command continues: a sequence number in 8 bytes, big endian. An
-// empty ResumeKey ends the sequence.
+// A stream's records may lie in several ranges. The last of these ranges, the tail range, holds the tail block and will
+// hold the next record. Append and Head go to the tail range (keys.StreamTail). Read and Truncate may need a sequence
+// of commands, of which the first goes to the tail range. The later commands have Request.Continued set. Each response
+// names in ResumeKey where the next command continues: a sequence number in 8 bytes, big endian. An empty ResumeKey
+// ends the sequence.
 //
 //   - Read. The first response has the head, and the records of the tail range if the page begins with them. ResumeKey
 //     is the first sequence number that is missing in the page; in a reverse read, the number after it. The next
@@ -148,26 +162,28 @@
 //	I3. A new version's timestamp is above all versions of its key (ErrTimestampOrder).
 //	I4. Sequence numbers of a stream are dense: head.last+1 is the next, and all records in [floor, last] exist. A Read
 //	    that misses one of them in the range of the tail fails as corruption.
-//	I5. The place of the next record, the open records, and the whole tail block, are in one range.
-//	I6. A client's clock may be ahead, so the time in a request id may be later than the commit of its version. The
-//	    field ahead of a key's newest version is an upper bound of this difference for all ids that are still accepted.
-//	    So the version with an id was committed at most that long before the time in the id, and a search for the id
-//	    ends at the first older version. For the first attempt of a request, that is usually the newest version.
+//	I5. The key of a stream's next record, its open records and its whole tail block are in the same range.
+//	I6. A request normally commits after the time in its id, so the search for a duplicate can stop at the first
+//	    version older than that time. But a client's clock may be fast: an id stamped 1000 ms may commit at 900 ms.
+//	    The "ahead" field of a key's newest version is an upper bound on this lead (here 100 ms) for all of the key's
+//	    ids that are still accepted, and the search goes back further by that amount. For the first attempt of a
+//	    request, it usually stops at the newest version.
 //	I7. The effect of a request id or client id is remembered as long as the id is accepted. An id is forgotten when
 //	    RequestWindowMillis and the allowed clock skew (RequestAheadMillis) have passed since the commit; older ids
 //	    are refused.
-//	I8. Garbage collection (Walk) changes no read at or above the range's safe point: of each plain key the newest
-//	    version at or below it stays; a tombstone or an expired value goes only together with everything below it.
-//	    Reads below the safe point are refused, and so are request ids with a version that could lie there. The safe
-//	    point is older than every version that I6 and I7 need.
+//	I8. Garbage collection (Walk) does not change the result of any read at or above the range's safe point. For each
+//	    plain key, it keeps the newest version at or below the safe point. If that version is a tombstone or has
+//	    expired, it may be removed, but only together with all older versions. Reads below the safe point are refused,
+//	    as is any request id old enough to have been committed below it. The safe point is older than every version
+//	    that I6 and I7 need.
 //	I9. While the head of a stream has an intent, the stream's tail block does not change, and the new records are only
 //	    in the intent. So an abort leaves no gap, no read finds a record before its commit, and the commit succeeds
 //	    with the numbers of the prewrite.
 //	I10. A tenant's safe point (SafePoint) never decreases: a barrier is accepted only at or above the safe point at the
 //	    barrier's commit. So a safe point that was computed before that commit does not pass the barrier either.
 //
-// To test: go test ./txn/mvcc. It has models of plain keys and of streams, which are split into ranges at random,
-// with a recount after each command and garbage collection in between, and stories of garbage collection in testdata.
+// To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
+// collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.
 //
 // Decided in ADR 0005 (rows of streams), 0015 (request ids), 0017 (ids of records), 0021 (garbage), 0027
 // (transactions), 0035 (barriers).

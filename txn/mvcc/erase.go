@@ -89,8 +89,8 @@ func (e *eval) eraseTenant(
 	return &internalpb.EraseResponse{Bytes: n}, resume, nil
 }
 
-// eraseHistory deletes all versions of a plain key except the newest. resume is the key itself if the limits left older
-// versions.
+// eraseHistory deletes all versions of a plain key except the newest. If it reaches a limit before it is done, it
+// returns the key as resume.
 func (e *eval) eraseHistory(
 	r *internalpb.EraseHistoryRequest,
 ) (resp *internalpb.EraseResponse, resume []byte, err error) {

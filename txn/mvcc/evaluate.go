@@ -27,13 +27,14 @@ type Sealer interface {
 	Open(dst []byte, m storage.Meta, envelope []byte) ([]byte, error)
 }
 
-// Queues knows the commands that wait for keys on the range's leader.
+// Queues gives access to the leader's queues of commands that are waiting for locked keys.
 type Queues interface {
-	// MayLock reports whether no other command waits for a replicated key ahead of the transaction.
+	// MayLock reports whether the transaction may lock a replicated key, which it may unless another command is ahead
+	// of it in the key's queue.
 	MayLock(key []byte, start proto.Timestamp) bool
 }
 
-// Env is the input of an evaluation beside the command.
+// Env holds all inputs of an evaluation other than the command.
 type Env struct {
 	Reader storage.Reader
 	Sealer Sealer
@@ -49,25 +50,26 @@ type Env struct {
 	SafePoint proto.Timestamp
 	// HistoryMillis is how far the safe point of a tenant without barriers lies in the past.
 	HistoryMillis int64
-	// Applied is a log index at or after that of every write whose latches were released before Reader was taken.
+	// Applied is a log index that covers every write that had released its latches when Reader was created.
 	Applied uint64
 	// RequestWindow says how old, and how far in the future, an accepted request id may be. The versions that hold the
 	// ids are kept for longer.
 	RequestWindow reqid.Window
 	// Draw fills b with random bytes. Only an Append that creates a stream calls it.
 	Draw func(b []byte)
-	// Window is the leader's memory of the stream or key that a command writes (Command.Window); nil if there is none.
-	// Windows are the only parts of Env that an evaluation changes. If Window is nil and the key is busy (it has
-	// versions recent enough to hold the request's id), the evaluation creates a Window.
+	// Window is the leader's cache of recent ids for the stream or key that a command writes (Command.Window); nil if
+	// there is none. Windows are the only parts of Env that an evaluation changes. If Window is nil and the key is busy
+	// (it has versions recent enough to hold the request's id), the evaluation creates a Window.
 	Window *Window
 	// Streams has the windows of Command.Streams, by prefix. A missing one is read from the range.
 	Streams map[string]*Window
 	// Queues, if not nil, is asked before a prewrite writes an intent.
 	Queues Queues
-	// Began, if not 0, is a timestamp that was taken during the call of a read. The read ignores intents that
-	// were written later, and takes effect before their transactions.
+	// Began, if not 0, is a timestamp that was taken while the read was in progress. The read ignores intents written
+	// after Began, and is thus ordered before their transactions.
 	Began proto.Timestamp
-	// Pushed lists transactions that do not commit at or below the timestamp of the read, or Began.
+	// Pushed lists, by start timestamp, transactions that can only commit after the read timestamp (or after Began, if
+	// that is set). The read ignores their intents.
 	Pushed []proto.Timestamp
 	// Newest is the newest version of Command.Newest if it is known. Then Reader is not used and may be nil.
 	Newest Version

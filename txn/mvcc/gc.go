@@ -21,8 +21,8 @@ const (
 	stepVersions   = 10_000
 	stepReadBytes  = 4 << 20
 	stepWriteBytes = 512 << 10
-	// recordFrom is the minimum number of versions that a walk without garbage must visit for its progress to be
-	// recorded in the range's state. To scan fewer versions again is cheaper than a log entry.
+	// recordFrom applies to walks that find no garbage. Such a walk records its progress in the range's state only if
+	// it has visited at least this many versions. Below that, rescanning is cheaper than a log entry.
 	recordFrom = 1000
 )
 
@@ -74,9 +74,8 @@ func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, versions: st
 // Removed returns the total length of the engine keys and values that the steps have removed so far.
 func (w *Walk) Removed() int64 { return w.removed }
 
-// Open returns the old transactions that the last step has met and that have not ended: their coordinators have failed,
-// and no other command has met their intents. The caller must start their recovery; otherwise their intents and marks
-// would stay for ever.
+// Open returns the unfinished transactions that the last step found at or below the safe point. Their coordinators have
+// presumably failed. The caller must start their recovery, or their intents and marks could remain forever.
 func (w *Walk) Open() []*LockedError { return w.open }
 
 // Step scans the next part of the range. r must show the range as state describes it. The caller proposes cmd before
@@ -191,8 +190,9 @@ func (s *sweep) run() (done bool, err error) {
 	}
 }
 
-// candidate returns the first plain key or head of a stream at or after next that may have been written since the
-// previous walk, or nil. A head has one version, which stays, but it may have an intent and marks.
+// candidate returns the next key to examine, starting at s.next, or nil if there is none. Candidates are the plain keys
+// and stream heads that may have been written since the previous walk. A head never has old versions, but it may have
+// an intent and marks.
 func (s *sweep) candidate() ([]byte, error) {
 	for s.fresh.SeekGE(keys.Data(s.next)) {
 		k, _ := s.fresh.Item()
@@ -218,8 +218,8 @@ func (s *sweep) candidate() ([]byte, error) {
 	return nil, nil
 }
 
-// nextPlainSpace returns the beginning of the next space of plain keys after a key of another space. more is false if
-// there is none.
+// nextPlainSpace returns the position after key, which must not be a plain key, at which the next span of plain keys
+// begins. more is false if there is none.
 func nextPlainSpace(key []byte) (start []byte, more bool) {
 	tenant := keys.TenantOf(key)
 	if len(key) <= keys.TenantLength || key[keys.TenantLength] < byte(keys.SpacePlain) {
@@ -363,7 +363,7 @@ func (s *sweep) drop(list []stored) {
 }
 
 // removeOldest removes versions from a pile that is too large for one step, the oldest first. The version that a read
-// at the safe point finds stays until a later step visits the whole rest.
+// at the safe point finds stays until a later step can handle all remaining versions at once.
 func (s *sweep) removeOldest(p *pile) {
 	if p.visible.key == nil {
 		s.drop(p.marks)

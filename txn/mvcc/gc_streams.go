@@ -8,15 +8,16 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Truncations returns a plan for each stream in which the last step has found garbage. The plans move no floor. The
-// caller runs them before the next step, and calls Unfinished if one fails.
+// Truncations returns a plan for each stream in which the last step has found garbage. The plans only delete garbage
+// and leave the floor unchanged. The caller runs them before the next step, and calls Unfinished if one fails.
 func (w *Walk) Truncations() []*TruncatePlan { return w.streams }
 
-// Unfinished makes the range's next walk visit the keys of this one again.
+// Unfinished discards this walk's progress, so that the range's next walk revisits the same keys.
 func (w *Walk) Unfinished() { w.whole = min(w.whole, w.since) }
 
-// stream looks for garbage of a stream whose head has changed since the previous walk: expired id blocks, which
-// otherwise only appends delete, and records that an interrupted Truncate has left below the floor.
+// stream plans a truncation if a stream has changed since the previous walk and has garbage. There are two kinds of
+// garbage: expired id blocks, which would otherwise remain until the next append, and records that an interrupted
+// Truncate has left below the floor.
 func (s *sweep) stream(k streamKeys) error {
 	key := k.row(rowHead)
 	if !s.all.SeekGE(keys.Version(key, keys.NewestVersion)) {
@@ -66,7 +67,8 @@ func (h *headRow) idsExpired(now proto.Timestamp) bool {
 	return h.blocks > 0 && !remembered(h.lastVersion.Physical(), now)
 }
 
-// rangeDeleteIDBytes is the size of id blocks from which one range delete removes them. A block has about 1 KiB.
+// rangeDeleteIDBytes is the total size of id blocks above which they are removed with a single range deletion instead
+// of one by one. A block is about 1 KiB.
 const rangeDeleteIDBytes = rangeDeleteFrom << 10
 
 // dropExpiredIDs deletes all id blocks if all their ids have expired. The head's new version invalidates the window.

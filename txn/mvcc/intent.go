@@ -16,19 +16,21 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// intent is the new version of a key while the outcome of its transaction is open. It locks the key. It lies at the
-// key's bare engine key, before all versions.
+// intent is the provisional version of a key, written by a transaction that has not been settled yet. It locks the key.
+// It is stored under the engine key without a timestamp, which sorts before all versions.
 type intent struct {
 	start       proto.Timestamp // of the transaction, which is also its id
 	written     proto.Timestamp // of the prewrite: the transaction commits at this timestamp or later
 	untilMillis int64           // from this time on, other callers may abort the transaction
-	primary     bool            // the key decides the outcome
+	primary     bool            // this is the transaction's primary key
 	oneRound    bool            // only with primary: see PrewriteRequest.one_round
 	large       bool            // see PrewriteRequest.large
-	// keys has the primary key; in the primary key's own intent, it has all other keys of the transaction. They are
-	// in routing form.
-	keys    [][]byte
-	version []byte // the version to commit, without header.ahead; for a stream, an encoded pending
+	// keys holds just the transaction's primary key, except in the primary key's own intent, where it lists all the
+	// other keys. The keys have no tenant prefix.
+	keys [][]byte
+	// version is the version to write on commit, with header.ahead unset. For a stream, it is the encoding of a pending
+	// append (type pending).
+	version []byte
 }
 
 const (
@@ -41,8 +43,9 @@ const (
 	intentFixedBytes = 2 + 3*8
 )
 
-// LockedError is returned when a command meets the intent of a transaction that may have been committed. It is
-// also returned, with only Key set, when a prewrite must leave a key to commands that wait for it (Env.Queues).
+// LockedError is returned when a command meets the intent of a transaction that may have been committed. It is also
+// returned, with only Key set, when a prewrite has to yield to commands that are ahead of it in the key's queue
+// (Env.Queues).
 type LockedError struct {
 	Key         []byte          // the locked key, as a replicated key
 	Primary     []byte          // the transaction's primary key, without the tenant prefix
@@ -55,7 +58,7 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("the key is locked by the transaction that started at %s", e.Start)
 }
 
-// errEnded ends a prewrite of a transaction that was aborted or has ended.
+// errEnded is returned for a prewrite whose transaction has already ended or has to abort.
 var errEnded = errors.New("the transaction has ended")
 
 func appendKeys(b []byte, list [][]byte) []byte {
@@ -123,9 +126,9 @@ func parseIntent(b []byte) (intent, error) {
 	return in, nil
 }
 
-// passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The command ignores
-// the intents of its own transaction, and intents written after the read timestamp at or after Env.Began. at is 0 for a
-// read of the newest version. A read also ignores the intents of Env.Pushed.
+// passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The parameter at is
+// the read timestamp, or 0 for a read of the newest version. An intent is ignored if it belongs to the command's own
+// transaction or to one in Env.Pushed, or if it is newer than the read timestamp or Env.Began.
 func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
@@ -288,7 +291,7 @@ func (e *eval) lock(
 ) (written proto.Timestamp, err error) {
 	key := keys.Plain(e.Tenant, m.Key)
 	in, _, have, err := e.ownIntent(key)
-	if have && m.Number != nil { // the answer must be that of the first delivery
+	if have && m.Number != nil { // a repeated prewrite must report the same expiry as the first
 		h, _, err := parseVersion(in.version)
 		e.needsValue(h.expiry)
 		return in.written, err
@@ -346,7 +349,8 @@ func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, err
 }
 
 // push reports whether the command's transaction is certain not to commit at or below Env.Now. If its primary key has
-// neither an intent nor a mark, a later intent gets a later timestamp, like every write after a read at a timestamp.
+// neither an intent nor a mark, the prewrite is still to come. It will get a timestamp above Env.Now, as does every
+// write that follows a read at that timestamp.
 func (e *eval) push(primary []byte) (bool, error) {
 	if err := e.checkHolds(primary); err != nil {
 		return false, err
@@ -435,7 +439,7 @@ func (e *eval) settled(
 	}
 	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
 	if !marked {
-		e.decide(key, outcome{}) // its prewrite may still be on the way
+		e.decide(key, outcome{}) // write an abort mark, in case the prewrite is still in flight
 	}
 	return nil
 }

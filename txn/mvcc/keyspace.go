@@ -119,7 +119,8 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 		return prefixEnd(prefix), nil
 	}
 	tenant := keys.TenantOf(key)
-	e := &eval{Env: &Env{Reader: r, Tenant: tenant, Began: 1}} // no intent changes the result
+	// Began: 1 makes the lookups ignore all intents, which do not affect the split point.
+	e := &eval{Env: &Env{Reader: r, Tenant: tenant, Began: 1}}
 	e.Start, e.End = keys.TenantSpan(tenant)
 	at, err := e.splitPoint(streamKeys{prefix}, key, binary.BigEndian.Uint64(rest[1:]))
 	if err := errors.Join(err, e.close()); err != nil {

@@ -29,7 +29,8 @@ const (
 	TailBytesMax = 16 << 20
 	// maxBatchBytes bounds the bytes that one command writes, as priceMutations estimates them.
 	maxBatchBytes = 12 << 20
-	// A SettleRequest leaves its further keys to the next one when it has written settleBytes.
+	// settleBytes is the amount of writes after which a SettleRequest stops. The coordinator sends the remaining keys
+	// in another request.
 	settleBytes = 1 << 20
 	// RequestWindowMillis is how long a request id or client id is remembered.
 	RequestWindowMillis = reqid.WindowMillis
@@ -45,11 +46,11 @@ const (
 	maxScanVisits    = 1 << 16  // keys that one Scan command visits
 	maxScanBytes     = 32 << 20 // bytes of their values
 	maxTruncateSweep = 10_000   // records that one Truncate command deletes
-	rangeDeleteFrom  = 64       // from this number on, deletes become one range delete
+	rangeDeleteFrom  = 64       // at least this many deletes become one range deletion
 	defaultListItems = 100
-	idBlockRecords   = 128      // number of open records from which their ids become an id block
-	idBlockBytes     = 16 << 10 // bytes of open records from which their ids become an id block
-	evictBlocks      = 16       // expired id blocks to delete in one command if there is room
+	idBlockRecords   = 128      // an id block is written once there are this many open records
+	idBlockBytes     = 16 << 10 // or once the open records reach this size
+	evictBlocks      = 16       // expired id blocks that one command normally deletes at most
 	minKeepMillis    = 60_000
 	maxTTLMillis     = 100 * 366 * 24 * 3600 * 1000
 )

@@ -6,7 +6,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// ofPast parses an internal request that serves reads in the past, and passes on any other.
+// ofPast parses an internal request for barriers or closed timestamps. It passes other requests to ofErasure.
 func (c *Command) ofPast() error {
 	switch r := c.Message.(type) {
 	case *internalpb.TenantBarriersRequest:

@@ -110,7 +110,8 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	if e.Began != 0 { // an ignored intent may have replaced the version at any later time
+	// Check expiry as of Began. After that, a transaction whose intent was ignored may have replaced the version.
+	if e.Began != 0 {
 		readTime = max(e.Began, f.ts)
 	}
 	if f.expiry != 0 && readTime == 0 {
@@ -158,7 +159,7 @@ func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, 
 	return resp, nil
 }
 
-// item returns a version that exists as an item of a response.
+// item converts a live version into an item of a response.
 func (e *eval) item(user, key []byte, f *found, keyOnly bool) (*vipkvpb.Item, error) {
 	user = append(e.alloc(len(user)), user...)
 	item := &vipkvpb.Item{Key: user, Version: uint64(f.ts), ExpiresMs: f.expiry}

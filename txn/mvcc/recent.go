@@ -13,8 +13,7 @@ const recentMin = 8
 
 // recent is the part of a Window for a plain key: its newest versions with the ids of the requests that wrote them.
 // Without it, each write with a request id would read all versions of a busy key since the request was made, to detect
-// a duplicate. Like the rest of the window it is either correct or unused: knows compares it with the key's newest
-// version.
+// a duplicate. Stale contents are never used, because every use first calls recent.knows with the key's newest version.
 type recent struct {
 	versions []recentVersion // all versions of the key after the one at since, oldest first
 	since    proto.Timestamp // 0: the key has no older version
@@ -23,7 +22,7 @@ type recent struct {
 
 type recentVersion struct {
 	ts proto.Timestamp
-	id reqid.ID // of the request, in the version of its first mutation; else zero
+	id reqid.ID // the request id stored in the version, or zero if there is none
 }
 
 // knows reports whether r is up to date: its last entry is the key's newest version.
@@ -46,7 +45,7 @@ func (r *recent) find(id reqid.ID, oldest int64) proto.Timestamp {
 	return 0
 }
 
-// add adds a new version after the newest one. It does nothing if recent does not know the newest version.
+// add appends v, whose predecessor is the version with timestamp newest. It does nothing if r is out of date.
 func (r *recent) add(newest proto.Timestamp, v recentVersion) {
 	if !r.knows(newest) {
 		return

@@ -144,7 +144,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 		return 0, err
 	}
 	if f.ts == 0 {
-		return 0, errBelow(seq + 1) // the gateway found it above the floor: truncated since
+		return 0, errBelow(seq + 1) // the record was truncated after the gateway checked the floor
 	}
 	if f.ts >= e.Now {
 		return 0, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, f.ts)

@@ -115,8 +115,8 @@ type idBlock struct {
 
 func (b *idBlock) last() uint64 { return b.first + uint64(b.count) - 1 }
 
-// append appends the block's payload to out. For each record it has the hash of its id, 0 for none, and the
-// milliseconds between the previous append and its own; for the first record, the milliseconds since 1970.
+// append appends the block's payload to out. For each record, it writes the hash of the id (0 if there is none) and the
+// milliseconds since the previous record. The first record's time is relative to 1970.
 func (b *idBlock) append(out []byte) []byte {
 	before := int64(0)
 	for _, id := range b.ids {

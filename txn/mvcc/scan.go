@@ -161,7 +161,8 @@ func (s *scanner) visitReverse() (found, error) {
 	return best, nil
 }
 
-// seekVisible finds the visible version of the current key by a seek. The iterator then is not on the next smaller key.
+// seekVisible finds the visible version of the current key by a seek. It sets s.reseek, because the seek does not leave
+// the iterator on the previous key.
 func (s *scanner) seekVisible() (found, error) {
 	s.reseek = true
 	prefix := keys.Data(s.key)
@@ -259,8 +260,8 @@ func (s *scanner) page(r *vipkvpb.ScanRequest, resp *vipkvpb.ScanResponse) (done
 	}
 }
 
-// scanResume returns the tenant's key from which the scan continues: forward the first unread key, reverse an exclusive
-// end. It is nil if the request's span has been read.
+// scanResume returns the tenant's key from which the scan continues. This is the first unread key in a forward scan,
+// and the exclusive end of the unread span in a reverse scan. It is nil if the request's span has been read.
 func (e *eval) scanResume(s *scanner, r *vipkvpb.ScanRequest, part span, done bool) []byte {
 	lo, hi := plainSpan(e.Tenant, r.Start, r.End)
 	next := part.hi

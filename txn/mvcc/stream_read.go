@@ -39,9 +39,9 @@ func (e *eval) ownSeqs(s streamKeys) seqSpan {
 
 func encodeSeq(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
 
-// read returns the head and the records that the range has. A continued read returns no head. resume, if not
-// empty, is the sequence number from which other ranges continue: forward the first one, reverse the exclusive upper
-// end.
+// read returns the head and the records that the range has. A continued read returns no head. resume, if not empty, is
+// the sequence number from which other ranges continue. It is inclusive in a forward read and exclusive in a reverse
+// read.
 func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadResponse, []byte, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
 	want := seqSpan{1, math.MaxUint64}
@@ -165,8 +165,8 @@ func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp 
 // range. resume, if not empty, is the exclusive upper end of the sequence numbers still to be deleted, here or in other
 // ranges.
 //
-// keptMs, if not 0, is the retention time by which the caller found the records to be old. The command fails if the
-// stream's retention time has changed since.
+// keptMs, if not 0, is the retention time that the caller used to decide which records have expired. The command fails
+// if the stream's retention time has changed since.
 func (e *eval) truncate(
 	r *vipkvpb.TruncateRequest, continued bool, keptMs int64,
 ) (*vipkvpb.TruncateResponse, []byte, error) {
@@ -245,8 +245,8 @@ func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 	}
 	next := here.lo
 	if n := len(list); n > 0 {
-		// The deleted span begins at the first existing record. If the spans of all truncations had the same beginning,
-		// they would slow down every later read of the engine.
+		// Start the range deletion at the first existing record. If every truncation started at the same key, the
+		// overlapping range tombstones would slow down later reads.
 		first, err := recordSeq(s, list[n-1].key)
 		if err != nil {
 			return nil, err
@@ -269,7 +269,7 @@ func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 	return truncateResume(next), nil
 }
 
-// truncateResume returns the upper end from which the next command continues, or nil at the first sequence number, 1.
+// truncateResume returns the resume key for deleting the records below next, or nil if there can be no such records.
 func truncateResume(next uint64) []byte {
 	if next <= 1 {
 		return nil

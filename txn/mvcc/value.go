@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// valueKind is the first byte of every stored version. The numbers are on disks: never change one.
+// valueKind is the first byte of every stored version. The values are persisted and must never change.
 type valueKind byte
 
 const (
@@ -51,7 +51,7 @@ type header struct {
 type ahead uint32
 
 const (
-	aheadBits   = 11 // for RequestAheadMillis
+	aheadBits   = 11 // enough to hold RequestAheadMillis
 	aheadPeriod = 1 << (32 - aheadBits)
 )
 
@@ -64,7 +64,8 @@ func newAhead(ms int64, now proto.Timestamp) ahead {
 
 func (a ahead) millis() int64 { return int64(a % (1 << aheadBits)) }
 
-// carried returns the value for the key's next version. It is 0 as soon as all ids that it covers are refused.
+// carried returns the value to store in the key's next version. That is the unchanged value while any id that it covers
+// can still be accepted, and 0 afterwards.
 func (a ahead) carried(now proto.Timestamp) ahead {
 	age := (now.Physical()/1000 - int64(a>>aheadBits) + aheadPeriod) % aheadPeriod
 	if a == 0 || age > rememberMillis/1000+1 {
@@ -159,7 +160,7 @@ func (e *eval) seal(b []byte, h *header, key, digest, value []byte) ([]byte, err
 	return b, nil
 }
 
-// blockBytesMax bounds the blocks of memory that alloc divides.
+// blockBytesMax is the maximum size of the blocks from which alloc hands out slices.
 const blockBytesMax = 8 << 10
 
 // alloc returns an empty slice with a capacity of n bytes. The slices of one evaluation are parts of larger blocks,

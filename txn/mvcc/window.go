@@ -30,10 +30,10 @@ type recordID struct {
 const (
 	idNone    = 0
 	idClient  = 1 // the client id
-	idRequest = 2 // the request id, and the record's place in the request as a uvarint
+	idRequest = 2 // the request id, and the record's index in the request as a uvarint
 )
 
-// idOf returns the id of the record at a place in the request.
+// idOf returns the id of the record with the given index in the request.
 func idOf(r *vipkvpb.AppendRequest, place int) recordID {
 	if id := r.Records[place].GetClientId(); id != "" {
 		return recordID{idClient, []byte(id)}
@@ -55,12 +55,13 @@ func (id recordID) hash(epoch [epochBytes]byte) idHash {
 	return max(1, idHash(binary.BigEndian.Uint64(sum[:8])))
 }
 
-// Window is a leader's memory of the ids of a stream's newest records, so that an Append need not read them. For a
+// Window is the leader's cache of the ids of a stream's newest records, so that an Append need not read them. For a
 // plain key see recent.
 //
 // A window belongs to one version of the stream's head. If an evaluation finds another version, it undoes the later
-// changes of the window or fills the window again. So a window is either correct or unused, even if commands that
-// changed it had no effect. The zero value is an empty window. Only one evaluation may use a window at a time.
+// changes of the window or fills the window again. A stale window is therefore never used, even if it was updated by a
+// command that then failed to commit. The zero value is an empty window. Only one evaluation may use a window at a
+// time.
 type Window struct {
 	version proto.Timestamp   // version of the head; 0: the window is not filled
 	first   uint64            // sequence number of the record of ids[0]
@@ -119,8 +120,8 @@ func (a *appender) fill() error {
 	return nil
 }
 
-// rollBack undoes the changes that the window had after a version, because their commands had no effect. It returns
-// false if the window does not remember that version.
+// rollBack restores the window to the given version of the head, undoing the updates of commands that never took
+// effect. It returns false if that version is not in w.steps.
 func (w *Window) rollBack(version proto.Timestamp) bool {
 	for i := len(w.steps) - 1; i >= 0; i-- {
 		if w.steps[i].version != version {
@@ -210,8 +211,8 @@ func (e *eval) each(lower, upper []byte, f func(k, v []byte) error) error {
 	return errors.Join(err, it.Close())
 }
 
-// add adds the id of the stream's newest record. A gap before seq means that the ids in it have expired, and so have
-// all earlier ones: add forgets them.
+// add adds the id of the stream's newest record. If seq does not directly follow the window's last record, the ids in
+// between have expired. The ids in the window are older still, so add discards them.
 func (w *Window) add(seq uint64, id windowID) {
 	if seq != w.first+uint64(len(w.ids)) {
 		w.first, w.ids = seq, nil
@@ -223,7 +224,7 @@ func (w *Window) add(seq uint64, id windowID) {
 	}
 }
 
-// drop removes the id at a place from seqs, unless a later record has the same id.
+// drop removes w.ids[place] from seqs, unless a later record has the same id.
 func (w *Window) drop(place int) {
 	if id := w.ids[place].hash; w.seqs[id] == w.first+uint64(place) {
 		delete(w.seqs, id)

@@ -191,7 +191,7 @@ func (e *eval) write(key []byte, last *found, h *header, digest, value []byte) e
 	return nil
 }
 
-// header returns the header of a mutation's new version, with the field ahead unset. id is the request's id if the
+// header returns the header of a mutation's new version, leaving header.ahead unset. id is the request's id if the
 // version holds it, else nil.
 func (e *eval) header(
 	m *vipkvpb.Mutation, id *vipkvpb.RequestId, start proto.Timestamp,
@@ -237,7 +237,7 @@ func (e *eval) aheadAfter(last *found, h *header, commit proto.Timestamp) (a ahe
 	return a
 }
 
-// checkIssued checks the time in a request id, if there is one. If a command waited for long after it took its
+// checkIssued checks the time in a request id, if there is one. If a command waited a long time after it took its
 // timestamp, the version of its request id could lie below the safe point and may have been removed. Such an id is
 // refused as too old.
 func (e *eval) checkIssued(id *vipkvpb.RequestId) error {
@@ -300,9 +300,9 @@ func (e *eval) versionOf(key []byte, id reqid.ID, f found) (found, error) {
 	return found{}, nil
 }
 
-// readRecent adds the key's versions back to oldest to the window, or as many as a request may search. It goes on
-// where an earlier request stopped, so each version is read once as long as the window is kept. newest is the newest
-// version.
+// readRecent loads the key's versions into the window, going back from newest until it reaches the time oldest (in
+// milliseconds) or the search limit. It resumes where an earlier request stopped, so each version is read only once
+// while the window stays cached.
 func (e *eval) readRecent(key []byte, newest found, oldest int64) error {
 	r, f, err := &e.Window.recent, newest, error(nil)
 	if r.knows(newest.ts) {
@@ -394,7 +394,7 @@ func (c *change) digest() []byte {
 			d.number(0)
 		}
 	}
-	// All lists before have their lengths, so nothing that follows can be read as a part of them.
+	// This list needs no length prefix: it comes last, and all earlier lists have one.
 	for _, u := range c.unchanged {
 		d.bytes(u.Start)
 		d.bytes(u.End)
