@@ -1,4 +1,4 @@
-// Package txntest has the tools for tests of transactions and of their engines: an ordered in-memory Store with views,
-// an Engine of ranges without replicas that can lose proposals and responses, an Oracle, a Sealer, and the conformance
-// suite RunEngine, which every txn.Engine must pass.
+// Package txntest provides test doubles for package txn: an ordered in-memory Store, an unreplicated Engine that can
+// lose proposals and responses, an Oracle and a Sealer. It also provides RunEngine, the conformance suite that every
+// txn.Engine must pass.
 package txntest
