@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -23,18 +24,19 @@ import (
 // ranges, so both grow with the cluster.
 const peerMessageBytesMax = 64 << 20
 
-// connections has the connections to the other nodes, one to each.
+// connections has the connections to the other nodes, one to each. The two frequent calls, commands and requests for
+// timestamps, travel on a pipe.
 type connections struct {
 	net    Network // nil: TCP
 	shaker *peering.Handshaker
 
 	mu     sync.Mutex
-	open   map[member.Place]*grpc.ClientConn
+	open   map[member.Place]*pipe.Conn
 	closed bool
 }
 
 func newConnections(network Network) *connections {
-	return &connections{net: network, open: map[member.Place]*grpc.ClientConn{}}
+	return &connections{net: network, open: map[member.Place]*pipe.Conn{}}
 }
 
 // errClosed means that this node is stopping.
@@ -66,8 +68,9 @@ func (c *connections) dial(to member.Place) (grpc.ClientConnInterface, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", to.Addr, err)
 	}
-	c.open[to] = conn
-	return conn, nil
+	c.open[to] = pipe.NewPeer(conn, peerMessageBytesMax,
+		internalpb.Ranges_Execute_FullMethodName, internalpb.Placement_Timestamps_FullMethodName)
+	return c.open[to], nil
 }
 
 // forget closes the connections to a node, because it was removed or another process answers for it now. It also closes

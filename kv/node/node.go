@@ -26,6 +26,7 @@ import (
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
@@ -81,6 +82,7 @@ type Node struct {
 	registry  *tenant.Registry
 	gateway   *gateway.Gateway
 	services  *gateway.Registrar // of the port for clients; set by servers
+	peerPipes *pipe.Server       // of the port for nodes; set by servers
 	admission *admission.Control
 	auth      *tenant.Authenticator
 	// certificate is presented to clients.
@@ -381,6 +383,7 @@ func (n *Node) serve(stop context.Context) error {
 		}
 	})
 	g.Go(func() error {
+		defer n.peerPipes.Drain()
 		defer peerS.Stop()
 		defer end()
 		select {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore"
@@ -53,10 +54,6 @@ func serverOptions(more ...grpc.ServerOption) []grpc.ServerOption {
 	}, more...)
 }
 
-// peerWorkers is the number of goroutines that are reused for calls of other nodes, so that their stacks need not grow
-// for each call. When all are busy, a call gets a new goroutine.
-const peerWorkers = 16
-
 func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 	options := serverOptions(gateway.ServerOptions()...)
 	if !n.cfg.Plaintext {
@@ -79,10 +76,13 @@ func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 	peerS = grpc.NewServer(serverOptions(
 		grpc.MaxRecvMsgSize(peerMessageBytesMax), grpc.MaxSendMsgSize(peerMessageBytesMax),
 		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.shaker.Server()),
-		grpc.NumStreamWorkers(peerWorkers),
 		grpc.ChainUnaryInterceptor(n.gate.unary, recoverCommands(n.log)),
 		grpc.StreamInterceptor(n.gate.stream))...)
 	internalpb.RegisterRaftServer(peerS, &raftServer{store: n.store})
 	n.member.Register(peerS)
+	methods := new(pipe.Methods)
+	n.member.Register(methods)
+	n.peerPipes = pipe.NewServer(methods.Handler(recoverCommands(n.log)))
+	vipkvpb.RegisterPipeServer(peerS, n.peerPipes) // gate.stream checks the sender of each message
 	return clientS, peerS, healthS
 }

@@ -2,6 +2,7 @@ package pipe
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,8 @@ const (
 // than grpc.Peer and grpc.StaticMethod, and with large requests.
 type Conn struct {
 	*grpc.ClientConn
+	peerMethods []string // see NewPeer; nil on a client's connection
+	responseMax int      // size of the largest response on a pipe, in bytes
 
 	running sync.WaitGroup // the goroutines of all lines
 
@@ -41,8 +44,16 @@ type Conn struct {
 
 // New returns a Conn on an existing connection, which Conn.Close closes.
 func New(cc *grpc.ClientConn) *Conn {
-	c := &Conn{ClientConn: cc}
+	c := &Conn{ClientConn: cc, responseMax: responseBytesMax}
 	c.mu.lines = map[string]*line{}
+	return c
+}
+
+// NewPeer is New for a connection between nodes, which needs no credential. Calls of the given methods travel on one
+// pipe, unless they have headers. Their responses may have up to responseMax bytes.
+func NewPeer(cc *grpc.ClientConn, responseMax int, methods ...string) *Conn {
+	c := New(cc)
+	c.peerMethods, c.responseMax = methods, responseMax
 	return c
 }
 
@@ -73,8 +84,8 @@ func (c *Conn) Invoke(
 			fits = false
 		}
 	}
-	if fits {
-		if l := c.line(ctx); l != nil {
+	if credential, ok := c.credential(ctx, method); ok && fits {
+		if l := c.line(credential); l != nil {
 			if sent, err := l.invoke(ctx, method, in, out, to); sent {
 				return err
 			}
@@ -83,17 +94,24 @@ func (c *Conn) Invoke(
 	return c.ClientConn.Invoke(ctx, method, request, response, opts...)
 }
 
-// line returns the pipe for a call, or nil if the call's headers do not allow a pipe or its credential has no pipe yet.
-// In the second case, line starts to open a pipe for later calls.
-func (c *Conn) line(ctx context.Context) *line {
+// credential returns the credential of a call, which is empty between nodes. ok is false if the call's headers or its
+// method do not allow a pipe.
+func (c *Conn) credential(ctx context.Context, method string) (credential string, ok bool) {
 	headers, _ := metadata.FromOutgoingContext(ctx)
-	credential := headers[credentialHeader]
-	if len(headers) != 1 || len(credential) != 1 {
-		return nil
+	if c.peerMethods != nil {
+		return "", len(headers) == 0 && slices.Contains(c.peerMethods, method)
 	}
+	if values := headers[credentialHeader]; len(headers) == 1 && len(values) == 1 {
+		return values[0], true
+	}
+	return "", false
+}
+
+// line returns the pipe of a credential. If there is none, it starts to open one for later calls, and returns nil.
+func (c *Conn) line(credential string) *line {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.mu.lines[credential[0]]
+	l := c.mu.lines[credential]
 	if l != nil && !l.over() {
 		return l
 	}
@@ -101,8 +119,9 @@ func (c *Conn) line(ctx context.Context) *line {
 		return nil
 	}
 	l = newLine()
-	c.mu.lines[credential[0]] = l
-	c.running.Go(func() { l.run(c.ClientConn, credential[0]) })
+	l.responseMax = c.responseMax
+	c.mu.lines[credential] = l
+	c.running.Go(func() { l.run(c.ClientConn, credential) })
 	return nil
 }
 

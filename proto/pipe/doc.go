@@ -1,6 +1,6 @@
 // Package pipe carries many unary calls on one gRPC stream, called a pipe. All calls that are waiting to be sent share
 // one message. That costs client and server a fraction of what a stream for each call costs. Conn is the client's side,
-// Server the server's.
+// Server the server's. Nodes also send commands and requests for timestamps to each other on pipes (NewPeer).
 //
 // It is not a protocol of its own: connections, TLS, keepalive and flow control are gRPC's, and the messages are those
 // of the service Pipe in proto/vipkv/v1/pipe.proto. It does not retry, and it decides nothing about a call: a Handler

@@ -26,12 +26,13 @@ const callsMax = 1024
 // the server opens its window for a whole message.
 const callsBytes = 256 << 10
 
-// responseBytesMax is the size of the largest response. A page of 4 MiB and its framing fit.
+// responseBytesMax is the size of the largest response to a client. A page of 4 MiB and its framing fit.
 const responseBytesMax = 16 << 20
 
 // line is the client's end of a pipe. It is opened once, and never again after it has ended.
 type line struct {
-	wake chan struct{} // capacity 1: there is something to write, or the pipe is closing
+	wake        chan struct{} // capacity 1: there is something to write, or the pipe is closing
+	responseMax int           // Conn.responseMax
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -65,7 +66,7 @@ type call struct {
 var errNotSent = errors.New("not sent")
 
 func newLine() *line {
-	l := &line{wake: make(chan struct{}, 1)}
+	l := &line{wake: make(chan struct{}, 1), responseMax: responseBytesMax}
 	l.mu.calls = map[uint64]*call{}
 	return l
 }
@@ -270,7 +271,7 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 			return errors.New("an answer to no call")
 		}
 		if c != nil {
-			if err := c.take(a); err != nil {
+			if err := c.take(a, l.responseMax); err != nil {
 				return err
 			}
 			if !a.More || c.err != nil {
@@ -290,10 +291,10 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 }
 
 // take adds a part of the answer. An error means that the server has sent a malformed status.
-func (c *call) take(a *vipkvpb.Answer) error {
-	if len(c.response)+len(a.Response) > responseBytesMax {
+func (c *call) take(a *vipkvpb.Answer, responseMax int) error {
+	if len(c.response)+len(a.Response) > responseMax {
 		c.err = status.Errorf(codes.ResourceExhausted, // as gRPC for a unary call
-			"the response has more than %d bytes", responseBytesMax)
+			"the response has more than %d bytes", responseMax)
 		return nil
 	}
 	if c.response == nil {
