@@ -52,8 +52,8 @@ func (r *replica) flushApply(ack applyAck) {
 	r.c.applyAcks = append(r.c.applyAcks, ack)
 }
 
-// ErrNewer is in Effects.Fatal and in the error of Load when a range needs rules of apply that only a newer release
-// has. The core has applied nothing that it does not know, so the newer release can continue with the same disk.
+// ErrNewer is reported by Effects.Fatal and Load when a range has an entry or state that only a newer release can
+// apply. The core stops before applying it, so a newer release can continue from the same disk.
 var ErrNewer = errors.New("a newer version of vipkv is needed")
 
 // applyEntry applies one entry. It returns false if the entry has to wait, or if the core has failed. The effects
@@ -103,9 +103,9 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	return true
 }
 
-// settle answers the proposal of an entry, if this process has proposed it in the current term and it has no outcome
-// yet. The proposal id alone does not prove that: ids start over with each process, and the log may hold entries of
-// an earlier process of this store. Those are of earlier terms.
+// settle records the outcome of an entry's proposal, if the proposal is still pending in this process. A matching
+// proposal id is not enough, because ids start over after a restart and the log may hold entries from before it. Such
+// entries belong to earlier terms, so settle also compares the term.
 func (r *replica) settle(e *raftpb.Entry, cmd *internalpb.Command, o Outcome, ack *applyAck) {
 	if cmd.ProposalId == 0 || cmd.ProposerStore != uint64(r.c.cfg.Store) ||
 		e.GetTerm() != r.soft.HardState.GetTerm() {
@@ -126,7 +126,8 @@ func (r *replica) settle(e *raftpb.Entry, cmd *internalpb.Command, o Outcome, ac
 	ack.outcomes = append(ack.outcomes, o)
 }
 
-// current checks the epoch and the term in which a command was evaluated (I5).
+// current returns Applied if a command was evaluated in the range's current epoch and in the term of its entry.
+// Otherwise it returns the verdict with which the command is rejected (I5).
 func (r *replica) current(e *raftpb.Entry, cmd *internalpb.Command) Verdict {
 	if cmd.EpochVersion != r.state.Desc.Epoch.Version {
 		fault.Reached("applied-in-other-epoch")
@@ -206,7 +207,7 @@ func (r *replica) checkDeletes(b *storage.Batch) error {
 		inside := keys.Compare(op.Key, lower) >= 0 && keys.Compare(op.Key, upper) < 0 &&
 			keys.Compare(end, upper) <= 0
 		if op.Kind == storage.OpSet || !inside {
-			return errors.New("garbage collection deletes in the range's span only")
+			return errors.New("garbage collection may only delete keys within the range")
 		}
 	}
 	return nil
@@ -221,7 +222,7 @@ func (r *replica) checkOps(b *storage.Batch, tenant proto.TenantID) error {
 			return err
 		}
 		if len(key) < keys.TenantLength || keys.TenantOf(key) != tenant {
-			return fmt.Errorf("a key is not of tenant %d", tenant)
+			return fmt.Errorf("a key does not belong to tenant %d", tenant)
 		}
 		if !keys.Within(key, d.Start, d.End) {
 			return fmt.Errorf("a key is outside the range's span")

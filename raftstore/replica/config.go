@@ -39,12 +39,11 @@ type Config struct {
 	// CacheBytesMax bounds the log entries of all ranges of the core that stay in memory: see logCache. A larger cache
 	// saves reads from disk for followers that are behind. Default 8 MiB.
 	CacheBytesMax int
-	// TruncateEntries is the number of entries that all replicas must have before a leader cuts them off the log. Default
-	// 512.
+	// TruncateEntries is the number of entries that all replicas must have before a leader truncates them. Default 512.
 	TruncateEntries uint64
-	// LogBytesMax and LogEntriesMax bound the log. Above them, a leader cuts off entries that a follower still needs. That
-	// follower then needs a range snapshot. The log of a range that is larger than LogBytesMax may have as many bytes
-	// as the range, unless a disk is nearly full. Default 64 MiB and 100,000.
+	// LogBytesMax and LogEntriesMax bound the log. Above them, a leader truncates even entries that a follower still
+	// needs. That follower then needs a range snapshot. If the range itself is larger than LogBytesMax, its size is the
+	// limit instead, unless a disk is nearly full. Default 64 MiB and 100,000.
 	LogBytesMax   uint64
 	LogEntriesMax uint64
 }

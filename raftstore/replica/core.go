@@ -21,9 +21,9 @@ import (
 //
 //   - live: in replicas. It may be uninitialised (replica.state) or about to be removed (replica.doomed).
 //   - leaving: its removal is in the ApplyStep that is being filled or in flight.
-//   - frozen: a split on this store is about to create it as its right-hand side. A frozen range can also be live: its
-//     uninitialised replica stays until HandoffPrepare is answered, and longer if its id is greater than the one in the
-//     split.
+//   - frozen: a split on this store is about to create it as its right-hand side. The range may also have a live,
+//     uninitialised replica. That replica is dropped when HandoffPrepare is answered, unless it is a later incarnation
+//     than the one that the split would create.
 //   - absent: in none of the maps. A message creates an uninitialised replica, unless a tombstone forbids it.
 type Core struct {
 	cfg Config // immutable after NewCore
@@ -34,9 +34,9 @@ type Core struct {
 	order []proto.RangeID
 	// dirty lists the replicas that the next Ready steps. A replica is in it if and only if replica.marked is true.
 	dirty []*replica
-	// awake lists the replicas that get ticks. mark adds them, and Tick removes them.
+	// awake lists the replicas that get ticks. Core.mark adds them, and Tick removes them.
 	awake []*replica
-	// changed holds the ranges whose replicas have left awake since the last call of Changed.
+	// changed holds the ranges whose replicas have gone to sleep or been removed since the last call of Changed.
 	changed map[proto.RangeID]bool
 
 	// leaving holds the ranges that are losing their replica on this store: from maybeDestroy, which drops the replica,
@@ -54,7 +54,7 @@ type Core struct {
 
 	// ticks counts the ticks since NewCore.
 	ticks int
-	// campaigns counts the elections that the current tick has opened.
+	// campaigns counts the elections started during the current tick.
 	campaigns int
 	// support is the last view from SetSupport.
 	support *support.View
@@ -62,7 +62,7 @@ type Core struct {
 	eff Effects
 	// token is the last token given to a step. It only grows.
 	token uint64
-	// readID is the last context given to a quorum round for reads, over all replicas. It only grows.
+	// readID is the last value returned by readContext. It only grows.
 	readID uint64
 
 	// logAcks maps the token of each step of Effects.Log in flight to the replicas that have a part in it. Done removes
@@ -138,8 +138,8 @@ func (c *Core) Message(m *internalpb.RaftMessage) {
 	c.guard(func() { c.message(m) })
 }
 
-// earlyMax bounds the messages that wait until one right-hand side is created. The first messages request votes for the
-// replica that applied the split first. Without them the range would have no leader until an election timeout.
+// earlyMax limits the messages that are buffered for a frozen range. They usually include a vote request from a store
+// that applied the split earlier. Dropping it could leave the new range without a leader for an election timeout.
 const earlyMax = 16
 
 func (c *Core) message(m *internalpb.RaftMessage) {
@@ -249,7 +249,7 @@ func (c *Core) drop(r *replica) {
 	r.held = nil
 }
 
-// mark has the next Ready step the replica, and wakes it.
+// mark wakes the replica and schedules it for processing by the next Ready.
 func (c *Core) mark(r *replica) {
 	if !r.awake {
 		r.awake = true
@@ -387,7 +387,7 @@ func (c *Core) closeApply() {
 	c.applyAcks = nil
 }
 
-// fail stops the core for good. The first error counts.
+// fail stops the core permanently. Only the first error is kept.
 func (c *Core) fail(err error) {
 	if c.fatal == nil {
 		c.fatal = err
@@ -412,7 +412,7 @@ func (c *Core) guard(f func()) {
 	f()
 }
 
-// readContext returns a context that no other quorum round of this core has had.
+// readContext returns a ReadIndex request context that is unique within this core.
 func (c *Core) readContext() []byte {
 	c.readID++
 	return binary.BigEndian.AppendUint64(nil, c.readID)

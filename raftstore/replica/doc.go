@@ -2,13 +2,28 @@
 // returns Effects. Each replica is one raft.RawNode plus the parts that a range needs around it: proposals, applies,
 // splits, membership, log truncation, range snapshots. The package is PURE: time enters as Tick, the disk and the
 // network are effects, so the production shell (package raftstore) and the simulator (chaos/sim) run the same code.
-// Either of the two is called the driver.
+//
+// # Terms
+//
+//   - The driver is the code that calls a Core and carries out its Effects: package raftstore or the simulator. It is
+//     unrelated to the placement driver.
+//   - The engine is the store's storage engine, and a view is a point-in-time reader of it.
+//   - A range's descriptor lists its span and replicas. Its epoch has two counters: Version for splits and Conf for
+//     membership changes.
+//   - A range snapshot is a Raft snapshot. A replica is uninitialised until a snapshot or a split gives it data.
+//   - In a split, the left-hand side is the existing range, and the right-hand side is the new one.
+//   - A tombstone records that a replica was removed from this store.
+//   - A store supports another store while it receives that store's heartbeats. An epoch of support is one
+//     uninterrupted period of this (see package support), and is unrelated to a range's epoch.
+//   - A promise is a follower's commitment not to vote or campaign while its store supports the leader's store.
+//     Promises from a quorum give the leader a lease, which lets it serve reads locally.
+//   - The safe point is the oldest timestamp at which a range can be read.
 //
 // # What other packages do
 //
-// Package txn evaluates requests, and says in which epoch and term it did so. Package raftstore moves the tables of
-// range snapshots, chooses split keys, and has the goroutines, locks and timers. The placement driver decides which
-// stores get replicas. Core writes no log lines.
+// Package txn evaluates requests, and labels each resulting command with the epoch and term of its evaluation. Package
+// raftstore moves the tables of range snapshots, chooses split keys, and has the goroutines, locks and timers. The
+// placement driver decides which stores get replicas. Core writes no log lines.
 //
 // # The driver's loop
 //
@@ -31,8 +46,8 @@
 // # The life of a write
 //
 //  1. The caller evaluates a command at a view and calls Core.Propose with the epoch and the term of that view. The
-//     applied term of the view's RangeState must be the term in which the replica leads. A follower, a wrong epoch or
-//     term, or a full queue refuses the command at once (an Outcome).
+//     applied term of the view's RangeState must be the term in which the replica leads. If the replica does not lead,
+//     the epoch or term is wrong, or the queue is full, the command is refused at once with an Outcome.
 //  2. Core.Ready steps all replicas that have new input. replica.append puts the entries and hard states of all of them
 //     into one LogStep. replica.send puts messages for followers into Effects.Messages, so they are sent while the
 //     LogStep is being written.
@@ -44,9 +59,10 @@
 //  5. Write.Run commits the ApplyStep without a sync and calls Core.Done. Only then does the Core return the
 //     Outcomes, ReadOutcomes and Statuses, so they never run ahead of the engine.
 //
-// A read needs no call of the Core while Status.Leased is true. Otherwise it is Core.Read: it waits for a quorum round,
-// which it shares with the other reads that arrived before the same Ready, and then until the commit index of that
-// round is applied. Then the caller takes its view, and checks the range's bounds in the RangeState of that view.
+// While Status.Leased is true, a read does not involve the Core. Otherwise the caller uses Core.Read, which confirms
+// leadership with a round of heartbeats to a quorum (ReadIndex), and then waits until the commit index of that round is
+// applied. Reads that arrive before the same Ready share a round. Then the caller takes its view, and checks the
+// range's bounds in the RangeState of that view.
 //
 // # Invariants
 //
@@ -60,10 +76,12 @@
 //     have voted before this store applied the split.
 //   - I4. Load starts from commit = max(HardState.Commit, applied). When the commit index changes, the next log write
 //     stores it. A range snapshot waits until all applies of the range are in the engine, and later log writes of the
-//     range wait for the range snapshot (runHeld). Its hard state is the one that raft emitted together with it.
+//     range wait for the range snapshot (runHeld). The snapshot is installed with the hard state that raft emitted
+//     along with it.
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
 //     is applied: the epoch against the RangeState, the term against the entry. So no other leader has written between
-//     evaluation and apply. A change of the descriptor checks version and conf, and only one is in flight.
+//     evaluation and apply. A split or membership change checks both counters of the epoch, and a range has at most one
+//     such change in flight.
 //   - I6. Only the left-hand side of a split creates the right-hand side. First applySplit asks the core that owns the
 //     right-hand side to freeze that range, drain its log writes and drop its replica (HandoffPrepare). After the
 //     answer (HandoffPrepared) it writes the batch. When the batch is in the engine, the right-hand side starts
@@ -71,13 +89,15 @@
 //     replica with a greater id) of the right-hand side, the split skips that side and removes its data.
 //   - I7. The spans of a store's replicas do not overlap. A range snapshot claims a span that covers the old and the
 //     new one (Spans.Claim) before any data moves.
-//   - I8. A replica id is used once. A tombstone keeps smaller ids from coming back. A replica is removed when it
-//     applies its removal, when a message names a later incarnation, or when a member answers Gone. That answer is
-//     final, because a member has applied committed entries only. A replica that has no leader asks (askWhetherGone).
-//   - I9. The descriptor is the only record of membership; raft's configuration is derived from it (confState). A voter
-//     leaves through a joint configuration, then is a learner, then is removed (Change says why).
+//   - I8. A replica id is used once. A tombstone prevents a removed replica, or one with a smaller id, from being
+//     created again. A replica is removed when it applies its own removal, when a message is addressed to a later
+//     incarnation, or when a member of the range sends it a Gone message. Gone can be trusted, because it is based on
+//     applied, and thus committed, entries. A replica that stays without a leader asks the others whether it was
+//     removed (askWhetherGone).
+//   - I9. The descriptor is the only record of membership; raft's configuration is derived from it (confState). To
+//     remove a voter, it is first demoted to a learner through a joint configuration (see Change for the reason).
 //   - I10. Every proposal gets one answer: Applied, refused without effect, or Unknown when leadership is lost while
-//     the entry is in the log. Unknown is never replaced by a guess. Every read gets one answer.
+//     the entry is in the log. The core never guesses the outcome. Every read gets one answer.
 //   - I11. The core never applies data of a newer release: a command of an unknown kind, or a state with a higher apply
 //     version, stops the core (ErrNewer). ApplyVersion says how a release brings new rules into a rolling upgrade.
 //   - I12. Raft counts an entry as being on a replica's disk only after that replica has acknowledged it. So a leader
@@ -89,16 +109,17 @@
 //   - I14. The safe point never decreases, and a split copies it to both sides. It is written in the batch that removes
 //     versions (applyCollect), so every view shows a safe point that matches its versions. The Effects with
 //     that batch also have a Status with the new safe point, which the driver publishes first.
-//   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that the lease rests on
-//     has made a promise to this leader in this term, for an epoch of support (see package support) that has not ended
-//     (Status.Leased). The voter abstains from elections until that epoch ends (replica.abstains), also after a restart
-//     (replica.promised). Transfers and splits end the lease (replica.mayLease). See ADR 0031.
-//   - I16. A replica that sleeps gets no ticks. A follower sleeps only while it is bound by a promise, so the failure
-//     of its leader's store wakes it. A leader sleeps only while all followers on responsive stores have its whole log
-//     (replica.idle). It wakes when a follower's store stops or resumes answering. Safety never depends on a replica
-//     being awake.
-//   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Raft alone
-//     would let it win by the votes of others, lose the term in a crash, and win the same term with another log.
+//   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that counts towards the
+//     lease has made a promise to this leader in this term, for an epoch of support (see package support) that has not
+//     ended (Status.Leased). The voter abstains from elections until that epoch ends (replica.abstains), also after a
+//     restart (replica.promised). Transfers and splits end the lease (replica.mayLease). See ADR 0031.
+//   - I16. The replicas of an idle range sleep, which means that they get no ticks. A follower sleeps only while it is
+//     bound by a promise, so the failure of its leader's store wakes it. A leader sleeps only while all followers on
+//     responsive stores have its whole log (replica.idle). It wakes when a follower's store stops or resumes answering.
+//     Safety never depends on a replica being awake.
+//   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Without
+//     this rule, it could win an election before persisting the term, crash, and then win the same term again with a
+//     different log.
 //
 // # Ownership
 //

@@ -150,8 +150,8 @@ type Handoff struct {
 	Campaign bool            // Init: campaign at once
 }
 
-// Status describes a replica for readers on other goroutines. Descriptor, AppliedTerm, Applied and Bytes are those in
-// the engine.
+// Status describes a replica for readers on other goroutines. Descriptor, AppliedTerm, Applied and Bytes reflect only
+// entries whose effects have been written to the engine.
 type Status struct {
 	Range       proto.RangeID
 	Replica     proto.ReplicaID
@@ -169,11 +169,11 @@ type Status struct {
 	Removed     bool // this store has no replica of the range any more; all fields but Range are empty
 	// LeaderlessTicks counts the ticks since the replica led the range or heard from a leader. A change of this field
 	// alone triggers a new Status only every five election timeouts. A replica that was removed while its store was
-	// down stays leaderless, because the members do not write to it. The driver tells it of its removal, by a message
-	// with Gone.
+	// down stays leaderless, because the members no longer send it messages. The driver tells it of its removal, by a
+	// message with Gone.
 	LeaderlessTicks int
-	// FullDisks lists the voters' stores that have less free disk space than their reserve, if there are so many that the
-	// range takes no new data. nil: the range takes new data, or this replica does not lead it.
+	// FullDisks is set on a leader when the range refuses new data because too many voters are low on disk space. It
+	// lists the stores of those voters. Otherwise it is nil.
 	FullDisks []proto.StoreID
 	// SafePoint is the range's committed safe point. Unlike the other fields it may be ahead of the engine: on a leader,
 	// it is published before the batch that removes versions is written (I14).

@@ -13,9 +13,9 @@ import (
 // member. It asks again after each further askAfter timeouts.
 const askAfter = 5
 
-// askWhetherGone asks all replicas that this one knows whether it was removed. A replica that was removed while its
-// store was down gets no message from the members. The question is a RaftMessage without a message of raft, because a
-// learner's raft never sends one on its own.
+// askWhetherGone asks every known peer whether this replica has been removed from the range. A replica that was removed
+// while its store was down would otherwise never find out. The question is an empty RaftMessage, which tellGone
+// answers. Vote requests could not serve this purpose, because a learner never sends any.
 func (r *replica) askWhetherGone() {
 	ask := func(replicaID, store uint64) {
 		if replicaID != uint64(r.replicaID) {
@@ -54,7 +54,7 @@ func (r *replica) destroy(next uint64) {
 		r.failReads()
 	}
 	r.doomed, r.statusDirty = max(r.doomed, next), true
-	r.publish() // a read must not find a leader whose data is deleted already
+	r.publish() // stop serving reads before the data is deleted
 	r.c.mark(r)
 }
 

@@ -15,7 +15,7 @@ import (
 type logWrite struct {
 	bytes     int    // the size of its entries in memory
 	last      uint64 // the index of its last entry; 0: it has no entries, or is an installation
-	committed int    // the replica's tick at which overdue first saw that entry committed; 0: not yet
+	committed int    // replica.ticks when that entry was first seen committed; 0: not yet
 }
 
 // beginLogWrite records a log write that was put into a LogStep. Log writes end in the order in which they began.
@@ -82,9 +82,9 @@ func (r *replica) tryNextSuccessor(minMatch uint64) bool {
 	return to != 0
 }
 
-// handOver transfers leadership to the recently active voter with the longest log that holds index minMatch and is
-// not in exclude. It returns that voter. If there is none, it returns 0, and later reports whether a retry may find
-// one. It does not wait for the transfer: the next Status shows the result.
+// handOver starts a leadership transfer and returns the chosen voter. Among the recently active voters that have the
+// log up to minMatch and are not in exclude, it chooses the one with the longest log. If there is none, it returns 0;
+// the second result is then true if a retry may succeed. A later Status shows the outcome of the transfer.
 func (r *replica) handOver(
 	minMatch uint64, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, later bool) {
@@ -109,7 +109,7 @@ func (r *replica) handOver(
 	return proto.ReplicaID(best.ReplicaId), false
 }
 
-// mayLead tells whether a replica is a voter and will be one after the current change of members.
+// mayLead reports whether a replica is a voter and will be one after the current change of members.
 func (r *replica) mayLead(id uint64) bool {
 	p := replicaByID(r.state.Desc, id)
 	return p != nil && staysVoter(p)
@@ -129,9 +129,9 @@ func Voters(d *internalpb.Descriptor) (n int) {
 	return n
 }
 
-// HandOver transfers the range's leadership to the recently active voter with the longest log that is not in exclude.
-// It returns that voter. If there is none, it returns 0, and later reports whether a retry may find one. It does not
-// wait for the transfer: the next Status shows the result.
+// HandOver starts to transfer the range's leadership and returns the chosen voter. Among the recently active voters
+// that are not in exclude, it chooses the one with the longest log. If there is none, it returns 0; the second result
+// is then true if a retry may succeed. A later Status shows the outcome of the transfer.
 func (c *Core) HandOver(
 	id proto.RangeID, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, later bool) {

@@ -20,7 +20,7 @@ import (
 // modified, because statuses share it.
 type promises map[uint64]support.Epoch
 
-// Leased reports whether the replica has a lease at the time now. The caller must read the time before it gets the
+// Leased reports whether the replica has a lease at the given time. The caller must read the time before it gets the
 // status and the view.
 func (s *Status) Leased(v *support.View, now int64) bool {
 	return s.mayLease && quorum(s.Descriptor, func(p *internalpb.Replica) bool {
@@ -29,7 +29,8 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 	})
 }
 
-// mayLease reports whether the promises of a quorum give this replica a lease now.
+// mayLease reports whether this replica is eligible for a lease. It holds one only if a quorum has also promised, which
+// Status.Leased checks.
 //
 // A transfer ends the lease for the rest of its term: followers vote for the chosen successor despite their promises,
 // and the message to the successor may arrive after the transfer seems to have failed. A change of the descriptor ends
@@ -61,7 +62,7 @@ func (r *replica) hasPromised(p *internalpb.Replica) bool {
 		epoch != 0 && epoch == r.c.pair(p.GetStoreId()).Received
 }
 
-// watchSupport has this leader's store ask for the support of the followers' stores, and recomputes cutOff.
+// watchSupport requests support from any follower's store that has not been asked yet, and recomputes cutOff.
 func (r *replica) watchSupport() {
 	for _, p := range r.state.Desc.Replicas {
 		if p.ReplicaId != uint64(r.replicaID) && !r.c.pair(p.StoreId).Requested {
@@ -76,7 +77,7 @@ func (r *replica) watchSupport() {
 	}
 }
 
-// leaderHint returns the replica at which a refused caller should try next. 0: not known.
+// leaderHint returns the replica that a refused caller should try next. 0: not known.
 func (r *replica) leaderHint() proto.ReplicaID {
 	if r.cutOff {
 		return 0
@@ -93,7 +94,8 @@ func (r *replica) needsNewTerm() bool {
 	return r.transferred == r.soft.HardState.GetTerm() && Voters(r.state.Desc) > 1
 }
 
-// regainLease transfers leadership again after a failed transfer, because only a new term brings a lease back.
+// regainLease retries a failed leadership transfer. The failed attempt has disabled the lease for the rest of the term
+// (see mayLease), so the range needs a new term to get a lease again.
 func (r *replica) regainLease() {
 	if r.needsNewTerm() && r.ticks-r.transferredAt >= transferAgainAfter*r.c.cfg.ElectionTicks {
 		if r.tryNextSuccessor(r.acked.AppliedIndex) {

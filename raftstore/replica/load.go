@@ -75,7 +75,8 @@ func (c *Core) Load(id proto.RangeID) error {
 }
 
 // load creates a replica from its records in the engine and adds it to the core. If the engine has no state of the
-// range, the replica is uninitialised and gets the id want; want 0 makes a missing state an error.
+// range, the replica is uninitialised and takes its id from the want parameter. If want is 0, missing state is an
+// error.
 func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 	r := &replica{
 		c: c, id: id, replicaID: want,
@@ -96,7 +97,7 @@ func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 	case found:
 		r.replicaID = proto.ReplicaID(r.state.ReplicaId)
 	case want == 0:
-		return nil, fmt.Errorf("the engine has no state of it")
+		return nil, fmt.Errorf("the range has no stored state")
 	}
 	if _, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindHardState), hard); err != nil {
 		return nil, err
@@ -117,7 +118,7 @@ func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 	fault.Sometimes("boot-with-commit-behind", found && hard.Commit < r.state.AppliedIndex)
 	hard.Commit = max(hard.Commit, r.state.AppliedIndex) // I4
 	if term := max(r.state.AppliedTerm, r.log.lastTerm); term > hard.Term {
-		hard.Term, hard.Vote = term, 0 // the hard state is older: no vote in that term
+		hard.Term, hard.Vote = term, 0 // the stored vote belongs to an older term
 	}
 	if r.state.AppliedIndex < truncated.Index || hard.Commit > r.log.last {
 		return nil, fmt.Errorf("%w: applied %d, committed %d, but the log holds (%d, %d]", ErrLogLost,

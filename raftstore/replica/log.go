@@ -18,8 +18,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// ErrLogLost is in Effects.Fatal and in the error of Load when a log lacks entries that this store has acknowledged.
-// The disk has lost them, or a person has removed them. The store cannot tell which other data is missing.
+// ErrLogLost is reported by Effects.Fatal and Load when a log lacks entries that this store has acknowledged. The disk
+// has lost them, or a person has removed them. The store cannot tell which other data is missing.
 var ErrLogLost = errors.New("the log has lost entries that this store acknowledged")
 
 // raftLog is one replica's log. It implements raft.Storage. It describes the log as it will be when all log writes in
@@ -34,16 +34,16 @@ type raftLog struct {
 	truncated *internalpb.TruncatedState
 	// last and lastTerm describe the newest entry, or truncated if the log is empty. append and reset change them.
 	last, lastTerm uint64
-	// known and knownTerm describe the entry that Term has last read from the engine; both are 0 if there is none. Raft
-	// asks for the same term at each heartbeat of a follower that hangs, and an entry may have megabytes. append clears
-	// them when it replaces that entry.
+	// known and knownTerm cache the index and term of the entry that Term last read from the engine; both are 0 if
+	// there is none. When a follower is stuck, raft asks for the same term on every heartbeat, and each lookup could
+	// read megabytes. append clears the cache when it overwrites that entry.
 	known, knownTerm uint64
 	// bytes estimates the size of the entries. It counts those that this process has appended, so it is too small after a
 	// restart.
 	bytes uint64
 
-	// cache holds the newest entries without a gap, up to last. Entries up to applied may leave it at any time; later ones
-	// must stay (I13).
+	// cache holds a contiguous suffix of the log. Applied entries may be evicted at any time; the others must stay
+	// (I13).
 	cache []*raftpb.Entry
 	// applied is the last entry known to be applied in the engine. logCache.applied changes it.
 	applied uint64
@@ -170,8 +170,8 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return out, nil
 }
 
-// scan reads the entries [lo, hi) from the engine and calls take with each until take returns false. Then more is
-// false.
+// scan reads the entries [lo, hi) from the engine and passes each to the callback. If the callback returns false, scan
+// stops and returns false.
 func (l *raftLog) scan(lo, hi uint64, take func(*raftpb.Entry) bool) (more bool, err error) {
 	it, err := l.reader.NewIter(storage.IterOptions{
 		Lower: keys.LogEntry(l.id, lo), Upper: keys.LogEntry(l.id, hi)})

@@ -11,14 +11,14 @@ import (
 
 // logCache limits the memory for cached log entries, over all replicas of one core. An entry must stay until it is
 // applied. After that it is kept for followers that are a little behind. When the cache is over its limit, it evicts
-// applied entries, beginning with the log that has the oldest last apply. A log without an apply for cacheIdleTicks
-// loses all its applied entries.
+// applied entries, beginning with the log that has gone longest without an apply. A log without an apply for
+// cacheIdleTicks loses all its applied entries.
 type logCache struct {
 	max int // bytes
 	// bytes is the size of all cached entries, including those that must stay. So it can exceed max.
 	bytes int
 	ticks int // since the core began
-	// evictable lists each *raftLog that may have applied entries in its cache, the one with the oldest last apply first.
+	// evictable lists each *raftLog that may have applied entries in its cache, least recently applied first.
 	evictable list.List
 }
 

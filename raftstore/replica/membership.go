@@ -10,7 +10,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// InJoint tells whether the descriptor is in a joint configuration.
+// InJoint reports whether the descriptor is in a joint configuration.
 func InJoint(d *internalpb.Descriptor) bool {
 	return slices.ContainsFunc(d.GetReplicas(), func(p *internalpb.Replica) bool {
 		return p.Role == internalpb.ReplicaRole_VOTER_INCOMING || p.Role == internalpb.ReplicaRole_VOTER_OUTGOING
@@ -39,15 +39,15 @@ func cloneDescriptor(d *internalpb.Descriptor) *internalpb.Descriptor {
 	return gproto.Clone(d).(*internalpb.Descriptor)
 }
 
-// Change returns the descriptor after one step of membership, and the matching change for raft. New members are
-// learners first, then voters join and leave through a joint configuration, and old members are learners again before
-// they are removed. So the range tolerates as many faults as before at every step.
+// Change returns the descriptor after one step of a membership change, and the matching change for raft. New members
+// are learners first, then voters join and leave through a joint configuration, and old members are learners again
+// before they are removed. So the range tolerates as many faults as before at every step.
 //
-// Why a leaving voter first becomes a learner: suppose that leaving the joint configuration removed it at once. Another
-// voter may have the entry that leaves the joint configuration, but not yet know that it is committed. That voter still
-// counts by the joint configuration and may need the vote of the removed replica. If its log is also the longest, no
-// other voter can win, and the range never has a leader again. The removal of the learner is a later entry. A replica
-// that has this entry got the commit index of the earlier one in the same log write (I4).
+// A departing voter becomes a learner first, because removing it at once could leave the range without a leader
+// forever. Let E be the entry that ends the joint configuration. A voter that has E but does not know that E is
+// committed still uses the joint configuration, and may need the vote of the departing replica. If that voter also has
+// the longest log, no other voter can win instead. Removing the learner in a later entry is safe: a replica that stores
+// the later entry learns in the same log write that E is committed (I4).
 func Change(d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep) (
 	after *internalpb.Descriptor, cc *raftpb.ConfChangeV2, err error) {
 	after = cloneDescriptor(d)

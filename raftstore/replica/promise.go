@@ -40,7 +40,7 @@ func (c *Core) SetSupport(v *support.View) {
 		}
 		for _, id := range c.order {
 			r := c.replicas[id]
-			if before.Starting && !v.Starting { // the replica has missed its turn to campaign
+			if before.Starting && !v.Starting { // its turn to campaign may have passed
 				r.leaderlessTicks = min(r.leaderlessTicks, c.cfg.ElectionTicks-1)
 			}
 			switch p := &r.promise; {
@@ -56,9 +56,9 @@ func (c *Core) SetSupport(v *support.View) {
 
 func (c *Core) pair(store uint64) support.Pair { return c.support.Pairs[proto.StoreID(store)] }
 
-// follow makes a promise to the sender of a leader's message, if this store supports the sender's store. It returns
-// false if the message must be dropped, because that support was withdrawn: raft ignores candidates as long as it hears
-// from a leader, even from one that receives no answers.
+// follow handles a message from a leader, and makes a promise to that leader if this store supports the leader's store.
+// It returns false if the message must be dropped because this store has withdrawn its support. Raft ignores candidates
+// as long as it hears from a leader, so a leader that can send but not receive would otherwise block elections.
 func (r *replica) follow(m *internalpb.RaftMessage, term uint64) bool {
 	next := promise{term: term, leader: m.FromReplica, store: m.FromStore}
 	if r.initialised() { // a split drops an uninitialised replica, which would lose the promise
@@ -111,7 +111,7 @@ func (r *replica) release(p *internalpb.Promise) {
 	}
 }
 
-// campaignTransfer is the context of a request for a vote from a replica that the leader has chosen as its successor.
+// campaignTransfer is the context that raft attaches to vote requests during a leadership transfer.
 const campaignTransfer = "CampaignTransfer"
 
 // abstains reports whether a request for a vote has to wait for the end of a promise. The replica keeps the newest such
@@ -125,7 +125,7 @@ func (r *replica) abstains(m *internalpb.RaftMessage, request *raftpb.Message) b
 	return true
 }
 
-// stepVoteRequest steps the request for a vote that has waited, if the promise has ended.
+// stepVoteRequest passes the deferred vote request, if any, to raft once the promise has ended.
 func (r *replica) stepVoteRequest() {
 	if step := r.voteRequest; step != nil && !r.promised() {
 		fault.Reached("vote-after-promise")
@@ -146,8 +146,8 @@ func (r *replica) yield(request *raftpb.Message) {
 }
 
 // opensElection reports whether it is this replica's turn to campaign. Raft lets each follower wait for a random time,
-// so that they do not split the votes. That wait is not needed for the first attempts, because all followers agree on
-// an order. If these attempts fail, raft's random times decide.
+// so that they do not split the votes. To fail over faster, the followers first take turns in a fixed order that each
+// of them derives from the descriptor. If none of them wins, raft's randomised timeouts take over.
 func (r *replica) opensElection() bool {
 	late := r.leaderlessTicks - r.c.cfg.ElectionTicks
 	if late < 0 || r.promise.yielded || r.soft.RaftState != raft.StateFollower ||

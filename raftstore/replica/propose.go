@@ -18,8 +18,8 @@ type trackerProgress = tracker.Progress
 
 const trackerStateSnapshot = tracker.StateSnapshot
 
-// Propose offers a write command to the range's log. The answer is an Outcome with the id proposal, which must not be 0
-// and is used once. Propose sets the proposal id and the store in cmd.
+// Propose offers a write command to the range's log. The caller chooses a unique, nonzero proposal id, and receives the
+// result as an Outcome with that id. Propose sets the proposal id and the store in cmd.
 func (c *Core) Propose(id proto.RangeID, proposal uint64, cmd *internalpb.Command) {
 	c.guard(func() {
 		switch r, ok := c.leader(id, proposal); {
@@ -61,8 +61,8 @@ func (r *replica) refuse(proposal uint64, v Verdict, reason string) {
 }
 
 // proposeData offers a command to the range's log. A leader that is leaving the range proposes nothing after the entry
-// that ends the joint configuration. The new voters may need its vote, and it votes only for a log that is at least as
-// long as its own.
+// that ends the joint configuration. The new voters may need its vote, which it would refuse if further entries had
+// made its log longer than theirs.
 func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
 	if r.changing != 0 && r.changing != proposal &&
 		replicaByID(r.state.Desc, uint64(r.replicaID)).GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING {
@@ -89,7 +89,7 @@ func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool)
 	switch {
 	case proposal == 0, proposal == r.changing:
 	case fault.Buggify("queue-seems-full"):
-		r.refuse(proposal, QueueFull, fmt.Sprintf("range %d refuses a write for once", r.id))
+		r.refuse(proposal, QueueFull, fmt.Sprintf("range %d: refused by fault injection", r.id))
 		return nil, false
 	case len(r.proposals) >= cfg.QueueCountMax, r.queueBytes+len(data) > cfg.QueueBytesMax:
 		r.refuse(proposal, QueueFull, fmt.Sprintf("range %d has too many writes waiting", r.id))
@@ -101,7 +101,8 @@ func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool)
 	return data, true
 }
 
-// proposed records a proposal that raft has taken, or refuses the one that raft has not taken.
+// proposed handles the result of passing a proposal to raft. It tracks the proposal if err is nil, and refuses it
+// otherwise.
 func (r *replica) proposed(proposal uint64, size int, err error) {
 	r.c.mark(r)
 	switch {
@@ -145,8 +146,8 @@ func (r *replica) failProposals() {
 	r.changing = 0
 }
 
-// ProposeChange offers one step of membership to the range's log. The answer is an Outcome, as for Propose. If another
-// change of the descriptor is in flight, it is QueueFull.
+// ProposeChange offers one step of a membership change to the range's log. The answer is an Outcome, as for Propose. If
+// another change of the descriptor is in flight, the verdict is QueueFull.
 func (c *Core) ProposeChange(id proto.RangeID, proposal uint64, epoch *internalpb.Epoch, step *internalpb.ChangeReplicasStep) {
 	c.guard(func() {
 		r, ok := c.leader(id, proposal)
@@ -180,10 +181,10 @@ func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 	case epoch.Version != d.Epoch.Version || epoch.Conf != d.Epoch.Conf:
 		r.refuse(proposal, StaleEpoch, "")
 	case r.changing != 0 || r.preparing:
-		r.refuse(proposal, QueueFull, "another change of the range is on its way")
+		r.refuse(proposal, QueueFull, "another split or membership change is in progress")
 	case r.acked.AppliedTerm != r.soft.HardState.GetTerm(), r.node.BasicStatus().Applied < r.confBarrier:
 		fault.Reached("change-waits-for-new-leader")
-		r.refuse(proposal, QueueFull, "the leader is new and still applies")
+		r.refuse(proposal, QueueFull, "the leader is still applying earlier entries")
 	default:
 		return true
 	}
@@ -208,7 +209,7 @@ func (r *replica) transferLeader(to uint64) {
 	r.c.mark(r)
 }
 
-// Campaign has the replica start an election at once, unless it leads already or has promised a leader not to.
+// Campaign makes the replica start an election at once, unless it leads already or has promised a leader not to.
 func (c *Core) Campaign(id proto.RangeID) {
 	c.guard(func() {
 		if r := c.replicas[id]; r != nil {

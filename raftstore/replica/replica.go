@@ -22,9 +22,9 @@ const (
 
 // replica is one replica of a range on this store: a raft.RawNode and the state around it. It belongs to its Core.
 //
-// An entry passes three stages. First the raft node commits it. Then it is applied to a batch for the driver, and the
-// field state includes it. Then that batch is in the engine, and the field acked includes it. All answers and statuses
-// are based on acked, except Status.SafePoint.
+// An entry passes through three stages. First raft commits it. Then its effects are added to a batch for the driver,
+// and replica.state advances. Finally the driver writes that batch to the engine, and replica.acked advances. All
+// answers and statuses, except Status.SafePoint, are based on replica.acked.
 type replica struct {
 	c         *Core
 	id        proto.RangeID
@@ -49,27 +49,28 @@ type replica struct {
 	// Invariant: acked.AppliedIndex <= state.AppliedIndex.
 	acked *internalpb.RangeState
 
-	// soft is raft's status at the last ready. noteLeadership updates it, and fails all pending proposals and reads
-	// when the term has ended or leadership is lost. node may be ahead of it within a call.
+	// soft is raft's status as of the last call of replica.ready. noteLeadership updates it, and fails all pending
+	// proposals and reads when the term has ended or leadership is lost. The raft node's own status may be newer.
 	soft raft.BasicStatus
 	// ticks counts the ticks since load. It stands still while the replica sleeps.
 	ticks int
 	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise
 	// sets it to one tick before the election timeout. See Status.LeaderlessTicks.
 	leaderlessTicks int
-	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has accepted
-	// this. The next message of raft that a leader sends or a follower receives makes it false. Only a resting replica
-	// can go to sleep (tick).
+	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has
+	// accepted this. It is cleared when the leader next sends a raft message, or when the follower receives one. Only a
+	// resting replica can go to sleep (tick).
 	resting bool
 	// idleTicks counts the ticks at which this leader was idle, since it last sent a message.
 	idleTicks int
-	// heartbeatDue is true on a leader from a follower's inquiry to the next heartbeat.
+	// heartbeatDue is set on a leader when a follower asks whether it still leads (answerInquiry), and cleared by the
+	// next heartbeat.
 	heartbeatDue bool
 	// appends counts the messages with entries that this leader has sent since its last tick.
 	appends int
 	// delayedCommits holds the messages that delayCommit has held back since the last tick, at most one per follower.
 	delayedCommits []*raftpb.Message
-	// statusDirty is true when the next ready has to publish a Status.
+	// statusDirty is true when a new Status has to be published.
 	statusDirty bool
 	// peers maps replica ids to stores, for all replicas from which this one has received a message. storeOf needs it for
 	// replicas that the descriptor does not list, and while there is no descriptor.
@@ -88,7 +89,7 @@ type replica struct {
 	transferees []proto.ReplicaID
 	// promise is this follower's promise to its leader. follow makes it, and endPromise ends it.
 	promise promise
-	// voteRequest steps the newest request for a vote that has come during the promise; nil: there is none.
+	// voteRequest, if not nil, delivers the latest vote request that was deferred because of the promise.
 	voteRequest func()
 	// promises holds the promises that this leader has received in its term. It is nil on followers.
 	promises promises
@@ -103,22 +104,23 @@ type replica struct {
 	// space holds the decisions of a leader about replicas with little disk space.
 	space space
 
-	// snapshot is the range snapshot that reserve has accepted. It is nil when there is none, and again after its
-	// installation, when it is aborted, and when raft ignores it.
+	// snapshot is the incoming range snapshot that Core.reserve has accepted, or nil. It is cleared when the snapshot
+	// is installed, aborted, or ignored by raft.
 	snapshot *offer
-	// held lists log writes that must wait, oldest first (I4). The first one waits for applies in flight, because it
-	// carries a range snapshot, or for the Install in flight. runHeld carries them out.
+	// held queues the log writes that are blocked by a range snapshot, oldest first (I4). A write that carries a
+	// snapshot waits for the applies in flight, and later writes wait until the snapshot is installed. runHeld drains
+	// the queue.
 	held []*raftpb.Message
-	// installing is true while the Install of a range snapshot is in flight. state is then that of the range snapshot,
-	// acked still the one before.
+	// installing is true while the Install of a range snapshot is in flight. During that time, replica.state already
+	// describes the snapshot, but replica.acked does not.
 	installing bool
-	// refusedOffer is true once this replica has refused a range snapshot because a split has created it with all its
-	// data. The leader then got the replica's index, and usually sends it the log from there. If the leader offers a range
-	// snapshot again, its log no longer has the entries that follow this index, so the replica accepts.
+	// refusedOffer is set when a replica that was just created by a split refuses a range snapshot. Such a replica
+	// already has the data, so it reports its log position instead, and the leader can usually catch it up from the
+	// log. A second offer means that the leader has truncated the necessary entries, and is accepted.
 	refusedOffer bool
 
-	// applyQueue lists committed entries that are not in an ApplyStep yet, oldest first. ready appends, runApplies
-	// removes. It stands still while preparing is true, and for good once the replica is doomed.
+	// applyQueue lists committed entries that are not in an ApplyStep yet, oldest first. replica.ready appends to it,
+	// and runApplies consumes it. Consumption pauses while preparing is true, and stops once the replica is doomed.
 	applyQueue []applyItem
 	// applyInFlight counts the parts that this replica has in ApplySteps in flight.
 	applyInFlight int
@@ -135,12 +137,13 @@ type replica struct {
 	// in flight (maybeDestroy), and replica ids below doomed must not come back to this store (I8).
 	doomed uint64
 
-	// proposals maps the ids of the proposals without an outcome to their encoded sizes in bytes. Only a leader has any.
-	// proposed adds; settle removes a proposal when its entry is in an ApplyStep, failProposals when leadership is lost.
+	// proposals maps the ids of the proposals without an outcome to their encoded sizes in bytes. Only a leader has
+	// any. replica.proposed adds a proposal, and replica.settle removes it when its entry is in an ApplyStep.
+	// failProposals removes all of them when leadership is lost.
 	proposals map[uint64]int
 	// queueBytes is the sum of the sizes in proposals.
 	queueBytes int
-	// changing is the proposal in flight that changes the descriptor: a split or a step of membership. 0: none.
+	// changing is the proposal in flight that changes the descriptor: a split or a membership change. 0: none.
 	changing uint64
 	// confBarrier is the index of the last applied entry that changed the membership or began a term. mayChange refuses
 	// another change until raft knows that this entry is applied.
@@ -153,7 +156,7 @@ type replica struct {
 	readQueue []uint64
 	// readWait maps the context of each quorum round in flight to its reads.
 	readWait map[string][]uint64
-	// readReady lists the rounds that are over, and that wait until acked has reached their commit index. Indexes ascend.
+	// readReady lists the completed rounds that are waiting for their commit index to be applied, in index order.
 	readReady []readReady
 }
 
@@ -182,7 +185,8 @@ func (r *replica) initialised() bool { return r.state.Desc != nil }
 func (r *replica) leads() bool { return r.soft.RaftState == raft.StateLeader }
 
 func (r *replica) snapshotMeta() (*raftpb.Snapshot, error) {
-	if !r.initialised() || r.acked.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf { // acked may not list the receiver
+	// While a membership change is being applied, the descriptor in r.acked may not list the receiver yet.
+	if !r.initialised() || r.acked.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	if fault.Buggify("snapshot-unavailable") {
@@ -225,7 +229,7 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 		}
 	}
 	r.peers[m.FromReplica] = m.FromStore
-	r.log.brief = r.withholds(m.FromStore) // withholdMessage drops the entries of a response
+	r.log.brief = r.withholds(m.FromStore) // avoid loading entries that would not be sent
 	if err := r.node.Step(rm); err != nil && err != raft.ErrStepPeerNotFound {
 		r.c.cfg.Logger.Debugf("range %d: step: %v", r.id, err)
 	}
@@ -241,7 +245,9 @@ func (r *replica) ready() {
 		for _, rs := range rd.ReadStates {
 			r.readState(rs)
 		}
-		var voteRequests []*raftpb.Message // wait for the log write, which raft lists after them (I17)
+		// Vote requests must wait until the term is on disk (I17). Raft emits them before the log write, so collect
+		// them here and attach them to that write.
+		var voteRequests []*raftpb.Message
 		for _, m := range rd.Messages {
 			switch {
 			case m.GetType() == raftpb.MsgVote:
@@ -355,7 +361,8 @@ func (r *replica) storeOf(replicaID uint64) uint64 {
 	return r.peers[replicaID]
 }
 
-// append carries out a MsgStorageAppend, or puts it into held if a range snapshot comes first.
+// append handles a MsgStorageAppend. If the message carries a range snapshot or has to wait for one, it goes through
+// the r.held queue.
 func (r *replica) append(m *raftpb.Message) {
 	r.c.unsynced += entriesBytes(m.GetEntries())
 	if r.installing || len(r.held) > 0 || !raft.IsEmptySnap(m.GetSnapshot()) {
@@ -406,7 +413,8 @@ func (r *replica) splitResponses(m *raftpb.Message, step *LogStep) (local []*raf
 	return local
 }
 
-// logStep returns the last log step of this Ready, or a new one if that is an installation.
+// logStep returns the log step to which writes should be added. It reuses the last step of this Ready, unless there is
+// none or that step installs a range snapshot.
 func (c *Core) logStep() *LogStep {
 	n := len(c.eff.Log)
 	if n > 0 && c.eff.Log[n-1].Install == nil && !fault.Buggify("append-apart") {
@@ -437,7 +445,7 @@ func (r *replica) publish() {
 	}
 	r.statusDirty, r.leasePublished = false, mayLease
 	first, last := r.log.truncated.Index+1, r.log.last
-	if r.installing { // the log is reset here, but not yet in the engine
+	if r.installing { // the log has been reset in memory, but not yet in the engine
 		first, last = r.acked.AppliedIndex+1, r.acked.AppliedIndex
 	}
 	r.c.eff.Statuses = append(r.c.eff.Statuses, Status{

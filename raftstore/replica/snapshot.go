@@ -92,7 +92,7 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	id := proto.RangeID(m.RangeId)
 	if proto.StoreID(m.ToStore) != c.cfg.Store || c.leaving[id] || c.frozen[id] || s.GetDesc() == nil {
 		fault.Sometimes("snapshot-while-split", c.frozen[id])
-		return "the replica is being removed, split or is not here"
+		return "the replica is being removed or split, or is not on this store"
 	}
 	if err := checkVersion(s); err != nil {
 		return err.Error()
@@ -112,11 +112,11 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	case r.doomed != 0:
 		return "the replica is being removed"
 	case r.snapshot != nil:
-		return "another range snapshot is on its way"
+		return "another range snapshot is in progress"
 	case s.AppliedIndex <= r.acked.AppliedIndex:
 		fault.Reached("snapshot-is-behind")
 		r.answerLeader(m)
-		return "the replica is further than the range snapshot"
+		return "the range snapshot is not ahead of the replica"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
 		return "the range snapshot is older than the replica"
 	case r.acked.AppliedIndex == InitialIndex && !r.refusedOffer:
@@ -141,8 +141,9 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 // answerLeader tells the leader that offers a range snapshot which index this replica has committed. It does so by
 // stepping an empty append from index 0, to which raft responds with its commit index.
 //
-// Without this answer the leader would offer range snapshots until one is installed: as long as the left-hand side of a
-// split has not applied the split here, the right-hand side looks empty to its leader, and the leader never asks again.
+// This matters after a split. Until this store applies the split, its replica of the right-hand side is empty, so the
+// leader decides to send a snapshot. The leader does not probe again, and without this answer it would keep offering
+// snapshots even after the split has supplied the data.
 func (r *replica) answerLeader(m *internalpb.RaftMessage) {
 	offer := &raftpb.Message{}
 	if err := gproto.Unmarshal(m.Message, offer); err != nil {
@@ -201,7 +202,8 @@ func (c *Core) SnapshotAborted(id proto.RangeID, snapshot uint64) {
 	})
 }
 
-// dropIgnoredSnapshot drops a received range snapshot that raft has ignored: it is not among the log writes of raft.
+// dropIgnoredSnapshot discards a received range snapshot if raft has ignored it, that is, if raft has not asked for it
+// to be written.
 func (r *replica) dropIgnoredSnapshot() {
 	if !r.snapshot.received || r.installing {
 		return
@@ -298,7 +300,8 @@ func writeInitial(b *storage.Batch, s *internalpb.RangeState) error {
 	)
 }
 
-// Bootstrap adds a new range with one replica to an empty store's first batch, which holds size bytes of data.
+// Bootstrap adds the initial state of a single-replica range to b, the first batch of an empty store. size is the
+// range's initial data size in bytes.
 func Bootstrap(b *storage.Batch, d *internalpb.Descriptor, size uint64) error {
 	return writeInitial(b, &internalpb.RangeState{
 		Desc: d, ReplicaId: d.Replicas[0].ReplicaId, Bytes: int64(size),

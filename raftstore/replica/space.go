@@ -20,8 +20,9 @@ import (
 //   - When the voters with disk space are too few for a quorum, the range takes no new data (Status.FullDisks). Other
 //     writes, such as deletions, go to all replicas.
 
-// lagTimeoutsMax is the number of election timeouts for which a range still takes new data although fewer than a quorum
-// of its voters both have disk space and keep up with the log. It is long enough for a node to restart.
+// lagTimeoutsMax is a grace period, in election timeouts. It applies when a quorum of voters has disk space, but too
+// few of those voters keep up with the log. The range accepts new data during this period, which is long enough for a
+// node to restart.
 const lagTimeoutsMax = 5
 
 // SetLowDisk tells the core whether this store has less free disk space than its reserve.
@@ -70,7 +71,7 @@ func (r *replica) judgeSpace() {
 	if len(r.c.lowDisks) == 0 {
 		s.lagging = 0
 	}
-	if len(r.c.lowDisks) > 0 && r.leads() && !r.ofSystem() {
+	if len(r.c.lowDisks) > 0 && r.leads() && !r.isSystem() {
 		switch {
 		case quorum(r.state.Desc, r.keepingUp()):
 			s.withhold, s.lagging = true, 0
@@ -86,8 +87,8 @@ func (r *replica) judgeSpace() {
 	}
 }
 
-// ofSystem tells whether the range begins in the system tenant's data. Low disk space never stops writes to it.
-func (r *replica) ofSystem() bool {
+// isSystem reports whether the range begins in the system tenant's data. Low disk space never stops writes to it.
+func (r *replica) isSystem() bool {
 	start := r.state.Desc.GetStart()
 	return len(start) < keys.TenantLength || keys.TenantOf(start) == proto.SystemTenant
 }
@@ -138,12 +139,12 @@ func (r *replica) lowVoters() (stores []proto.StoreID) {
 	return stores
 }
 
-// withholds tells whether the leader sends neither entries nor range snapshots to a store.
+// withholds reports whether the leader sends neither entries nor range snapshots to a store.
 func (r *replica) withholds(store uint64) bool {
 	return r.space.withhold && r.c.lowDisks[proto.StoreID(store)]
 }
 
-// withholdMessage tells whether a message must not be sent, because its receiver is low on disk space. That is safe:
+// withholdMessage reports whether a message must not be sent, because its receiver is low on disk space. That is safe:
 // raft counts an entry for a replica only after the replica's own acknowledgement (I12).
 func (r *replica) withholdMessage(m *raftpb.Message) bool {
 	if !r.withholds(r.storeOf(m.GetTo())) {

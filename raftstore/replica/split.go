@@ -13,11 +13,11 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// ApplyVersion is the newest version of the rules of apply that this release knows. The ranges of a new cluster start
-// with it. The right-hand side of a split inherits the version of the left. A release that applies an entry
-// differently, or adds a kind of command, must raise the constant. It may use the new rules only in ranges at the new
-// version: during a rolling upgrade, other ranges can have replicas on nodes with the older release, and those nodes
-// would stop (ErrNewer).
+// ApplyVersion is the newest version of the rules for applying entries that this release knows. The ranges of a new
+// cluster start with it. The right-hand side of a split inherits the version of the left. A release that applies an
+// entry differently, or adds a kind of command, must raise the constant. It may use the new rules only in ranges at the
+// new version: during a rolling upgrade, other ranges can have replicas on nodes with the older release, and those
+// nodes would stop (ErrNewer).
 const ApplyVersion = 1
 
 // checkVersion returns an error if the range's state was written under newer rules than this release knows.
@@ -74,8 +74,8 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 }
 
 // applySplit writes both sides in one batch (I3). An early message may already have created an uninitialised replica of
-// the right-hand side, so applySplit first has that range's core stop and drain it (I6). Until the core has answered,
-// applySplit returns false.
+// the right-hand side, so applySplit first asks that range's core to stop the replica and wait for its writes (I6).
+// Until the core has answered, applySplit returns false.
 func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *internalpb.SplitCommand, ack *applyAck,
 	o *Outcome) bool {
 	d := r.state.Desc
@@ -146,7 +146,8 @@ func (c *Core) prepareRight(h Handoff) {
 }
 
 // tryPrepared answers a pending HandoffPrepare once the right-hand side has no write in flight. It drops the
-// uninitialised replica that an early message has created. All replicas must have been stepped.
+// uninitialised replica that an early message has created. It must be called after Ready has processed all dirty
+// replicas.
 func (c *Core) tryPrepared(h Handoff) (answered bool) {
 	id := h.To
 	if c.leaving[id] {

@@ -91,7 +91,7 @@ func (r *replica) tick() (awake bool) {
 	return !r.resting || r.marked || len(r.logWrites) > 0
 }
 
-// campaignsMax bounds the elections that a core opens in one tick. When a store with thousands of leaders fails, their
+// campaignsMax bounds the elections that a core starts in one tick. When a store with thousands of leaders fails, their
 // elections would otherwise overflow the queues and time out together.
 const campaignsMax = 256
 
@@ -104,11 +104,12 @@ func (r *replica) tickFollower() {
 			r.inquire()
 		}
 	case r.soft.RaftState == raft.StateCandidate && len(r.logWrites) > 0:
-		// The election timeout begins when the requests for votes are sent (I17).
+		// Do not tick. The vote requests are still waiting for the log write (I17), and the election timeout should not
+		// start until they are sent.
 	case !r.opensElection():
 		r.node.Tick()
 	case r.c.campaigns >= campaignsMax && r.id != proto.SystemRange:
-		r.leaderlessTicks-- // keeps its turn
+		r.leaderlessTicks-- // try again at the next tick
 	default:
 		fault.Reached("election-opened")
 		r.c.campaigns++

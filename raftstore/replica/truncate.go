@@ -18,7 +18,7 @@ const (
 	lowDiskCutBytes = 1 << 20
 )
 
-// maybeTruncate proposes to cut the log, if that is worth an entry. Only leaders call it.
+// maybeTruncate proposes a log truncation if it would free enough to justify a log entry. Only leaders call it.
 func (r *replica) maybeTruncate() {
 	first, applied := r.log.truncated.Index+1, r.acked.AppliedIndex
 	all := applied
@@ -63,9 +63,9 @@ func (r *replica) maxLogBytes() uint64 {
 }
 
 // applyTruncate cuts the log up to the command's index, but no further than the applied index of an earlier batch (I2).
-// It also stops at raft's own applied index, because raft may still read the entries after that. Raft's index can be
-// behind: raft sends several entries in one message, and is told only when all of them are applied. If one of them is a
-// split, those after it are applied in a later batch.
+// It also stops at raft's own applied index, because raft may still read the entries after that. Raft's index can lag,
+// because raft hands out committed entries in groups and is notified only when a whole group is applied. A group that
+// contains a split takes more than one batch.
 func (r *replica) applyTruncate(t *internalpb.TruncateCommand) {
 	to := min(t.Index, r.acked.AppliedIndex, r.node.BasicStatus().Applied)
 	if to <= r.log.truncated.Index {

@@ -25,7 +25,8 @@ type Disk struct {
 	Send func(*internalpb.RaftMessage)
 }
 
-// Write is the work that a driver gives to the engine at once: jobs that share a batch, or one installation.
+// Write is a single operation on the engine: either the combined batch of one or more jobs, or the installation of one
+// range snapshot.
 type Write struct {
 	Jobs []Job
 	// Batch holds the writes of all jobs that the engine does not have yet.
@@ -34,8 +35,8 @@ type Write struct {
 	Sync bool
 }
 
-// Gather makes one write of the first jobs in a queue: as many as can share it. An installation is a write of its own,
-// because the steps after it rely on the reset of the log. If there are several jobs, Gather builds their batch in
+// Gather combines as many jobs as possible from the front of a queue into one Write. An installation is a write of its
+// own, because the steps after it rely on the reset of the log. If there are several jobs, Gather builds their batch in
 // scratch, which is free again after Run.
 func Gather(jobs []Job, scratch *storage.Batch) Write {
 	if n := slices.IndexFunc(jobs, func(j Job) bool { return j.Install != nil }); n >= 0 {
