@@ -122,7 +122,7 @@ func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendR
 		}
 		if out[i] == nil {
 			return nil, a.conflict("the first stream of the commit has its records already, " +
-				"but this stream has not")
+				"but this stream does not")
 		}
 	}
 	return out, nil

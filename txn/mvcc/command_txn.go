@@ -117,7 +117,7 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	}
 	commits := r.Step == internalpb.SettleRequest_STEP_COMMIT
 	if commits != (r.Version != 0) {
-		return rpcerr.Invalid("settle.version", "is for a commit")
+		return rpcerr.Invalid("settle.version", "must be set for a commit, and only then")
 	}
 	c.Kind, c.Dated, c.Together = KindWrite, true, true
 	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)

@@ -184,7 +184,7 @@ func (e *eval) open(h *header, key, envelope []byte) (digest, value []byte, err 
 		return nil, nil, fmt.Errorf("open a value: %w", err)
 	}
 	if len(plain) == 0 || plain[0] != h.shape() {
-		return nil, nil, rpcerr.Integrity("a sealed value has another kind than its header")
+		return nil, nil, rpcerr.Integrity("a sealed value does not match the kind in its header")
 	}
 	plain = plain[1:]
 	if !h.request {
