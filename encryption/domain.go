@@ -39,7 +39,7 @@ type Options struct {
 	// SealsPerSubkey is how many values a subkey seals. Default and maximum: 2^28, which keeps the probability that two
 	// random nonces collide below 2^-40.
 	SealsPerSubkey int64
-	// SubkeyAge is how long a subkey seals. Default: 1 hour.
+	// SubkeyAge is how long a subkey is used for sealing. Default: 1 hour.
 	SubkeyAge time.Duration
 	// OpenSubkeys is how many subkeys are cached for opening, 0.8 KiB each. A miss costs about 2 microseconds. Default:
 	// 32.
@@ -89,8 +89,8 @@ type Domain struct {
 	}
 }
 
-// secrets holds the DEKs by id. It is separate from Domain, so that a cleanup can clear it after the Domain was
-// collected.
+// secrets holds the DEKs by id. It is separate from Domain, so that runtime.AddCleanup can zero the keys once the
+// Domain is unreachable.
 type secrets struct{ keys map[uint32]*[KeyLength]byte }
 
 func (s *secrets) wipe() {
@@ -108,7 +108,7 @@ type subkeyID struct {
 type subkey struct {
 	id     subkeyID
 	aead   cipher.AEAD
-	header [headerLength]byte // of its uncompressed envelopes; zero for a subkey that only opens
+	header [headerLength]byte // header for uncompressed envelopes; zero if it only opens
 	born   time.Time          // when it began to seal; zero for a subkey that only opens
 	seals  atomic.Int64       // how many values it has sealed
 	used   uint64             // guarded by Domain.mu: the tick of the last use
@@ -204,7 +204,7 @@ func (d *Domain) sealingKey() (*subkey, error) {
 	}
 }
 
-// redraw replaces the sealing subkey old, unless another caller has done so.
+// redraw replaces the given sealing subkey with a fresh one, unless another caller has already replaced it.
 func (d *Domain) redraw(old *subkey, now time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -255,7 +255,7 @@ func (d *Domain) openingKey(id subkeyID) (*subkey, error) {
 	return k, nil
 }
 
-// deriveLocked derives a subkey. Its info binds it to suite, domain and DEK.
+// deriveLocked derives a subkey. The HKDF info string binds it to the suite, domain and DEK.
 func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
 	if id.suite != suiteGCM {
 		aead, err := otherSuite(id.suite)

@@ -68,7 +68,8 @@ func parseHeader(envelope []byte) (h header, reason string) {
 	return h, ""
 }
 
-// appendAAD appends the associated data. Each field follows its length, so different inputs never give equal outputs.
+// appendAAD appends the associated data. Each field is prefixed with its length, so different inputs never give equal
+// outputs.
 func appendAAD(dst []byte, domain uint64, m Meta, header []byte) []byte {
 	dst = appendField(dst, aadLabel)
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(dst, 8), domain)
@@ -132,7 +133,7 @@ func (d *Domain) Open(dst []byte, m Meta, envelope []byte) ([]byte, error) {
 	}
 	out, err := d.opts.Codec.inflate(dst, s.compressed)
 	if err != nil {
-		reason := "the compressed value is not valid or inflates to more than any value"
+		reason := "the compressed value is not valid or exceeds the size limit"
 		return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: reason}
 	}
 	return out, nil

@@ -14,8 +14,8 @@ var ErrIntegrity = errors.New("the envelope does not authenticate")
 // ErrClosed is returned by a closed Domain or Keyring. The returned error is also a *rpcerr.KeyUnavailableError.
 var ErrClosed = errors.New("the key domain is closed")
 
-// The classes of errors of a KeyService. Every error that a KeyService returns matches one of them, or is the
-// context's.
+// The classes of errors of a KeyService. Every error that a KeyService returns matches one of them, or is a context
+// error.
 var (
 	// ErrUnreachable: the service did not answer. Cached keys stay in use for a bounded time.
 	ErrUnreachable = errors.New("the key service cannot be reached")

@@ -56,8 +56,8 @@ func NewTenantKeys(
 	return tk, nil
 }
 
-// Rewrap returns a copy of tk with all KEKs wrapped by the service's root key with the id root. If that key wraps them
-// all already, Rewrap returns tk itself.
+// Rewrap returns a copy of tk in which all KEKs are wrapped by the given root key. If they already are, it returns tk
+// itself.
 func Rewrap(
 	ctx context.Context, ks KeyService, root string, tk *internalpb.TenantKeys,
 ) (*internalpb.TenantKeys, error) {
@@ -130,7 +130,8 @@ func newDEK(
 	return dek, nil
 }
 
-// Unlock unwraps a tenant's keys. Its errors match the classes of KeyService; inconsistent keys are ErrBadBlob.
+// Unlock unwraps a tenant's keys. It passes on the errors of the KeyService, and returns ErrBadBlob if the stored keys
+// are inconsistent.
 func Unlock(
 	ctx context.Context, ks KeyService, tk *internalpb.TenantKeys, o Options,
 ) (*Domain, error) {
@@ -264,8 +265,8 @@ func SystemDomain(k *Keyfile, o Options) (*Domain, error) {
 	return d, nil
 }
 
-// UseRootKey makes the system's domain seal with the DEK of the root key id from now on. The other DEKs are used only
-// to open existing values.
+// UseRootKey makes the system's domain seal with the DEK derived from the given root key from now on. The other DEKs
+// are used only to open existing values.
 func UseRootKey(system *Domain, id string) error {
 	number, err := keyNumber(id)
 	if err != nil {

@@ -275,7 +275,7 @@ func (k *Keyfile) root(id string) *rootKey {
 }
 
 // Pepper returns the key that protects the stored secrets of API keys, KeyLength bytes. It stays the same when root
-// keys are replaced, because all credentials depend on it. It opens no envelope.
+// keys are replaced, because all credentials depend on it. It cannot decrypt any stored value.
 func (k *Keyfile) Pepper() []byte {
 	if len(k.pepper) > 0 {
 		return bytes.Clone(k.pepper)
@@ -283,8 +283,8 @@ func (k *Keyfile) Pepper() []byte {
 	return k.derive(0, "vipkv/keyfile/api-key-pepper/v1")
 }
 
-// JoinSecrets returns the keys that sign join tokens, KeyLength bytes each, that of the active root key first. A
-// token is valid if any of them has signed it.
+// JoinSecrets returns the keys that sign join tokens, KeyLength bytes each. There is one per root key, starting with
+// the active key. A token is valid if any of them has signed it.
 func (k *Keyfile) JoinSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/join-token/v1") }
 
 // PeerSecrets returns the secrets with which nodes prove to each other that they have the keyfile, KeyLength bytes
@@ -292,7 +292,7 @@ func (k *Keyfile) JoinSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/joi
 // root keys accept each other.
 func (k *Keyfile) PeerSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/peer-secret/v1") }
 
-// deriveAll derives a secret from each root key, that of the active one first.
+// deriveAll derives a secret from each root key, starting with the active key.
 func (k *Keyfile) deriveAll(info string) (out [][]byte) {
 	for i := range k.roots {
 		secret := k.derive(i, info)
@@ -337,7 +337,7 @@ func (k *Keyfile) derive(root int, info string) []byte {
 }
 
 // CheckSecretPlace refuses a file or directory of secrets inside the data directory: a copy of the data would contain
-// the secrets. Either path may not exist yet. what names the secrets in errors.
+// the secrets. Neither path has to exist yet. The first argument describes the secrets in error messages.
 func CheckSecretPlace(what, path, dataDir string) error {
 	file, err := realPath(path)
 	if err != nil {

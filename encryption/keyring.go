@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// While old keys may still be used, the pause after a failed load is this many times Retry.
+	// graceFactor multiplies KeyringConfig.Retry after a failed load, as long as the cached keys are still usable.
 	graceFactor = 10
 	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
@@ -35,9 +35,9 @@ type KeyringConfig struct {
 	// Domain holds the options of all domains. If Codec is not set, the domains share a new Codec.
 	Domain Options
 
-	// Refresh, Soft and Hard are ages of cached keys. From Refresh on they are loaded again in the background. From Soft
-	// on a caller waits for that, but uses the old keys if it fails. At Hard the old keys are dropped. Defaults: 10
-	// minutes, 1 hour, 24 hours.
+	// Refresh, Soft and Hard are age limits for cached keys. Keys older than Refresh are reloaded in the background.
+	// Once they are older than Soft, one caller waits for the reload, and falls back to the cached keys if it fails.
+	// Keys older than Hard are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
 	Refresh, Soft, Hard time.Duration
 	// Retry is the pause between a failed load and the next attempt. Meanwhile callers get the error. If there are old
 	// keys that may still be used, callers get these, and the pause is ten times as long. Default: 2 seconds.
@@ -118,22 +118,22 @@ func NewKeyring(cfg KeyringConfig) (*Keyring, error) {
 	return k, nil
 }
 
-// Run loads cached keys again in the background until ctx ends. Without Run, one call of each tenant has to wait for
-// the load every time that the keys reach the age Soft.
+// Run refreshes cached keys in the background until ctx ends. Without Run, keys are reloaded only when they reach
+// KeyringConfig.Soft, and a caller has to wait for the load.
 func (k *Keyring) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case tenant := <-k.refresh:
-			// The result is in the entry, for the tenant's next call.
+			// The result is stored in the cache, where the tenant's next call finds it.
 			_, _ = k.load(ctx, tenant)
 		}
 	}
 }
 
-// Domain returns the tenant's domain. If the keys are missing or too old, it waits for at most LoadTimeout. Errors
-// are *rpcerr.KeyUnavailableError, *rpcerr.TenantStateError, or the context's.
+// Domain returns the tenant's domain. If the keys are missing or too old, it waits for at most LoadTimeout. Errors are
+// *rpcerr.KeyUnavailableError, *rpcerr.TenantStateError, or the context's error.
 func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	if tenant == proto.SystemTenant {
 		return k.cfg.System, nil
@@ -186,8 +186,8 @@ func (k *Keyring) Close() {
 	}
 }
 
-// cached returns the tenant's cached domain, or the error of its last load. wait means that the keys must be loaded; d
-// is then the domain to use if that fails, or nil.
+// cached returns the tenant's cached domain, or the error of its last load. If wait is true, the caller must load the
+// keys, and d is the domain to use if that fails, or nil.
 func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, wait bool) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()
@@ -207,7 +207,7 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, wait bool
 	}
 	switch pausing := now.Before(e.retry); {
 	case e.domain == nil:
-		// A pause without an error means that another caller has started a load. Wait for that load.
+		// If e.retry is in the future but e.err is nil, another caller has started a load. Wait for that load.
 		return nil, e.err, !pausing || e.err == nil
 	case now.Sub(e.loaded) >= k.cfg.Soft && !pausing:
 		e.retry = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
@@ -268,7 +268,7 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 	e := k.entryLocked(tenant)
 	if e.domain != nil && pb.Equal(e.keys, keys) {
 		d.Close()
-		d = e.domain // it has cached subkeys
+		d = e.domain // the keys are unchanged, so keep the domain and its cached subkeys
 	}
 	// A replaced domain is not closed, because callers may be using it. The garbage collector clears it afterwards.
 	*e = keyringEntry{domain: d, keys: keys, loaded: began, used: e.used}
@@ -331,8 +331,8 @@ func isRevoked(err error) bool {
 	return errors.As(err, &unavailable) && unavailable.Revoked || errors.As(err, &state)
 }
 
-// loadError converts an error of the loader. KeyUnavailable comes first in the chain: clients must not take an error
-// of the system range (not leader, throttled) for one of their own range.
+// loadError converts an error of the loader. KeyUnavailable comes first in the chain: clients must not mistake an error
+// from the system range (not leader, throttled) for one from their own range.
 func loadError(err error) error {
 	var state *rpcerr.TenantStateError
 	if errors.As(err, &state) {

@@ -20,8 +20,8 @@ const (
 )
 
 // KeyService wraps KEKs with root keys that never leave the service. Every error matches ErrUnreachable, ErrDenied or
-// ErrBadBlob, or is the context's. A wrapped key is bound to its encryption context ec: Unwrap needs the same one. ref
-// names a root key of the service; empty means the default.
+// ErrBadBlob, or is a context error. A wrapped key is bound to its encryption context ec: Unwrap needs the same one.
+// ref names a root key of the service; empty means the default.
 type KeyService interface {
 	// Name returns the value for WrappedKek.service, such as "keyfile".
 	Name() string

@@ -7,8 +7,9 @@ import (
 	"errors"
 )
 
-// NullCipher says whether this build seals without encrypting. Only builds with the tag nullcipher do. A test searches
-// the disk for plaintext and must find none. Such a build proves that this search works: there it must find plaintext.
+// NullCipher says whether this build seals without encrypting. Only builds with the tag nullcipher do. They are a
+// positive control for the test that searches the disk for plaintext: the search must find plaintext in such a build,
+// and none in a normal build.
 const NullCipher = false
 
 const sealSuite = suiteGCM
