@@ -1,9 +1,12 @@
 // Package authority is a cluster's certificate authority. It signs member certificates, by which nodes recognise each
 // other, and server certificates, which nodes present to clients.
 //
-// A member certificate names cluster, node and store, and does not expire: a cluster must be able to start after a year
-// without power, and its members have a list of the removed nodes. A server certificate names hosts and addresses, and
-// expires after ServerLifetime: clients have no such list, so expiry ends the certificate of a removed node.
+// A member certificate identifies a cluster, node and store. It never expires, so that a cluster can start after being
+// powered off for a year. Instead, nodes check it against their list of removed nodes.
+//
+// A server certificate lists host names and addresses. Clients do not know which nodes were removed, so it expires
+// after ServerLifetime.
+//
 // Neither kind is accepted in place of the other: a member certificate is not valid for a TLS server, and MemberOf
 // refuses a server certificate.
 //
@@ -66,8 +69,8 @@ type Authority struct {
 	cert *x509.Certificate
 }
 
-// beginning is the first valid moment of certificates that must not depend on a clock. forever is the date that means
-// "no end" in RFC 5280, section 4.1.2.5.
+// beginning and forever delimit a validity period that includes any reasonable clock reading. forever is the date that
+// RFC 5280, section 4.1.2.5, reserves for certificates that do not expire.
 func beginning() time.Time { return time.Date(1970, 1, 2, 0, 0, 0, 0, time.UTC) }
 func forever() time.Time   { return time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) }
 
@@ -78,7 +81,7 @@ func New() (*Authority, error) {
 		return nil, fmt.Errorf("make the authority's key: %w", err)
 	}
 	t := authorityTemplate()
-	t.MaxPathLen = 1 // allows the certificates of Endorse
+	t.MaxPathLen = 1 // allow one intermediate certificate, for Endorse
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("sign the authority's certificate: %w", err)
@@ -151,9 +154,9 @@ func (a *Authority) SignMember(publicKey []byte, m Member) (der []byte, err erro
 	return a.sign(t, publicKey)
 }
 
-// SignServer signs a certificate for a node's client port, for host names and IP addresses. now is the cluster's time.
-// It determines only the expiry. A certificate that is valid only from now would lock out clients with correct clocks
-// while the cluster's time is ahead.
+// SignServer signs a certificate for a node's client port, for host names and IP addresses. The certificate expires
+// ServerLifetime after now, which is the cluster's time. Its validity starts in 1970, so that clients accept it even if
+// the cluster's time is ahead of their clocks.
 func (a *Authority) SignServer(
 	publicKey []byte, names []string, now time.Time,
 ) (der []byte, err error) {
