@@ -24,21 +24,22 @@ type member struct {
 	// lastMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the join.
 	lastMs                    int64
 	boot, sequence            uint64 // boot epoch and sequence number of the last heartbeat
-	generation                uint64 // the highest generation that its store has reported
+	generation                uint64 // highest internalpb.Process.Generation reported
 	process                   []byte // boot id of the process that reported generation
 	used, capacity, available uint64 // bytes of its disk
 	reserve                   uint64 // bytes of its disk to keep free
 	replicas                  uint32
-	draining                  bool // it stops, or its disk is slow or low on space; see drains
+	draining                  bool // stopping, or its disk is slow or nearly full
 	slowDisk, lowDisk         bool
 	led                       map[proto.RangeID]struct{} // the ranges that it leads
 	unreached                 []uint64                   // ids of the nodes that do not answer it
 
-	joined  bool // Join added it to this activation: no earlier driver received a heartbeat from it
+	joined  bool // it joined during this activation, so no earlier driver has heard from it
 	leaving bool // Remove is saving its record; its heartbeats are refused meanwhile
 
-	// Set by judge. A store that has not reported to this activation is unreachable. For a while it is also awaited: it
-	// may be live, so it does not count as down when quorums are judged.
+	// state and awaited are set by activation.judge. A store that has not yet reported to this activation is
+	// Unreachable. During a grace period (awaitedFor) it is also marked as awaited, and is not counted as down when
+	// deciding whether a range has lost its quorum.
 	state   schedule.StoreState
 	awaited bool
 }
@@ -47,7 +48,7 @@ func (m *member) node() proto.NodeID   { return proto.NodeID(m.rec.GetNode().Get
 func (m *member) store() proto.StoreID { return proto.StoreID(m.rec.GetStoreId()) }
 
 // drains reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its disk
-// hangs or is low on space, or an operator drained it.
+// hangs or is low on space, or an administrator drained it.
 func (m *member) drains() bool { return m.draining || m.rec.GetDrained() }
 
 // activation is the driver's state in one term of leadership.
@@ -57,7 +58,7 @@ type activation struct {
 	members   []*member // sorted by store id
 	ranges    *rangeMap
 	planner   *schedule.Planner
-	changed   bool // changed says that the planner's input has changed since the last decision
+	changed   bool // the planner's input has changed since it last ran
 	ticks     uint64
 	health    *internalpb.ClusterHealth // as of the last decision; never changed in place
 
@@ -67,8 +68,8 @@ type activation struct {
 	dirtyRanges map[proto.RangeID]*internalpb.Descriptor
 	dirtyNodes  map[proto.NodeID]*internalpb.NodeRecord
 
-	// Parts of answers, rebuilt when members change; shared, never changed in place. Removed members are in states only:
-	// all nodes must learn that they were removed, forever.
+	// These fields are included in responses, so they are rebuilt, never modified, when the members change. Removed
+	// members appear only in states, where they stay forever so that every node learns of the removal.
 	infos       []*internalpb.NodeInfo
 	nodeOfStore []uint64
 	states      []*internalpb.MemberState
@@ -223,7 +224,8 @@ func (a *activation) judge(now int64, cfg *Config) []*member {
 	return changed
 }
 
-// extendDeadlines moves all last heartbeats forward by a pause of the driver, during which it could not receive any.
+// extendDeadlines is called after the driver was paused for ms milliseconds. It moves each member's last heartbeat
+// forward by that time, so that the pause does not count as silence.
 func (a *activation) extendDeadlines(now, ms int64) {
 	for _, m := range a.members {
 		m.lastMs = min(m.lastMs+ms, now)

@@ -11,8 +11,8 @@ import (
 // clockOffMs is the smallest offset of a clock that is reported as a problem. Heartbeats may be late by a second.
 const clockOffMs = 5000
 
-// Members returns the nodes whose clocks determine the cluster's time: all members except removed ones and lost ones
-// that hold no replica. It returns nil when the driver is not active.
+// Members returns the nodes whose clocks determine the cluster's time. A member is left out if it was removed, or if it
+// is lost and holds no replicas. It returns nil when the driver is not active.
 func (d *Driver) Members() (out []proto.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

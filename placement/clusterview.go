@@ -12,8 +12,8 @@ import (
 )
 
 // ClusterView describes the cluster to administrators: the state of every store that was not removed, the running
-// scheduling operator of every range or the reason why it has none, and a list of problems. The list leaves out
-// StoreStatus.Unreached, which the gateway combines with its own node's view.
+// scheduling operator of every range or the reason why it has none, and a list of problems. Connectivity between nodes
+// is not covered by that list. The gateway derives it from StoreStatus.Unreached and from its own node's observations.
 func (d *Driver) ClusterView(
 	_ context.Context, _ *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {

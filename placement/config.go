@@ -29,7 +29,7 @@ type State interface {
 
 // Config configures a Driver.
 type Config struct {
-	// NodeID and ClusterID identify this node.
+	// NodeID and ClusterID identify this node and its cluster.
 	NodeID    proto.NodeID
 	ClusterID []byte
 	// Tick is how often the driver decides: 200 ms by default.
@@ -56,8 +56,9 @@ type Config struct {
 	Schedule schedule.Config
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	NowMs func() int64
-	// ClockOffsets returns how many milliseconds each node's wall clock is ahead of the cluster's time, how many the
-	// time is behind the majority of clocks, and whether the time is certain. After all nodes were stopped, the time is
+	// ClockOffsets compares the nodes' wall clocks with the cluster's time (see tso.Oracle.Offsets). The map gives the
+	// milliseconds by which each node's clock is ahead. behindMs is how far the cluster's time lags the majority of
+	// clocks. The last result reports whether the cluster's time is certain. After all nodes were stopped, the time is
 	// uncertain until enough nodes have reported their clocks. If ClockOffsets is nil, ClusterView reports no problems
 	// with clocks.
 	ClockOffsets func() (of map[proto.NodeID]int64, behindMs int64, certain bool)

@@ -17,9 +17,10 @@ import (
 const downForMax = 7 * 24 * time.Hour
 
 // Drain keeps leaders and new replicas off a node until the drain is undone. It also sets how long the node may be
-// silent before its replicas are replaced. It returns once this is saved; the next ticks move the leaders. Errors:
-// NotLeader; InvalidArgument when the node is unknown or was removed; those of State, after which Drain may have taken
-// effect.
+// silent before its replicas are replaced. It returns once this is saved; the next ticks move the leaders.
+//
+// It fails with NotLeader if the driver is not active, and with InvalidArgument if the node is unknown or was removed.
+// After an error from State, the change may still take effect.
 func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error {
 	id, downFor := proto.NodeID(req.GetNodeId()), req.GetDownForMs()
 	if downFor < 0 || downFor > downForMax.Milliseconds() || req.GetUndo() && downFor != 0 {

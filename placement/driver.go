@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// planEveryTicks is how often the planner runs although nothing has changed: some decisions depend only on progress.
+	// planEveryTicks is how often the planner runs even if activation.changed is false. Some decisions depend on the
+	// progress of replication, which does not set that flag.
 	planEveryTicks = 25
 	// stallMs is the longest normal gap between two ticks. After a longer gap, the driver assumes that it was paused
 	// and could not receive heartbeats.
@@ -30,13 +31,13 @@ var ErrSuperseded = errors.New("the placement driver was activated or deactivate
 type Driver struct {
 	cfg     Config
 	state   State
-	writing chan struct{} // capacity 1; a caller of State.Save takes its token first (I6)
+	writing chan struct{} // a semaphore of capacity 1, held around State.Save (I6)
 
 	mu struct { // never held across State calls
 		sync.Mutex
 		act     *activation // nil while the driver is not active
 		retired uint64      // terms up to this one cannot be activated any more
-		ended   uint64      // counts deactivations; a load is discarded if one came meanwhile
+		ended   uint64      // counts deactivations, so that Activate can detect one
 		lastMs  int64       // time of the last tick
 	}
 }
@@ -79,7 +80,7 @@ func (d *Driver) Activate(ctx context.Context, term uint64) error {
 		m.lastMs = now
 	}
 	a.judge(now, &d.cfg)
-	a.decide(&d.cfg) // decides nothing yet, but completes the view of the cluster
+	a.decide(&d.cfg) // no range has reported yet, so this only initialises the view and health
 	d.mu.act, d.mu.lastMs = a, now
 	d.cfg.Logger.Info("placement driver active",
 		"term", term, "nodes", len(a.members), "ranges", len(a.ranges.ordered))

@@ -19,9 +19,11 @@ const nodeInfoMax = 4 << 10
 
 // Join admits a node by its public key. A node without an id gets a new one, which is also its store's id; the record
 // is saved before the answer. A repeated request with the same key gets the same ids. A request with an id comes from a
-// member that has lost its key: it gets a new certificate, and the old one becomes invalid. Errors: NotLeader;
-// InvalidArgument when the node is unknown or was removed, when it is live but wants a new certificate, or when its
-// peer address belongs to a live node; those of State.
+// member that has lost its key: it gets a new certificate, and the old one becomes invalid.
+//
+// Join fails with NotLeader if the driver is not active, and passes on errors from State. It fails with InvalidArgument
+// if the given id is unknown or was removed, if a live node asks for a new certificate, or if the peer address belongs
+// to another live node.
 func (d *Driver) Join(
 	ctx context.Context, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {
@@ -66,7 +68,7 @@ func (d *Driver) Join(
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// the records are saved: the answer is valid even if this activation has ended
+	// The records are saved, so the response is valid even if this activation has ended.
 	now := d.cfg.NowMs()
 	if stale != nil {
 		a.putRecord(stale, now)
@@ -79,9 +81,11 @@ func (d *Driver) Join(
 	}, nil
 }
 
-// admit returns the record for a joining node. stale is the record, now marked as removed, of a member with the same
-// address that never sent a heartbeat: the answer to its join was lost. The caller saves both together. New ids are
-// above all ids given before. A member is live if its last heartbeat is not older than liveMs.
+// admit returns the record for a joining node. A new node gets an id above all earlier ids. Members whose last
+// heartbeat was at or after the time liveMs count as running.
+//
+// A member with the same address may exist that never sent a heartbeat, because the response to its join was lost.
+// admit then also returns that stale member's record, marked as removed. The caller must save both records together.
 func (a *activation) admit(
 	req *internalpb.JoinRequest, liveMs int64,
 ) (rec, stale *internalpb.NodeRecord, err error) {
@@ -163,7 +167,7 @@ func (m *member) runState() string {
 	if m.heard {
 		return "runs"
 	}
-	return "may run, which a placement driver that has just started does not know yet"
+	return "may run (the placement driver has just started and cannot tell yet)"
 }
 
 // putRecord stores a saved record in memory.
@@ -224,7 +228,7 @@ func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64
 	}
 }
 
-// takeIDs takes ids from the saved block. If they do not fit, first is 0 and a is the current activation.
+// takeIDs takes ids from the saved block. If the block has too few left, it returns 0 and the current activation.
 func (d *Driver) takeIDs(count uint64) (first uint64, a *activation, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

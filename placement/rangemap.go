@@ -18,7 +18,7 @@ type rangeMap struct {
 	byID    map[proto.RangeID]*schedule.Range
 	ordered []*schedule.Range // sorted by id; the planner's input
 	byStart *btree.BTreeG[*schedule.Range]
-	// displaced ranges lost at least a part of their span to a newer range and have not reported since.
+	// displaced holds the ranges that lost at least a part of their span to a newer range and have not reported since.
 	displaced map[proto.RangeID]*schedule.Range
 }
 
@@ -54,7 +54,7 @@ func (m *rangeMap) at(key []byte, f func(r *schedule.Range) bool) {
 }
 
 // put stores a descriptor if it is newer than the known descriptors of its range and of its span (I2). It returns the
-// range. changed says that the map has changed, ok that it now holds this descriptor's epoch.
+// range. The changed result reports whether the map was modified. ok is false if the descriptor was rejected as stale.
 func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok bool) {
 	id := proto.RangeID(d.GetRangeId())
 	r = m.byID[id]

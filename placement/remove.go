@@ -24,8 +24,9 @@ func removed(field string, id proto.NodeID) error {
 
 // Remove ends the membership of a dead node forever and returns the node's last known names and addresses. Its record
 // stays, so that its id is never reused and all nodes refuse its certificate. Removing a node again changes nothing.
-// Errors: NotLeader; InvalidArgument when the node is unknown; ErrNotRemovable when it sent a heartbeat within
-// UnreachableAfter or its store holds replicas (I7); those of State.
+//
+// Remove fails with ErrNotRemovable if the node sent a heartbeat within UnreachableAfter or may still hold replicas
+// (I7). It can also fail with NotLeader, with InvalidArgument for an unknown node, or with an error from State.
 func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeInfo, error) {
 	if err := d.acquire(ctx); err != nil {
 		return nil, err

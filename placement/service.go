@@ -20,9 +20,8 @@ const (
 )
 
 // Heartbeat stores a store's report and returns the cluster's members and the scheduling steps for the store. It does
-// no I/O. It keeps parts of the request, and the answer shares parts with the driver: neither may be changed
-// afterwards. Errors: NotLeader; InvalidArgument when the store is unknown or was removed; Throttled while it is being
-// removed.
+// no I/O. The driver retains parts of both the request and the response, so the caller must not modify either. Errors:
+// NotLeader; InvalidArgument when the store is unknown or was removed; Throttled while it is being removed.
 func (d *Driver) Heartbeat(
 	_ context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
@@ -107,8 +106,8 @@ func (a *activation) reportRanges(m *member, req *internalpb.HeartbeatRequest) {
 	}
 }
 
-// Membership returns a heartbeat answer with only the list of members, which is in every answer. It returns nil when
-// the driver is not active.
+// Membership returns the part of a heartbeat response that is the same for all stores: the members and the cluster's
+// health. It returns nil when the driver is not active.
 func (d *Driver) Membership() *internalpb.HeartbeatResponse {
 	d.mu.Lock()
 	defer d.mu.Unlock()
