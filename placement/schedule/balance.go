@@ -63,7 +63,7 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 	}
 	led := map[proto.StoreID][]*Range{}
 	for _, r := range c.Ranges {
-		// The system range stays: every transfer of it interrupts the driver and the oracle for a moment.
+		// Skip the system range, because transferring it briefly interrupts the driver and the timestamp oracle.
 		if p.movable(r) && r.ID() != proto.SystemRange {
 			led[r.Leader] = append(led[r.Leader], r)
 		}
@@ -101,8 +101,8 @@ type hop struct {
 	r    *Range
 }
 
-// transferChain begins the shortest chain of transfers from a store to one that has fewer leaders by more than the
-// tolerance. It returns the number of transfers that it began.
+// transferChain begins the shortest chain of transfers from the given store to any store whose leader count is lower by
+// more than the tolerance. It returns the number of transfers that it began.
 func (p *Planner) transferChain(led map[proto.StoreID][]*Range, from *load, tolerance int) int {
 	cameFrom := map[proto.StoreID]hop{from.ID: {}}
 	queue := []proto.StoreID{from.ID}

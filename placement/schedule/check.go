@@ -26,7 +26,7 @@ func (v *view) healthy(r *Range) (liveVoters int, ok bool) {
 // members groups a range's replicas by role and state of the store.
 type members struct {
 	voters       []*internalpb.Replica // voters on live and unreachable stores
-	unreachable  int                   // how many of voters are on unreachable stores
+	unreachable  int                   // number of voters on unreachable stores
 	lostVoters   []*internalpb.Replica // voters on lost stores
 	learners     []*internalpb.Replica // learners on live stores
 	lostLearners []*internalpb.Replica // learners on lost stores
@@ -100,7 +100,7 @@ func (p *Planner) blockedReason(r *Range) string {
 	case ok && p.view.led(r):
 		return ""
 	case p.view.led(r):
-		// The leader reports, so it has a quorum: the other stores reach the leader but not the driver.
+		// The leader is still reporting, so it must have a quorum. The other stores can reach it, but not the driver.
 		return fmt.Sprintf("only %d of %d voters are on live stores (%s)", live, all,
 			p.view.silentStores(r))
 	case !p.view.mayElect(r):
@@ -124,8 +124,8 @@ func (v *view) silentStores(r *Range) string {
 }
 
 // grow returns the operator that brings a range to Config.Replicas voters in one joint step, in which lost voters leave
-// (I3). It promotes existing learners first. If there are too few stores, note says so. The operator is then nil, or
-// adds a learner to a range with a single voter.
+// (I3). It promotes existing learners first. If there are too few stores, note says so. In that case the operator is
+// nil, except that a range with a single voter still gets a learner as a second copy.
 func (p *Planner) grow(r *Range, m *members, need int) (o *operator, note string) {
 	v := p.view
 	taken, others := map[proto.StoreID]bool{}, []proto.StoreID{}

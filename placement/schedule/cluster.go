@@ -41,8 +41,8 @@ type Store struct {
 	// Awaited is true while a new driver still waits for the store's first report. Its state is Unreachable, but it may
 	// be live.
 	Awaited bool
-	// Locality is where the store is, the largest place first: region, zone, rack, host. All stores have the same
-	// levels.
+	// Locality is where the store is, from the outermost level to the innermost: region, zone, rack, host. All stores
+	// have the same levels.
 	Locality []string
 
 	CapacityBytes, AvailableBytes uint64 // capacity 0: unknown
@@ -157,10 +157,11 @@ type Config struct {
 	// LeaderTolerance and ReplicaTolerance are the largest differences between two stores that need no balancing: 1 by
 	// default.
 	LeaderTolerance, ReplicaTolerance int
-	// TolerancePercent is the same limit in percent of the mean count of a store: 2 by default. The greater of the two
-	// limits counts.
+	// TolerancePercent expresses the tolerance as a percentage of the mean number of leaders or replicas per store: 2
+	// by default. The larger of the absolute and the relative tolerance applies.
 	TolerancePercent int
-	// LagEntriesMax is how many entries a replica may be behind to be promoted or to become leader: 1000 by default.
+	// LagEntriesMax is how many entries a replica may be behind and still be promoted or become leader: 1000 by
+	// default.
 	LagEntriesMax uint64
 	// LowSpacePercent is how much of its capacity a store must have free to get new replicas: 10 by default.
 	LowSpacePercent int

@@ -5,6 +5,10 @@
 // Package placement collects the state of the cluster and sends the steps to leaders. Stores split ranges by themselves
 // (package raftstore). Ranges are not merged, and not moved by load.
 //
+// A store is live, unreachable or lost, depending on how long ago it last sent a heartbeat (StoreState). A draining
+// store is one that should give up its leaders. Voters are replaced through a Raft joint configuration, whose old half
+// and new half are the sets of voters before and after the change. The driver is the placement driver.
+//
 // The life of one decision:
 //
 //  1. Planner.Tick gets the cluster, and advances, finishes or cancels the running operators (advance).
@@ -19,8 +23,8 @@
 // The number of replicas is Config.Replicas, three by default. On fewer than three stores, a range has one voter: two
 // voters would be less available, because the range would stop when either of them is lost. A second store gets a
 // learner, which is only a copy of the data. When a third store joins, it gets a learner too, and both learners become
-// voters in one joint step. A range that had three voters and lost one keeps all three in its configuration: with the
-// dead voter removed, it would still need both of the others.
+// voters in one joint step. If a range loses one of three voters and no replacement is available, the dead voter stays
+// in the configuration. Removing it would gain nothing, because a quorum would still need both of the others.
 //
 // Invariants:
 //

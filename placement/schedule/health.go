@@ -15,7 +15,8 @@ type Health struct {
 	WithoutLeader uint32
 	// WithoutQuorum ranges, a part of WithoutLeader, have too few live voters to elect a leader.
 	WithoutQuorum uint32
-	// UnderReplicated ranges have fewer live, up-to-date voters than the number of stores allows.
+	// UnderReplicated ranges have fewer live, up-to-date voters than they should have, given Config.Replicas and the
+	// number of stores.
 	UnderReplicated uint32
 }
 
@@ -87,7 +88,7 @@ func (v *view) wanted() int {
 	return max(1, min(v.cfg.Replicas, n-(n+1)%2))
 }
 
-// Needed counts for each store the ranges that have no quorum without it.
+// Needed returns, for each store, the number of ranges that would have no quorum if that store stopped.
 func (p *Planner) Needed(ranges []*Range) map[proto.StoreID]uint32 {
 	needed := map[proto.StoreID]uint32{}
 	for _, r := range ranges {
@@ -100,7 +101,7 @@ func (p *Planner) Needed(ranges []*Range) map[proto.StoreID]uint32 {
 	return needed
 }
 
-// survives reports whether the range's live, up-to-date voters are still a quorum without one replica. In a joint
+// survives reports whether the range's live, up-to-date voters are still a quorum without the given replica. In a joint
 // configuration both halves need a quorum.
 func (v *view) survives(r *Range, without *internalpb.Replica) bool {
 	for _, half := range []func(*internalpb.Replica) bool{inOldHalf, inNewHalf} {

@@ -48,8 +48,8 @@ type operator struct {
 	steps  []step
 	at     int // index of the current step
 
-	// version and conf are the range's epoch: version when the operator began, and conf when it was last advanced. A
-	// split or merge changes the version and cancels the operator.
+	// version is the range's Epoch.Version when the operator began, and conf is its Epoch.Conf when the operator last
+	// advanced. A split or merge changes the version and cancels the operator.
 	version, conf uint64
 
 	since uint64 // tick of the last progress
@@ -78,8 +78,8 @@ func (s *step) done(r *Range) bool {
 	}
 }
 
-// reached reports whether the replicas are as enterJoint wants them, although the range is not in a joint
-// configuration. That happens when the configuration was left before the planner saw it.
+// reached reports whether the range already has the membership that an enterJoint step aims for. This happens if the
+// range entered and left the joint configuration between two reports.
 func (s *step) reached(r *Range) bool {
 	for _, store := range s.promote {
 		if rep := r.replicaOn(store); rep == nil || rep.GetRole() != internalpb.ReplicaRole_VOTER {
@@ -94,8 +94,8 @@ func (s *step) reached(r *Range) bool {
 	return true
 }
 
-// advance skips the steps that are done. finished means that no step is left. cancel, if not empty, is the reason why
-// the operator must be cancelled.
+// advance skips the steps that are done. It reports whether all steps are done, or returns a reason to cancel the
+// operator.
 func (o *operator) advance(r *Range, tick uint64) (finished bool, cancel string) {
 	epoch := r.Desc.GetEpoch()
 	if epoch.GetVersion() != o.version {
@@ -113,7 +113,8 @@ func (o *operator) advance(r *Range, tick uint64) (finished bool, cancel string)
 	return o.at == len(o.steps), ""
 }
 
-// timedOut reports whether the operator has made no progress for too long. A learner that catches up makes progress.
+// timedOut reports whether the operator has made no progress for too long. A change in a lagging learner's match index
+// counts as progress.
 func (o *operator) timedOut(r *Range, tick uint64, cfg *Config) bool {
 	s := &o.steps[o.at]
 	limit := cfg.StepTimeoutTicks

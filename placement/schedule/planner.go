@@ -105,7 +105,7 @@ func (p *Planner) find(id proto.RangeID) (int, bool) {
 	return slices.BinarySearchFunc(p.ops, id, func(o *operator, id proto.RangeID) int { return cmp.Compare(o.id, id) })
 }
 
-// busy reports whether a range has an operator or backs off after one.
+// busy reports whether a range has an operator or is backing off after a timeout.
 func (p *Planner) busy(id proto.RangeID) bool {
 	if _, resting := p.backoff[id]; resting {
 		return true
@@ -165,7 +165,7 @@ func (p *Planner) event(o *operator, text string) {
 	p.events = append(p.events, Event{Range: o.id, Kind: o.kind, Text: text})
 }
 
-// begin adds an operator. The loads of the view include its outcome at once.
+// begin starts an operator, and updates the stores' loads as if it had already finished.
 func (p *Planner) begin(o *operator, r *Range) {
 	o.since = p.tick
 	i, _ := p.find(o.id)

@@ -107,8 +107,8 @@ func (v *view) countRemoval(r *Range, id uint64) {
 	}
 }
 
-// countLive counts the replicas that keep selects, and those of them on live stores. ok means that the live ones are a
-// majority.
+// countLive returns how many replicas match the filter and how many of them are on live stores. ok is true if the live
+// replicas are a majority.
 func (v *view) countLive(r *Range, keep func(*internalpb.Replica) bool) (live, all int, ok bool) {
 	for _, rep := range r.Desc.GetReplicas() {
 		if !keep(rep) {
@@ -193,13 +193,13 @@ func (v *view) hasSpace(l *load) bool {
 	return l.CapacityBytes == 0 || l.AvailableBytes >= l.CapacityBytes/100*uint64(v.cfg.LowSpacePercent)
 }
 
-// target picks the store for a new replica. others are the stores of the range's other replicas, and taken the stores
-// that cannot get another replica of it.
+// target picks the store for a new replica. The others parameter lists the stores of the range's other replicas. Stores
+// in the taken set are excluded.
 //
-// Of the live stores with space, only those that share the fewest locality levels with others are candidates. Of the
-// candidates that receive fewer than addsMax replicas now, target picks the one with the fewest replicas. If all
-// candidates are busy, it returns no store rather than one with worse isolation. If no store is returned, why gives the
-// reason, or is empty if there are too few live stores.
+// Of the live stores with space, only those that share the fewest locality levels with the other replicas are
+// candidates. Of the candidates that receive fewer than addsMax replicas now, target picks the one with the fewest
+// replicas. If all candidates are busy, it returns no store rather than one with worse isolation. When it returns no
+// store, it also returns the reason, which is empty if there are simply too few live stores.
 func (v *view) target(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
 	var eligible []*load
 	low := false
