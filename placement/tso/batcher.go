@@ -79,8 +79,8 @@ func NewBatcher(cfg BatcherConfig) (*Batcher, error) {
 }
 
 // Timestamps returns the first of count consecutive timestamps. They are greater than every timestamp received by any
-// caller before this call began. count is between 1 and BatchMax. Errors: those of the fetch, ThrottledError when the
-// queue is full, wait.ErrStopping when Run has ended, the context's.
+// caller before this call began. count is between 1 and BatchMax. It fails with ThrottledError if the queue is full,
+// with wait.ErrStopping if Run has ended, or with an error from Fetch or the context.
 func (b *Batcher) Timestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
 	r := &request{count: count, done: make(chan struct{})}
 	b.mu.Lock()
@@ -96,7 +96,7 @@ func (b *Batcher) Timestamps(ctx context.Context, count int) (first proto.Timest
 	b.mu.Unlock()
 	wait.Signal(b.wake)
 	if err := b.cfg.Wait.Await(ctx, r.done); err != nil {
-		return 0, err // the batch still fetches its timestamps, which are lost
+		return 0, err // its timestamps are still fetched, but go unused
 	}
 	return r.first, r.err
 }

@@ -9,11 +9,11 @@ const driftPart = 10
 type Clock struct {
 	time int64 // the cluster's time when the monotonic clock showed mono
 	mono int64 // the monotonic clock at the last Aim or Forward
-	gap  int64 // the target minus time at that moment; negative when the target is behind
+	gap  int64 // distance to the target at that moment; negative if the target is behind
 }
 
-// At returns the cluster's time at the monotonic reading mono. It never goes back. Between two calls it gains 0.9 to
-// 1.1 times the elapsed time.
+// At returns the cluster's time at the monotonic reading mono. It never goes back. Between two calls it advances by 0.9
+// to 1.1 times the elapsed time.
 func (c *Clock) At(mono int64) int64 {
 	elapsed := max(0, mono-c.mono)
 	most := elapsed / driftPart
@@ -23,7 +23,8 @@ func (c *Clock) At(mono int64) int64 {
 // Aim makes the time drift into [low, high] from now on. Inside that span the time runs as fast as the monotonic clock.
 func (c *Clock) Aim(mono, low, high int64) {
 	elapsed := max(0, mono-c.mono)
-	// The remainder is left for the next period, so that frequent calls do not round the drift away.
+	// Clock.At divides the elapsed time by driftPart and rounds down. Carry the remainder over to the next period, or
+	// frequent calls would lose the drift to rounding.
 	rest := elapsed % driftPart
 	c.time, c.mono = c.At(c.mono+elapsed-rest), c.mono+elapsed-rest
 	c.gap = min(max(c.time, low-rest), high-rest) - c.time

@@ -111,7 +111,7 @@ func TestWrongClocksDoNotMoveTheTime(t *testing.T) {
 		for range rapid.IntRange(1, 100).Draw(t, "steps") {
 			mono += rapid.Int64Range(0, 60*usPerSecond).Draw(t, "elapsed")
 			m.report(t, &k, mono, era+mono, false)
-			k.look(mono)
+			k.steer(mono)
 			if off := k.clock.At(mono) - (era + mono); off < low-usPerMs || off > high {
 				t.Fatalf("the time is %d us off, the right clocks %d to %d", off, low, high)
 			}
@@ -131,13 +131,13 @@ func TestFullStopEndsAtTheRightClocks(t *testing.T) {
 		for range rapid.IntRange(0, 20).Draw(t, "steps") {
 			mono += 100 * usPerMs
 			m.report(t, &k, mono, era+mono, false)
-			k.look(mono)
+			k.steer(mono)
 			if off := k.clock.At(mono) - (era + mono); off > high {
 				t.Fatalf("the time is %d us off, the right clocks up to %d", off, high)
 			}
 		}
 		m.report(t, &k, mono, era+mono, true)
-		k.look(mono)
+		k.steer(mono)
 		if off := k.clock.At(mono) - (era + mono); !k.certain || off < low-20*usPerSecond || off > high {
 			t.Fatalf("certain %v, %d us off, the right clocks %d to %d", k.certain, off, low, high)
 		}
@@ -170,7 +170,7 @@ func TestTimeAfterAFullStop(t *testing.T) {
 		for _, r := range c.others {
 			k.readings.put(r, 0)
 		}
-		k.look(0)
+		k.steer(0)
 		if got := k.clock.At(0) - era; got != c.want || k.certain != c.certain {
 			t.Errorf("%s: %d us later, certain %v; want %d, %v", c.what, got, k.certain, c.want, c.certain)
 		}

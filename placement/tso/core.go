@@ -15,9 +15,9 @@ const (
 	DefaultWindowMs = 3000
 	// CountMax is the most timestamps that one call may take. They must fit into one millisecond.
 	CountMax = logicalMax - 1
-	// roomMs is how many milliseconds are kept free below the bound while timestamps are ahead of the time. That happens
-	// right after a failover: timestamps begin above the old bound and use up the milliseconds one by one. It is short,
-	// so that many failovers in a row do not push the timestamps ahead of the time.
+	// roomMs is the minimum distance between the next timestamp and a new bound. It matters right after a failover,
+	// when timestamps start above the old bound and are thus ahead of the cluster's time. It is much smaller than the
+	// window, so that repeated failovers do not push timestamps far into the future.
 	roomMs = 8
 )
 
@@ -73,7 +73,8 @@ func (c *Core) Start(term uint64) (generation uint64, err error) {
 	}
 	c.generation++
 	c.term, c.phase, c.saving = term, loading, false
-	c.bound = 0 // physical stays: the version of a save with an unknown outcome must not be used again
+	// c.physical is not reset, so that the version of a save whose outcome is unknown is never reused.
+	c.bound = 0
 	return c.generation, nil
 }
 
@@ -90,7 +91,7 @@ func (c *Core) Loaded(generation uint64, boundMs, nowMs int64) (Save, error) {
 	}, nil
 }
 
-// Saved takes the acknowledgement of a save. The first one makes the core serve.
+// Saved records that a save has succeeded. The core starts serving after its first successful save.
 func (c *Core) Saved(s Save) error {
 	if s.Generation != c.generation || !c.saving {
 		return ErrSuperseded
@@ -100,7 +101,8 @@ func (c *Core) Saved(s Save) error {
 	return nil
 }
 
-// SaveFailed takes the failure, or the unknown outcome, of a save. A serving core continues below its old bound.
+// SaveFailed records that a save has failed or that its outcome is unknown. A serving core continues below its old
+// bound.
 func (c *Core) SaveFailed(s Save) {
 	if s.Generation == c.generation {
 		c.saving = false
@@ -115,8 +117,8 @@ func (c *Core) Abort(generation uint64) {
 	}
 }
 
-// Stop ends the incarnation if it belongs to term or an older one. Older terms never start again. The same term may:
-// it then loads a bound above all timestamps handed out before.
+// Stop ends the incarnation if it belongs to term or an older one. Older terms never start again. The same term may be
+// started again, which is safe because it then loads a bound above all timestamps handed out before.
 func (c *Core) Stop(term uint64) {
 	if term > 0 {
 		c.retired = max(c.retired, term-1)
@@ -149,9 +151,9 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 	return proto.MakeTimestamp(physical, logical), true
 }
 
-// next returns the position of the next count timestamps. It follows the time while the time is ahead of the last
-// timestamp and below the bound. Otherwise it continues from the last timestamp, one millisecond after another (I3).
-// That happens when saves are late, and after a failover until the time reaches the old bound.
+// next returns the start of the next block of count timestamps. The block normally starts at nowMs. It directly follows
+// the previous block instead (I3) if nowMs has not passed that block, as after a failover, or if nowMs has reached the
+// bound because a save is late.
 func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 	physical, logical = c.physical, c.logical
 	fault.Sometimes("oracle-clock-behind", nowMs < physical)
@@ -167,14 +169,14 @@ func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 // nextBound returns the bound to save at nowMs.
 func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.physical+roomMs) }
 
-// Extend returns the next save if one is due and none is in flight. A save is due when less than half of the window, or
-// of roomMs, is left below the bound, or if news is true. The caller sets news when the list of members, which is saved
-// with the bound, has changed.
-func (c *Core) Extend(nowMs int64, news bool) (Save, bool) {
+// Extend returns the next save if one is due and none is in flight. A save is due when the bound is within half a
+// window of nowMs, or within half of roomMs of the next timestamp. The caller sets force to make it due at once, when
+// the list of members that is saved with the bound has changed.
+func (c *Core) Extend(nowMs int64, force bool) (Save, bool) {
 	if c.phase != serving || c.saving {
 		return Save{}, false
 	}
-	if !news && c.bound > max(nowMs+c.windowMs/2, c.physical+roomMs/2) {
+	if !force && c.bound > max(nowMs+c.windowMs/2, c.physical+roomMs/2) {
 		return Save{}, false
 	}
 	// Only callers' timestamps must be below the saved bound (I1). The version of a save may be at or above it.

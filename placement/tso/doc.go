@@ -1,23 +1,33 @@
 // Package tso is the timestamp oracle. It hands out timestamps that always increase, across crashes and changes of
 // leader. It also keeps the cluster's time, which no single node's clock can move.
 //
-// The oracle serves on the node that leads the system range. It saves one record, an upper bound, through a Saver,
-// which refuses writes of a node that no longer leads; package kv/member implements it with the system range. The
-// oracle never reads a wall clock: nodes report theirs. An incarnation is one run of the oracle, from Start to Stop; a
-// number called its generation identifies it. A block is a run of consecutive timestamps. A full stop means that all
-// nodes were down at the same time.
+// The oracle serves on the node that leads the system range. It saves one record, the bound, which is an upper limit on
+// all timestamps handed out. It does so through a Saver, which refuses writes of a node that no longer leads.
+// Package kv/member implements the Saver with the system range. The oracle never reads a wall clock: nodes report
+// theirs.
 //
-// The life of one request: (1) a caller waits in Batcher.Timestamps; (2) one of Batcher's loops takes all waiting
-// requests and makes one call to the node that leads the system range; (3) Oracle.Timestamps takes a block from
-// Core.Take, confirms that this node still leads (Config.Confirm), and answers; (4) when the block does not fit below
-// the saved bound, the request waits for Oracle.Run, which saves a higher bound ahead of need (Core.Extend,
-// Saver.SaveBound, Core.Saved).
+// A timestamp consists of a physical part, in milliseconds since 1970, and a logical counter. An incarnation is one run
+// of the oracle, from Start to Stop; a number called its generation identifies it. A block is a run of consecutive
+// timestamps. A full stop means that all nodes were down at the same time.
 //
-// How the cluster's time is kept: (1) every heartbeat brings a Reading of its node's clocks (Oracle.Hear); (2) a new
-// oracle continues from the time that its node remembers (timekeeper.begin); (3) Oracle.Run steers the Clock towards
-// the readings (timekeeper.look); (4) answers to heartbeats carry Oracle.Time, which each node remembers. After a full
-// stop no node remembers a time. Then the time begins near the saved bound and jumps forward to the clocks of a
-// majority.
+// The life of one request:
+//
+//  1. A caller waits in Batcher.Timestamps.
+//  2. One of the Batcher's loops collects the waiting requests into one call to the leader of the system range.
+//  3. Oracle.Timestamps takes a block from Core.Take, confirms that this node still leads (Config.Confirm), and
+//     responds.
+//  4. If the block does not fit below the saved bound, the request waits for Oracle.Run to save a higher bound
+//     (Core.Extend, Saver.SaveBound, Core.Saved). Run normally does so in advance.
+//
+// How the cluster's time is kept:
+//
+//  1. Every heartbeat carries a Reading of its node's clocks (Oracle.Hear).
+//  2. Oracle.Run steers the Clock towards the readings (timekeeper.steer).
+//  3. Heartbeat responses carry Oracle.Time, which each node keeps in memory.
+//  4. A new oracle continues from the time that its node remembers (timekeeper.begin).
+//
+// After a full stop, no node remembers the time. It then starts near the saved bound, and jumps forward once a majority
+// has reported its clocks. While it may still jump, the time is called uncertain.
 //
 // Invariants:
 //
@@ -32,13 +42,14 @@
 //	I6. (Batcher) A timestamp never goes to a request that arrived after the call was sent. Nothing is cached.
 //	I7. While a minority of the members' clocks is wrong, the time stays within the span of the correct ones. Without
 //	    readings from a majority it advances by elapsed time alone.
-//	I8. In a second of elapsed time the Clock gains 0.9 to 1.1 seconds. It never goes back. It jumps forward only after
-//	    a full stop and by an operator's order (Oracle.Correct).
-//	I9. Nodes never remember a time that may still jump (Oracle.Time, certain).
+//	I8. The Clock advances by 0.9 to 1.1 seconds per elapsed second, and never goes back. It jumps forward only after
+//	    a full stop or at an administrator's request (Oracle.Correct).
+//	I9. Nodes never remember an uncertain time (see Oracle.Time).
 //
-// Correctness across leaders rests on the Saver: a save of an older term must not take effect after a load of a newer
-// term has answered. Of two saves of one term the one with the greater `at` must win, even when the other one is
-// applied later. A versioned store that writes the record at version `at` gives the second property for free.
+// Correctness across leaders requires two properties of the Saver. First, once a load in a newer term has returned, no
+// save from an older term may take effect. Second, within a term, the save with the greater version (Save.At) must win,
+// even if it is applied first. A multi-version store provides the second property by writing the record at that
+// version.
 //
 // Goroutines and locks: Core, Clock and timekeeper have neither; a simulator drives them directly. Oracle.mu guards
 // them and is never held across Saver or Confirm calls. Oracle.Run is one loop that extends the bound and follows the

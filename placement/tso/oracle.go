@@ -27,8 +27,8 @@ var ErrFewClocks = errors.New("too few nodes reported their clocks lately to cor
 // Bound is the record that an oracle saves.
 type Bound struct {
 	Ms uint64 // all timestamps handed out are below this millisecond; 0 before the first
-	// Members are the nodes whose clocks determine the cluster's time. The next oracle may need them before it can
-	// learn them elsewhere.
+	// Members are the nodes whose clocks determine the cluster's time. They are saved here because the next oracle may
+	// start before Config.Members can list them.
 	Members []proto.NodeID
 }
 
@@ -37,8 +37,8 @@ type Bound struct {
 type Saver interface {
 	// LoadBound returns the newest saved bound, or the zero value when none was saved.
 	LoadBound(ctx context.Context, term uint64) (Bound, error)
-	// SaveBound writes the bound under the version at. After an error the outcome is unknown. Of two saves the one with
-	// the greater at wins, in either order.
+	// SaveBound writes the bound, using the given timestamp as the record's version. After an error the outcome is
+	// unknown. The save with the greatest version wins, whatever the order in which saves are applied.
 	SaveBound(ctx context.Context, term uint64, bound Bound, at proto.Timestamp) error
 }
 
@@ -54,7 +54,7 @@ type Config struct {
 	// WaitersMax is how many requests may wait for a higher bound: 10,000 by default. Further ones are refused as
 	// throttled.
 	WaitersMax int
-	// HeardWithin is how long a node's reading counts: 10 s by default. It must span several heartbeats.
+	// HeardWithin is how long a node's reading remains valid: 10 s by default. It must span several heartbeats.
 	HeardWithin time.Duration
 	// EvenMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	EvenMs func() int64
@@ -207,8 +207,8 @@ func (o *Oracle) Serving() (term uint64, ok bool) {
 }
 
 // Timestamps takes count consecutive timestamps, 1 to CountMax: first, first+1, and so on. It waits while a higher
-// bound is saved. Errors: ErrNotServing, ThrottledError when too many requests wait, InvalidArgumentError, the
-// context's, those of Config.Confirm.
+// bound is saved. It fails with ErrNotServing, with ThrottledError if too many requests are waiting, with
+// InvalidArgumentError for a bad count, or with an error from Config.Confirm or the context.
 func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Timestamp, err error) {
 	if count == 0 || count > CountMax {
 		return 0, rpcerr.Invalid("count", fmt.Sprintf("must be 1 to %d", CountMax))
@@ -234,9 +234,9 @@ func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Time
 	}
 }
 
-// take takes a block, and returns the term in which the oracle serves. If the block does not fit below the bound, take
-// counts the caller as a waiter and returns a channel that closes when it should try again. waited says that the caller
-// is already counted.
+// take allocates a block, and returns the term in which the oracle serves. If the block does not fit below the bound,
+// take counts the caller as a waiter and returns a channel that closes when it should try again. waited says that the
+// caller is already counted.
 func (o *Oracle) take(
 	count uint32, waited bool,
 ) (first proto.Timestamp, term uint64, changed <-chan struct{}, err error) {
@@ -266,19 +266,19 @@ func (o *Oracle) signalLocked() {
 	wait.Signal(o.wake)
 }
 
-// Run keeps the bound ahead of need, and the time near the nodes' clocks, until ctx ends. It returns nil. A failed
-// save is retried after ExtendEvery; meanwhile the oracle serves below the old bound.
+// Run raises the bound before it is reached, and keeps the time close to the nodes' clocks, until ctx ends. It returns
+// nil. A failed save is retried after ExtendEvery; meanwhile the oracle serves below the old bound.
 func (o *Oracle) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		look, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.ExtendEvery)
-		_ = o.cfg.Wait.Await(look, o.wake) // a timeout means that the regular check is due
+		pause, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.ExtendEvery)
+		_ = o.cfg.Wait.Await(pause, o.wake) // a timeout means that the regular check is due
 		cancel()
 		if ctx.Err() != nil {
 			return nil
 		}
-		o.look()
+		o.steer()
 		if o.extend(ctx) {
-			// back off: waiters wake Run at once while saves fail
+			// Back off after a failed save. Waiting requests would otherwise trigger a retry at once.
 			_ = o.cfg.Wait.Sleep(ctx, o.cfg.ExtendEvery)
 		}
 	}

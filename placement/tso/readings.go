@@ -31,7 +31,7 @@ type clockSample struct {
 
 // readings are the newest readings of all nodes that reported lately.
 type readings struct {
-	lifeUs int64 // how long a reading counts
+	lifeUs int64 // how long a reading remains valid
 	byNode map[proto.NodeID]clockSample
 }
 
@@ -74,8 +74,8 @@ func (r *readings) known(members []proto.NodeID, mono int64) (time int64, count 
 
 // estimate is the time according to the members' wall clocks.
 type estimate struct {
-	// low and high bound the time even if any minority of the members' clocks is wrong: at least one correct clock shows
-	// low or later, and at least one shows high or earlier.
+	// low and high bound the time even if any minority of the members' clocks is wrong. At least one correct clock is
+	// >= low, and at least one is <= high.
 	low, high int64
 	// median is the median of the reported clocks. For an even count it is the earlier of the two middle ones.
 	median int64
@@ -97,8 +97,8 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	}
 	slices.Sort(clocks)
 	middle := (n - 1) / 2
-	// A jump forward cannot be undone, so low also holds if exactly half of the clocks are ahead. A minority becomes a
-	// half when a member is lost.
+	// A jump forward cannot be undone, so the lower limit is stricter: it holds even if exactly half of the clocks are
+	// ahead. That can happen when a member is lost, and two wrong clocks out of five become two out of four.
 	ahead := len(members) / 2
 	return estimate{
 		low: clocks[min(middle, n-ahead-1)], high: clocks[max(n/2, wrong)],

@@ -13,7 +13,7 @@ func (o *Oracle) mono() int64 { return o.cfg.EvenMs() * usPerMs }
 // nowLocked returns the cluster's time in milliseconds at the monotonic reading mono.
 func (o *Oracle) nowLocked(mono int64) int64 { return o.mu.time.clock.At(mono) / usPerMs }
 
-// Hear stores a node's reading, also while the oracle does not serve. After a full stop, nodes that look for the
+// Hear stores a node's reading, even while the oracle is not serving. After a full stop, nodes that look for the
 // placement driver send their readings to every node, so a new oracle knows their clocks when it starts.
 func (o *Oracle) Hear(r Reading) {
 	o.mu.Lock()
@@ -24,10 +24,10 @@ func (o *Oracle) Hear(r Reading) {
 	}
 }
 
-// look adjusts the time to the nodes' clocks.
-func (o *Oracle) look() {
+// steer adjusts the time to the nodes' clocks.
+func (o *Oracle) steer() {
 	members := o.cfg.Members()
-	if from, to := o.lookWith(members); to-from > jumpNotedMs {
+	if from, to := o.steerWith(members); to-from > jumpNotedMs {
 		o.cfg.Logger.Info("the cluster's time was set forward", "from_ms", from, "to_ms", to)
 	}
 }
@@ -35,7 +35,7 @@ func (o *Oracle) look() {
 // jumpNotedMs is the smallest jump that is logged.
 const jumpNotedMs = 1000
 
-func (o *Oracle) lookWith(members []proto.NodeID) (from, to int64) {
+func (o *Oracle) steerWith(members []proto.NodeID) (from, to int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if _, _, ok := o.mu.core.Serving(); !ok {
@@ -46,7 +46,7 @@ func (o *Oracle) lookWith(members []proto.NodeID) (from, to int64) {
 	}
 	mono := o.mono()
 	from = o.nowLocked(mono)
-	o.mu.time.look(mono)
+	o.mu.time.steer(mono)
 	return from, o.nowLocked(mono)
 }
 
@@ -102,10 +102,10 @@ type Correction struct {
 }
 
 // Correct sets the time forward to the median of the nodes' clocks. It returns once the saved bound is above the new
-// time, so that the next oracle does not fall behind it. The time never goes back. Errors: ErrNotServing,
-// ErrFewClocks, the context's. After a context error the time is set already.
+// time, so that the next oracle does not fall behind it. The time never goes back. Correct fails with ErrNotServing,
+// ErrFewClocks or the context's error. In the last case, the time has already been changed.
 func (o *Oracle) Correct(ctx context.Context) (Correction, error) {
-	o.look() // updates the members
+	o.steer() // updates the members
 	o.mu.Lock()
 	_, generation, ok := o.mu.core.Serving()
 	if !ok {

@@ -10,10 +10,10 @@ const agreeUs = 10 * 1000 * usPerMs
 // microseconds. It never reads a wall clock.
 type timekeeper struct {
 	clock    Clock
-	readings readings       // collected also while the oracle does not serve
+	readings readings       // collected even while the oracle is not serving
 	members  []proto.NodeID // the nodes whose clocks determine the time
-	// certain is true once the time continues an earlier oracle's, or a majority of clocks has set it. Until then the
-	// time may jump, and nodes must not remember it.
+	// certain is true once the time has been carried over from an earlier oracle, or set from a majority of clocks.
+	// Until then the time may jump, and nodes must not remember it.
 	certain bool
 }
 
@@ -23,11 +23,11 @@ func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.Node
 	t.members, t.certain = members, self.ClusterMs > 0
 	t.readings.put(self, mono)
 	t.clock = Clock{time: max(0, floor, self.ClusterMs*usPerMs), mono: mono}
-	t.look(mono)
+	t.steer(mono)
 }
 
-// look adjusts the time to the readings. Callers repeat it several times a second.
-func (t *timekeeper) look(mono int64) {
+// steer adjusts the time to the readings. Callers repeat it several times a second.
+func (t *timekeeper) steer(mono int64) {
 	e, majority := t.readings.estimate(t.members, mono)
 	known, count := t.readings.known(t.members, mono)
 	switch {
@@ -49,8 +49,8 @@ func (t *timekeeper) look(mono int64) {
 	}
 }
 
-// correct sets the time forward to the median of the clocks, by an operator's order, and returns how far the time is
-// then ahead of the median. If no majority of the members reported lately, it changes nothing and ok is false.
+// correct sets the time forward to the median of the clocks, at an administrator's request, and returns how far the
+// time is then ahead of the median. If no majority of the members reported lately, it changes nothing and ok is false.
 func (t *timekeeper) correct(mono int64) (ahead int64, ok bool) {
 	e, ok := t.readings.estimate(t.members, mono)
 	if !ok {
@@ -58,7 +58,7 @@ func (t *timekeeper) correct(mono int64) (ahead int64, ok bool) {
 	}
 	t.clock.Forward(mono, e.median)
 	t.certain = true
-	t.look(mono)
+	t.steer(mono)
 	return t.clock.At(mono) - e.median, true
 }
 
