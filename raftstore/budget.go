@@ -58,8 +58,8 @@ func (s *Store) Step(messages []*internalpb.RaftMessage) {
 	}
 }
 
-// settle updates the budget after Ready: the messages that the core has got no longer wait, and their entries are
-// part of Effects.UnsyncedBytes.
+// settle updates the budget after Ready. The messages that the core has processed no longer count as waiting, because
+// their entries are now included in Effects.UnsyncedBytes.
 func (w *worker) settle(e *replica.Effects) {
 	now := int64(e.UnsyncedBytes)
 	w.s.budget.unsynced.Add(now - w.unsynced)

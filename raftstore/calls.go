@@ -21,10 +21,10 @@ import (
 // ErrStopped is returned when a store stops or fails during a call.
 var ErrStopped = errors.New("the store has stopped")
 
-// errStoppedBefore is the ErrStopped of a call that has not reached a core.
+// errStoppedBefore wraps ErrStopped for a call that never reached a core, and so had no effect.
 var errStoppedBefore = fmt.Errorf("%w before the call", ErrStopped)
 
-// Calls implements a store's methods for the rest of the node. It turns each call into an event for a core and waits
+// Calls is the API that a store offers to the rest of the node. It turns each call into an event for a core and waits
 // for the effect that answers it. Store embeds one. The simulator has its own kind of store and uses Calls as well.
 type Calls struct {
 	Viewer             // immutable
@@ -96,9 +96,9 @@ func NewCalls(cfg CallsConfig) *Calls {
 	return s
 }
 
-// Answer publishes the statuses of effects and then answers the callers of proposals and reads. So a caller that has
-// its answer also sees the status that belongs to it (S4). Answers to calls that have ended are dropped. The driver
-// calls Answer before it carries out any other effect.
+// Answer publishes the statuses in e, and then delivers the outcomes of proposals and reads. A caller that has received
+// its outcome therefore sees a status that reflects it (S4). Outcomes for callers that have stopped waiting are
+// dropped. Answer must be called before any other effect in e is carried out.
 func (s *Calls) Answer(e *replica.Effects) {
 	for i := range e.Statuses {
 		s.publish(&e.Statuses[i])
@@ -117,8 +117,8 @@ func (s *Calls) Answer(e *replica.Effects) {
 	}
 }
 
-// OnLeader has f called when a replica of this store hears of a new leader. f gets the range and the leader's store. It
-// must not wait.
+// OnLeader registers f to be called when a replica on this store learns of a new leader. f receives the range's
+// descriptor and the leader's store, and must not block.
 func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID)) {
 	s.onLeader.Store(&f)
 }
@@ -191,8 +191,9 @@ type waiter[T any] struct {
 	value    T
 }
 
-// call posts an event to the core that owns the range, and waits for the answer. post gets the id with which the core
-// must answer. Errors: ErrStopped, *rpcerr.ThrottledError if the core's queue is full, the context's.
+// call posts an event to the core that owns the range, and waits for the answer. post is passed the id that the answer
+// must carry. call can fail with ErrStopped, with the context's error, or with *rpcerr.ThrottledError if the core's
+// queue is full.
 func (w *waiters[T]) call(
 	ctx context.Context, s *Calls, id proto.RangeID, post func(c *replica.Core, call uint64),
 ) (answer T, err error) {

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// clockStep is the smallest jump of the wall clock after which the clock from newClock calls slept again. A shorter
-// sleep of the machine goes unnoticed. That is safe, because a follower's promise outlasts its leader's lease by far
-// more than clockStep.
+// clockStep is the smallest jump of the wall clock that makes newClock check whether the machine was suspended. A
+// shorter suspension goes unnoticed. That is safe, because a leader's lease ends much more than clockStep before its
+// followers may vote again.
 const clockStep = time.Millisecond
 
 // goClocks returns a function that reads Go's monotonic clock, which stands still while the machine sleeps, and the
@@ -20,12 +20,12 @@ func goClocks() func() (awake, wall time.Duration) {
 	}
 }
 
-// newClock returns a clock that never jumps and keeps running while the machine sleeps. read is a result of goClocks,
-// and slept returns the total time for which the machine has slept.
+// newClock returns a monotonic clock that includes the time for which the machine was suspended. The read function
+// comes from goClocks, and the slept function returns the total time spent suspended.
 //
-// Each read of a range asks for the time, and slept needs several system calls. So the clock keeps the result of slept
-// until the wall clock has jumped against the monotonic one: it jumps when the machine has slept, and when the wall
-// clock is set.
+// Every lease check reads this clock, and slept costs several system calls, so its result is cached. The cache is
+// refreshed when the offset between the wall clock and Go's monotonic clock changes, which happens after a suspension
+// or when the wall clock is set.
 func newClock(
 	read func() (awake, wall time.Duration), slept func() time.Duration,
 ) func() time.Duration {

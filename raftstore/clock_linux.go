@@ -18,9 +18,9 @@ func slept() time.Duration {
 	})
 }
 
-// sleptBy subtracts the clock that stands still while the machine sleeps from the one that does not. The process may be
-// stopped between two readings, for any time. That time must not count as sleep: a lease would begin in the future. So
-// sleptBy reads again until its readings lie within a millisecond.
+// sleptBy returns CLOCK_BOOTTIME, which includes time spent suspended, minus CLOCK_MONOTONIC, which does not. If the
+// process is descheduled between the readings, the result is off by the length of the pause, which could make a lease
+// last too long. sleptBy therefore retries until the readings are less than a millisecond apart.
 func sleptBy(read func(clock int32) time.Duration) time.Duration {
 	for {
 		before := read(unix.CLOCK_MONOTONIC)

@@ -53,9 +53,10 @@ type Config struct {
 	// InboxMax bounds the pending events of one worker. Above it, messages are dropped and requests are refused.
 	// Default 16,384.
 	InboxMax int
-	// UnsyncedBytesMax bounds the log entries in memory that are not on the disk yet. Above it, entries from other stores
-	// are dropped; their leaders send them again later. With a smaller limit, followers on slow disks fall behind earlier.
-	// A store needs a few times as much memory, because it copies the entries on their way to the disk. Default 32 MiB.
+	// UnsyncedBytesMax bounds the log entries in memory that are not on the disk yet. Above it, entries from other
+	// stores are dropped; their leaders send them again later. With a smaller limit, followers on slow disks fall
+	// behind earlier. A store needs a few times this much memory, because it copies the entries on their way to the
+	// disk. Default 32 MiB.
 	UnsyncedBytesMax int64
 	// DiskReserveBytes is the free disk space that new data must not use: see Space. Default: DiskReserve.
 	DiskReserveBytes uint64
@@ -98,7 +99,8 @@ func DefaultConfig() Config {
 	}
 }
 
-// promise returns the time without a heartbeat after which this store withdraws its support: 800 ms by default.
+// promise returns how long this store keeps supporting another store after its last heartbeat: 800 ms by default. See
+// support.Config.Promise.
 func (c *Config) promise() time.Duration {
 	return time.Duration(c.Core.ElectionTicks) * c.TickInterval * 4 / 5
 }

@@ -1,10 +1,21 @@
-// Package raftstore replicates ranges by Raft on one store. It is the production shell around the pure cores of package
-// replica.
+// Package raftstore runs the Raft replicas of one store. The replication logic lives in replica.Core, a state machine
+// without I/O. This package supplies its goroutines, timers, disk and network.
+//
+// # Terms
+//
+//   - A store is the data on one disk, kept in one storage engine. A range is a span of keys that forms one Raft group.
+//   - A range's descriptor lists its span and replicas. Its epoch is the version of the descriptor.
+//   - A worker is a goroutine that owns one Core, and with it a fixed share of the store's replicas.
+//   - Effects are the writes, messages and results that a Core hands to this package. A log step is an effect that
+//     writes to the Raft logs.
+//   - A view is a point-in-time reader of the engine. A range snapshot is a Raft snapshot, sent as SSTables.
+//   - A lease lets a leader serve reads without contacting a quorum. Leases are based on support: an assurance, renewed
+//     by heartbeats, that one store considers another store alive (see package support).
 //
 // # What other packages do
 //
 // Package replica decides everything about Raft, membership, splits and truncation, in its type Core. The simulator
-// runs the same Core without this package. Package txn evaluates commands; here, a command is a batch of engine keys.
+// runs the same Core without this package. Package txn evaluates commands; here, a command is just a batch of writes.
 // The placement driver decides where replicas are, and requests the changes of membership.
 //
 // # The life of a write
@@ -17,8 +28,8 @@
 //     Transport at once, in parallel with the store's own log write.
 //  4. runWrites gathers the log steps of all ranges into one batch with one sync (replica.Gather). Then it sends the
 //     messages that depend on the sync, above all the followers' acknowledgements, and tells the Core (Write.Run).
-//  5. When a quorum has the entry, the next Ready holds the apply batch. Another runWrites commits it without a sync,
-//     because the log has the entry, and tells the Core.
+//  5. When a quorum has the entry, the next Ready holds the apply batch. A second goroutine, the applier, commits it
+//     without a sync, because the log has the entry, and tells the Core.
 //  6. The Core returns an Outcome, Calls.Answer passes it to the waiter, and Propose returns.
 //
 // # The life of a read
@@ -35,45 +46,46 @@
 //  1. startSend queues it, and runSends streams the tables of one view (sendSnapshot, Export).
 //  2. ReceiveSnapshot has the Core accept or refuse the header. Then it writes and checks the tables (Importer)
 //     and hands them over.
-//  3. The log writer installs the tables at their place in the order of log steps (install).
+//  3. The log writer ingests the tables, in order with the other log steps (install).
 //
 // # Invariants
 //
-// The order of the Core's effects guarantees invariants I1 to I4 of package replica. The shell keeps that order:
+// The order of the Core's effects guarantees invariants I1 to I4 of package replica. This package preserves that order:
 //
 //   - S1. Log steps of one worker are carried out in the order of Ready. Core.Done and the messages in After follow
-//     only when the step is durable. If an install fails, no later step is written. The simulator runs the code that
-//     keeps this order too (replica.Write).
+//     only when the step is durable. If an install fails, no later step is written. This order is implemented by
+//     replica.Write, which the simulator also uses.
 //   - S2. Apply batches are committed in the order of Ready.
 //   - S3. After the first error the store acknowledges nothing. fail stops the store, waiters get an AmbiguousError
 //     or a NotLeaderError, and Run returns the error. OnFatal is called once.
-//   - S4. A status is published before the answers and messages of the same Ready, and never runs ahead of the
-//     engine.
+//   - S4. A replica's Status is published before the answers and messages of the same Ready, and never reports an entry
+//     as applied before it is in the engine.
 //   - S5. Every waiter is answered, unless its context or the store ends first.
 //   - S6. Unsynced log entries in memory take a bounded number of bytes (UnsyncedBytesMax). Above it, entries from
 //     other stores are dropped before a Core sees them (Store.Step). So they are never acknowledged, and their
 //     leaders send them again.
-//   - S7. Free disk space below the reserve stops new data only (Space). The Cores decide for each range whether it
-//     still takes data. Accepted data is never dropped for lack of space.
+//   - S7. When free disk space falls below the reserve (see Space), only writes that add data are refused. The Cores
+//     decide this separately for each range. Data that was already accepted is never dropped for lack of space.
 //
 // # Goroutines, locks, queues
 //
-// Run owns all goroutines and returns after them: Workers workers, each the only one to touch its Core; one log writer;
-// one applier; one each for heartbeats, disk space and splits; SendSlots senders of range snapshots. No range has a
-// goroutine of its own. ReceiveSnapshot runs on its caller's goroutine.
+// Run starts all goroutines and waits for them to exit. They are the workers (Config.Workers), the snapshot senders
+// (Config.SendSlots), the log writer, the applier, and one goroutine each for heartbeats, disk space and splits. No
+// range has a goroutine of its own. ReceiveSnapshot runs on its caller's goroutine.
 //
-// Locks are leaves and never held across I/O: inbox.mu, waiters.mu, incoming.mu, lockedSpans.mu. Only liveness.mu is
-// held while other locks are taken: those of the inboxes and of the Transport.
+// inbox.mu, waiters.mu, incoming.mu and lockedSpans.mu are never held across I/O or while acquiring another lock.
+// liveness.mu is held while acquiring the locks of the inboxes and of the Transport.
 //
-// The full inbox of a worker (InboxMax) refuses new work, but always accepts the results of the store's effects. The
-// log and apply queues have no limit of their own: the Core's proposal limits and Raft's inflight limits bound them. If
-// the queue of range snapshots to send is full, the sending fails and Raft asks again.
+// The full inbox of a worker (InboxMax) refuses new work, but always accepts notifications that a write or another
+// effect has completed. The log and apply queues have no limit of their own: the Core's proposal limits and Raft's
+// inflight limits bound them. If the queue of range snapshots to send is full, the sending fails and Raft asks again.
 //
 // # How to test it
 //
 // Package raftstoretest runs clusters on crashable disks, on a network that can be cut. The tests here crash stores at
 // every operation on a file, break disks, tear logs, and split, move and replace ranges under load. They compare disks
-// and replicas with the acknowledged writes. `go test -race ./raftstore/...`; BenchmarkPropose measures.
+// and replicas with the acknowledged writes. Run them with `go test -race ./raftstore/...`. BenchmarkPropose measures
+// the write path.
 //
 // Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases).
 package raftstore

@@ -15,7 +15,7 @@ import (
 // ends. kept is the number of ranges with other voters that this store still leads.
 func (s *Calls) HandOver(ctx context.Context) (kept int) {
 	asked := map[proto.RangeID][]proto.ReplicaID{}
-	misses := map[proto.RangeID]int{} // the number of attempts without a voter that qualifies
+	misses := map[proto.RangeID]int{} // attempts that found no eligible voter, by range
 	for ctx.Err() == nil {
 		isDone := func(id proto.RangeID) bool { return misses[id] >= missesMax }
 		offers := slices.DeleteFunc(s.transferable(), isDone)
@@ -48,28 +48,28 @@ func (s *Calls) HandOver(ctx context.Context) (kept int) {
 	return len(s.transferable())
 }
 
-// missesMax is the number of attempts after which HandOver gives a range up because no voter qualifies.
+// missesMax is the number of attempts after which HandOver gives up on a range that has no eligible voter.
 const missesMax = 3
 
-// handOverLooks is the number of times that awaitHandOver checks for the new leaders, which takes 250 ms by default. A
+// handOverPolls is the number of times that awaitHandOver checks for the new leaders, which takes 250 ms by default. A
 // healthy voter takes over in a few milliseconds.
-const handOverLooks = transferLooks / 8
+const handOverPolls = transferPolls / 8
 
 // awaitHandOver waits until this store leads none of the ranges any more, for a bounded time.
 func (s *Calls) awaitHandOver(ctx context.Context, offers []proto.RangeID) {
-	for range handOverLooks {
+	for range handOverPolls {
 		led := s.transferable()
 		isLed := func(id proto.RangeID) bool { return slices.Contains(led, id) }
 		if !slices.ContainsFunc(offers, isLed) {
 			return
 		}
-		if s.cfg.Wait.Sleep(ctx, s.cfg.TransferTimeout/transferLooks) != nil {
+		if s.cfg.Wait.Sleep(ctx, s.cfg.TransferTimeout/transferPolls) != nil {
 			return
 		}
 	}
 }
 
-// transferable lists the ranges with other voters that this store leads, in the order of ids.
+// transferable returns the sorted ids of the ranges that this store leads and that have another voter.
 func (s *Calls) transferable() (led []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
 		if st.Leads && replica.Voters(st.Descriptor) > 1 {

@@ -144,7 +144,7 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	}
 	message := h.Message
 	w.post(func(c *replica.Core) { c.SnapshotReceived(b.id, message) })
-	select { // the tables belong to the core now: the end of the stream does not stop it
+	select { // the core now owns the tables, so wait for it even if the stream ends
 	case err := <-b.done:
 		if err != nil {
 			return stream.Send(&internalpb.SnapshotResponse{Accepted: true, Reason: err.Error()})

@@ -34,13 +34,13 @@ func (s *Calls) Lease(id proto.RangeID) (term uint64, ok bool) {
 	return st.Term, true
 }
 
-// Clock reads the monotonic clock on which leases rest.
+// Clock reads the monotonic clock that is used for leases.
 func (s *Calls) Clock() time.Duration { return s.cfg.Clock() }
 
 // AdvanceSupport sends the heartbeats that are due and ends the support that has run out.
 func (s *Calls) AdvanceSupport() { s.changeSupport((*support.Table).Advance) }
 
-// ReceiveSupport handles a message that has the field Support.
+// ReceiveSupport handles a store heartbeat or its answer, that is, a message with Support set.
 func (s *Calls) ReceiveSupport(m *internalpb.RaftMessage) {
 	s.changeSupport(func(t *support.Table, now int64) []*internalpb.RaftMessage {
 		return t.Receive(now, m)
@@ -54,8 +54,9 @@ func (s *Calls) requestSupport(store proto.StoreID) {
 	})
 }
 
-// changeSupport calls change and publishes the new view. Only then does it send the messages: a lease must have ended
-// before a heartbeat gives up the support on which it rests.
+// changeSupport applies change to the support table, publishes the table's new view, and then sends the messages that
+// change returned. The order matters: a heartbeat may release another store from its support, so the leases that depend
+// on that support must end first.
 func (s *Calls) changeSupport(change func(t *support.Table, now int64) []*internalpb.RaftMessage) {
 	l := &s.liveness
 	l.mu.Lock()
@@ -112,7 +113,7 @@ func (s *Store) runSupport(ctx context.Context) {
 			continue
 		}
 		s.changeSupport(func(t *support.Table, now int64) []*internalpb.RaftMessage {
-			t.Advance(now) // the other workers must still learn of failed stores
+			t.Advance(now) // send nothing, but keep detecting failed stores for the other workers
 			return nil
 		})
 	}

@@ -22,7 +22,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	}
 	logSync := prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "vipkv_raftstore_log_sync_seconds",
-		Help:    "Time until the disk had a batch of the log: each write waits for it.",
+		Help:    "Time to write and sync one batch of the Raft log. Every write waits for this.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 17)})
 	r.MustRegister(logSync)
 	return &metrics{
@@ -63,7 +63,8 @@ func (s *Store) registerGauges(r prometheus.Registerer) {
 	}))
 }
 
-// raftLogger writes raft's warnings and errors to the store's log, one level lower. Raft's panics remain panics.
+// raftLogger writes raft's warnings and errors to the store's log, at levels Debug and Info respectively. Raft's panics
+// remain panics.
 type raftLogger struct{ log *slog.Logger }
 
 func (l raftLogger) Debug(...any)                {}

@@ -126,7 +126,7 @@ func (s *Calls) propose(ctx context.Context, id proto.RangeID,
 	return o, rpcerr.Ambiguous(o.Reason)
 }
 
-// ChangeReplicas carries out one step of membership and returns the new descriptor.
+// ChangeReplicas carries out one step of a membership change and returns the new descriptor.
 func (s *Calls) ChangeReplicas(ctx context.Context, id proto.RangeID, epoch *internalpb.Epoch,
 	step *internalpb.ChangeReplicasStep) (*internalpb.Descriptor, error) {
 	ctx, cancel := s.cfg.Wait.WithTimeout(ctx, changeTimeout)
@@ -152,16 +152,16 @@ func (s *Calls) TransferLeader(ctx context.Context, id proto.RangeID, to proto.R
 		if st, ok := s.Status(id); !ok || !st.Leads || st.Replica == to {
 			return nil
 		}
-		if err := s.cfg.Wait.Sleep(ctx, s.cfg.TransferTimeout/transferLooks); err != nil {
+		if err := s.cfg.Wait.Sleep(ctx, s.cfg.TransferTimeout/transferPolls); err != nil {
 			return fmt.Errorf("transfer range %d to replica %d: %w", id, to, err)
 		}
 	}
 }
 
-// transferLooks is the number of times that TransferLeader checks the status within its timeout.
-const transferLooks = 80
+// transferPolls is the number of times that TransferLeader checks the status within its timeout.
+const transferPolls = 80
 
-// visit runs f with the core that owns the range, on that core's goroutine, and waits until f has returned.
+// visit runs f on the goroutine of the core that owns the range, and waits for f to return.
 func (s *Calls) visit(ctx context.Context, id proto.RangeID, f func(*replica.Core)) error {
 	_, err := s.visits.call(ctx, s, id, func(c *replica.Core, visit uint64) {
 		f(c)
@@ -216,7 +216,7 @@ func (s *Calls) Gone(id proto.RangeID, rep proto.ReplicaID) {
 	})
 }
 
-// Campaign has this store's replica of the range start an election at once.
+// Campaign makes this store's replica of the range start an election at once.
 func (s *Calls) Campaign(id proto.RangeID) {
 	s.cfg.Offer(id, func(c *replica.Core) { c.Campaign(id) })
 }

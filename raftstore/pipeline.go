@@ -19,7 +19,7 @@ const scratchBytesMax = 4 << 20
 type queue struct {
 	*inbox[replica.Job]
 	what  string          // the purpose of its writes, for errors
-	wrote func(steps int) // counts a batch
+	wrote func(steps int) // updates the metrics after each batch
 }
 
 // runWrites writes the steps of all ranges until ctx ends or the store fails. Pending steps share one batch and at
@@ -74,7 +74,7 @@ func (s *Store) commit(b *storage.Batch, sync bool) error {
 // errEnding means that the store stopped during an installation.
 var errEnding = errors.New("the store is stopping")
 
-// install carries out one ingest-and-excise.
+// install atomically replaces a range's data with the tables of a received range snapshot.
 func (s *Store) install(ctx context.Context, in *replica.Install) error {
 	err := s.cfg.Engine.IngestAndExcise(ctx, engine.Ingest{Tables: s.incoming.tables(in.Snapshot),
 		Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd}, Local: &in.Local})

@@ -6,10 +6,11 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// slowDisk counts the ticks at which log writes were overdue on this store, but not on a quorum.
+// slowDisk counts the ticks at which this store's disk lagged behind a quorum of some range (see
+// replica.Config.OverdueTicks).
 type slowDisk struct {
 	times atomic.Uint64
-	// armed is true from TellSlowDisk until the next increase of times, which signals wake.
+	// armed is set by TellSlowDisk. The next call of noteSlowDisk clears it and signals the wake channel.
 	armed atomic.Bool
 	wake  atomic.Pointer[chan<- struct{}]
 }
@@ -22,7 +23,7 @@ func (s *Calls) noteSlowDisk() {
 	}
 }
 
-// SlowDisk returns the number of ticks at which log writes were overdue on this store, but not on a quorum.
+// SlowDisk returns the number of ticks at which this store's disk lagged behind a quorum of some range.
 func (s *Calls) SlowDisk() uint64 { return s.slowDisk.times.Load() }
 
 // TellSlowDisk signals wake once, when SlowDisk next grows. wake must have capacity 1.

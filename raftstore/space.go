@@ -24,8 +24,9 @@ func DiskReserve(totalBytes uint64) uint64 {
 	return min(max(totalBytes/20, 256<<20), 8<<30, totalBytes/5)
 }
 
-// fits tells whether a range snapshot of that size leaves half of the reserve free. The other half may be used,
-// because a store that is low on space is offered a range snapshot only if the range has no quorum without that store.
+// fits reports whether a range snapshot of the given size would leave at least half of the reserve free. A snapshot may
+// use the other half, because leaders send one to a store that is low on space only when the range needs that store for
+// a quorum.
 func (s Space) fits(bytes uint64) bool {
 	return s.TotalBytes == 0 || s.FreeBytes >= s.ReserveBytes/2+bytes
 }
@@ -41,8 +42,8 @@ func (s *Calls) Space() Space {
 // SetSpace sets the result of Space.
 func (s *Calls) SetSpace(now Space) { s.space.Store(&now) }
 
-// look checks the disk's free space and tells whether Space.Low has changed.
-func (s *Store) look() (changed bool) {
+// checkSpace measures the free disk space and reports whether Space.Low has changed.
+func (s *Store) checkSpace() (changed bool) {
 	usage, err := s.cfg.FS.GetDiskUsage(s.cfg.SnapshotDir)
 	if err != nil { // an in-memory file system does not report its usage
 		return false
@@ -71,7 +72,7 @@ func (s *Store) runSpace(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		if !s.look() {
+		if !s.checkSpace() {
 			continue
 		}
 		now := s.Space()

@@ -33,7 +33,7 @@ func TestLowDiskNeedsMoreThanItsReserve(t *testing.T) {
 		if err := fs.Fill(step.free * mib); err != nil {
 			t.Fatal(err)
 		}
-		if changed := s.look(); changed != step.changed || s.Space().Low != step.low {
+		if changed := s.checkSpace(); changed != step.changed || s.Space().Low != step.low {
 			t.Errorf("%d MiB free: changed %v, %+v", step.free, changed, s.Space())
 		}
 	}

@@ -22,9 +22,9 @@ var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 // RunSplits splits the ranges that this store leads and that are too large, one after the other. It returns when ctx
 // ends.
 //
-// A size is the replicated counter in the range's state, so a new leader continues with the old leader's value.
-// RunSplits checks the sizes when publish reports a large range. Unless a check has split all large ranges, the next
-// check waits for SplitInterval: otherwise every write to a range that cannot be split would cause another check.
+// A range's size is a counter in its replicated state, so it survives a change of leader. RunSplits wakes up whenever a
+// status shows an oversized range. If a pass fails to split a range, or finds none that it can try, RunSplits sleeps
+// for SplitInterval. Otherwise every write to an unsplittable range would trigger another pass.
 func (s *Calls) RunSplits(ctx context.Context) {
 	refused := map[proto.RangeID]uint64{} // range -> size at which it could not be split
 	for s.cfg.Wait.Await(ctx, s.large) == nil {
@@ -33,7 +33,8 @@ func (s *Calls) RunSplits(ctx context.Context) {
 			return
 		}
 		if len(ids) > 0 {
-			wait.Signal(s.large) // an idle range publishes no status, even if it is still too large
+			// Check again. A range that is still too large would not wake this loop while it is idle.
+			wait.Signal(s.large)
 		}
 	}
 }
@@ -105,8 +106,9 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	return o.Descriptors[0], o.Descriptors[1], nil
 }
 
-// campaigner chooses the first leader of a right-hand side among the active voters, by the range id, so that the
-// leaders of many splits are spread evenly. 0: the replica that splits the range.
+// campaigner chooses the replica that will campaign first in the new range that a split creates. It uses the new
+// range's id to pick among the active voters, which spreads leaders evenly over many splits. A result of 0 means the
+// replica that proposes the split.
 func (s *Calls) campaigner(ctx context.Context, d *internalpb.Descriptor, right proto.RangeID) proto.ReplicaID {
 	var progress []*internalpb.ReplicaProgress
 	id := proto.RangeID(d.RangeId)
@@ -132,7 +134,7 @@ func (s *Calls) campaigner(ctx context.Context, d *internalpb.Descriptor, right 
 // the size is exact for that view.
 func (s *Calls) splitPoint(ctx context.Context, d *internalpb.Descriptor, key []byte) (*replica.Split, error) {
 	view := s.NewView()
-	defer func() { _ = view.Close() }() // read only: errors have shown while reading
+	defer func() { _ = view.Close() }() // any read error has already been reported
 	total := uint64(0)
 	if st, ok := s.Status(proto.RangeID(d.RangeId)); ok {
 		total = st.Bytes

@@ -73,14 +73,14 @@ func Open(cfg Config) (*Store, error) {
 	core := cfg.Core
 	core.Store, core.Reader, core.Spans = cfg.Store, cfg.Engine, s.spans
 	core.Logger = raftLogger{cfg.Logger}
-	s.look()
+	s.checkSpace()
 	for range cfg.Workers {
 		s.workers = append(s.workers, &worker{s: s, core: replica.NewCore(core), box: newInbox[event]()})
 	}
 	s.registerGauges(cfg.Registerer)
 	owner := func(id proto.RangeID) *replica.Core { return s.workerOf(id).core }
 	if _, err := replica.LoadAll(cfg.Engine, owner); err != nil {
-		return nil, mark(err)
+		return nil, classify(err)
 	}
 	for _, w := range s.workers {
 		w.core.SetLowDisk(s.Space().Low)
@@ -128,7 +128,7 @@ func (s *Store) stop() {
 
 // fail stops the store for good (S3). Only the first error counts.
 func (s *Store) fail(err error) {
-	err = mark(err)
+	err = classify(err)
 	if s.failure.CompareAndSwap(nil, &err) {
 		s.cfg.Logger.Error("store failed", slog.Uint64("store", uint64(s.cfg.Store)), slog.Any("error", err))
 		s.cfg.OnFatal(err)
@@ -136,9 +136,9 @@ func (s *Store) fail(err error) {
 	}
 }
 
-// mark adds the engine's error class to an error of a core: a log that has lost acknowledged entries means a corrupt
+// classify wraps a core error in the matching engine error: a log that has lost acknowledged entries means a corrupt
 // disk, and an unknown command or state means that a newer release has written to the disk.
-func mark(err error) error {
+func classify(err error) error {
 	switch {
 	case errors.Is(err, replica.ErrLogLost):
 		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)

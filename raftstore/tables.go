@@ -157,11 +157,11 @@ func (t *Importer) Add(chunk *internalpb.SnapshotChunk) (complete bool, err erro
 		return false, t.finish(k.TableEnd)
 	case *internalpb.SnapshotChunk_End:
 		if t.file != nil || int(k.End.Tables) != len(t.tables) {
-			return false, fmt.Errorf("%d tables came, %d were sent", len(t.tables), k.End.Tables)
+			return false, fmt.Errorf("received %d of %d tables", len(t.tables), k.End.Tables)
 		}
 		return true, nil
 	}
-	return false, errors.New("an unknown chunk")
+	return false, errors.New("unknown kind of snapshot chunk")
 }
 
 // Close frees the Importer and returns the paths of all files, including an incomplete one.
@@ -193,7 +193,7 @@ func (t *Importer) write(p []byte) error {
 
 func (t *Importer) finish(end *internalpb.TableEnd) error {
 	if t.file == nil {
-		return errors.New("the end of a table without a table")
+		return errors.New("received the end of a table before any of its data")
 	}
 	f := t.file
 	t.file = nil

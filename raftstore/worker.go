@@ -20,13 +20,14 @@ type worker struct {
 	sinceTick atomic.Int64 // nanoseconds since the last tick, as runSupport counts them
 	awake     atomic.Int64 // Core.Awake after the last tick
 
-	// This worker's part of the store's budget. stepped is the size of the messages with entries that the core has got
-	// since the last settle. unsynced is Effects.UnsyncedBytes at the last settle.
+	// stepped and unsynced are this worker's share of the store's budget. stepped is the size of the messages with
+	// entries that the core has processed since the last call of settle. unsynced is the value of Effects.UnsyncedBytes
+	// at that call.
 	stepped, unsynced int64
 }
 
-// post adds the result of an effect of this store to the events. The number of effects in flight bounds these events,
-// so a full inbox takes them, too.
+// post queues an event that must not be dropped, such as the completion of a write. It ignores InboxMax, because the
+// number of such events is bounded by the work in flight.
 func (w *worker) post(e event) { w.box.put(unlimited, e) }
 
 // run processes events and ticks until ctx ends. It calls Ready once for all pending events, so they share log writes,
@@ -61,7 +62,7 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// dispatch distributes effects.
+// dispatch hands each effect to the goroutine or queue that carries it out.
 func (w *worker) dispatch(e *replica.Effects) {
 	s := w.s
 	if e.Fatal != nil {
