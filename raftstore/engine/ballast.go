@@ -42,7 +42,7 @@ type ballast struct {
 	made bool       // the file exists
 }
 
-// newBallast removes the ballast of an earlier process.
+// newBallast returns the ballast for dir. It deletes any ballast file that an earlier process has left.
 func newBallast(fs FS, dir string, log *slog.Logger) (*ballast, error) {
 	b := &ballast{fs: fs, dir: dir, log: log, ended: make(chan struct{})}
 	u, err := fs.GetDiskUsage(dir)
@@ -111,7 +111,7 @@ func (b *ballast) compactionReserve() uint64 {
 	return b.size
 }
 
-// scarce tells whether less than a tenth of the disk is free, or too little for the ballast.
+// scarce reports whether less than a tenth of the disk is free, or too little for the ballast.
 func (b *ballast) scarce() bool {
 	free, ok := b.free()
 	return ok && free < max(b.disk/10, 4*b.size)

@@ -1,13 +1,17 @@
 // Package engine stores the ordered keys and values of one store on one disk.
 //
 // The interface Engine has two implementations that pass one conformance suite (package enginetest). The first is
-// Pebble on a directory. The second, for the simulator, is a google/btree in memory on a MemDisk: bytes with checksums
-// that a crash can lose or tear, on a disk that can be full, fail and rot. This is the only package that imports
-// Pebble; FS, InjectFS and NewCrashableMemFS export the parts that other packages need.
+// Pebble on a directory. The second, for the simulator, is a google/btree backed by a MemDisk, a simulated disk that
+// can lose or tear writes, fill up, fail and corrupt data. This is the only package that imports Pebble; FS, InjectFS
+// and NewCrashableMemFS export the parts that other packages need.
 //
-// The engine knows the order and the prefixes of keys (package keys). The ranges, logs and versions in these keys
-// belong to packages replica and mvcc. Values arrive as ciphertext. A write waits only while 4 memtables are full and
-// not yet flushed.
+// An engine key consists of a prefix and an optional timestamp suffix (package keys). The engine knows only this
+// structure and the sort order; packages replica and mvcc give the keys their meaning. Values arrive already encrypted.
+// Writes stall only when 4 memtables are waiting to be flushed.
+//
+// As in Pebble, a table is an SSTable, to ingest is to add finished tables to the store, and to excise is to remove all
+// keys in a span. A view is a point-in-time reader. A range's local records are its Raft log and state, which are
+// stored outside the span of its data.
 //
 // How it is used:
 //
@@ -28,30 +32,32 @@
 //   - I3. An ingest is durable when IngestAndExcise returns, and so are all batches committed before the call. A
 //     batch that is committed during the call without a sync may be lost although the ingest survives.
 //   - I4. A view or iterator never changes: it sees no later commit and no later excise. It pins the memtables (up to
-//     4) and the files of its moment until it is closed.
-//   - I5. The first failed write, sync, flush or compaction is final, and so is any corruption that the engine finds.
-//     Then OnFatal is called once, every call returns that error, no write is acknowledged, and the disk does not
-//     change any more (see fence). There is one exception: a compaction that stops for lack of space is tried again.
-//     Before a write fails for lack of space, the engine deletes its ballast, a file that keeps space in reserve, and
-//     tries once more (see ballast).
-//   - I6. A time bound never skips the block of a key without a timestamp. It skips a tombstone only together with the
-//     version that the tombstone hides.
-//   - I7. A table to ingest holds sets only. In the table of an ingest's local records, a set survives the range
-//     tombstones of the same table, because entries with equal sequence numbers do not hide each other.
+//     4) and the files that it reads from until it is closed.
+//   - I5. The first failed write, sync, flush or compaction fails the engine permanently, and so does any corruption
+//     that the engine finds. Then OnFatal is called once, every call returns that error, no write is acknowledged, and
+//     the disk does not change any more (see fence). There is one exception: a compaction that stops for lack of space
+//     is tried again. Before a write fails for lack of space, the engine deletes its ballast, a file that keeps space
+//     in reserve, and tries once more (see ballast).
+//   - I6. An iterator with MinTS and MaxTS never skips a key that has no timestamp. It skips a tombstone only if it
+//     also skips the version that the tombstone deletes.
+//   - I7. The tables that a caller ingests contain only Set entries. The table that the engine builds for Ingest.Local
+//     may also contain range tombstones. These do not delete the keys set in the same table, because all entries of an
+//     ingested table have the same sequence number.
 //   - I8. A directory that holds foreign files or a newer format, or that is in use, is refused and not changed.
 //
-// Undetected damage: damage within the last 32 KiB of the write-ahead log looks like a torn end, so the batches after
-// it are dropped. Damage before that, in tables and in the manifest is reported as ErrCorrupt.
+// Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
+// crash, so the batches after it are dropped. Damage before that, in tables and in the manifest is reported as
+// ErrCorrupt.
 //
-// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines, and one that keeps the ballast, run
-// from OpenPebble to Close. Every call holds pebbleEngine.life for reading, and Close for writing. swap is held for
-// reading while a reader is created, and for writing during the atomic step of an ingest. An iterator or view belongs
-// to one goroutine and is closed before the engine. MemDisk.mu guards all state of the in-memory engine, which has no
-// goroutine. OnFatal runs on any goroutine, with locks held.
+// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines, and one that keeps the ballast, run from
+// OpenPebble to Close. The lock pebbleEngine.life is held for reading by every call, and for writing by Close. The lock
+// pebbleEngine.swap is held for reading while a reader is created, and for writing during the atomic step of an ingest.
+// An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of the
+// in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held.
 //
-// How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel,
-// the stories in testdata, a power loss and a fault at every file operation, and damage in the log. A change of any
-// option that decides bytes on disk needs a new FormatVersion.
+// How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel, the
+// data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file
+// operation. Changing an option that affects the on-disk format requires a new FormatVersion.
 //
 // Decided in ADR 0002 (dependencies).
 package engine

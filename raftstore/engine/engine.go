@@ -10,14 +10,15 @@ import (
 // Engine holds one store's ordered keys and values. It is safe for concurrent use. Iterators and views are not: each
 // belongs to one goroutine at a time, and all must be closed before the engine.
 type Engine interface {
-	// Reader reads the latest state. An iterator stays at the moment of NewIter.
+	// Reader reads the latest state. An iterator does not see writes made after NewIter.
 	storage.Reader
-	// Commit applies b atomically. If sync is set, b and every batch committed before it are durable on return; an empty
-	// batch is then a barrier. After an error b may have taken effect or not. A malformed batch never takes effect.
+	// Commit applies b atomically. If sync is set, b and every batch committed before it are durable on return; an
+	// empty batch can be used just to sync. After an error b may have taken effect or not. A malformed batch never
+	// takes effect.
 	Commit(b *storage.Batch, sync bool) error
 	// NewView returns a reader of the current state, which sees no later commit and no later ingest. NewView never
-	// fails, but on a closed or failed engine the view's methods do. A view pins the memory and files of its moment: a
-	// view that is open for minutes may pin a few times Options.MemTableBytes.
+	// fails, but on a closed or failed engine the view's methods do. A view pins the memtables and files that existed
+	// when it was created, so one that is open for minutes may pin a few times Options.MemTableBytes.
 	NewView() storage.View
 	// IngestAndExcise first makes every earlier batch durable. Then, in one atomic and durable step, it removes all keys
 	// in in.Excise and adds in.Tables and in.Local. On success it has removed the table files. Reads that start during
@@ -35,7 +36,7 @@ type Engine interface {
 // Span bounds engine keys: Start inclusive, End exclusive, both without a suffix.
 type Span struct{ Start, End []byte }
 
-// Contains tells whether key lies in the span.
+// Contains reports whether key lies in the span.
 func (s Span) Contains(key []byte) bool {
 	return keys.Compare(s.Start, key) <= 0 && keys.Compare(key, s.End) < 0
 }

@@ -12,7 +12,7 @@ import (
 var (
 	// ErrClosed is returned by an engine after Close, or, in memory, after a crash.
 	ErrClosed = errors.New("engine is closed")
-	// ErrFailed is returned by every call after the first final error (I5), together with that error. The engine
+	// ErrFailed is returned by every call after the first fatal error (I5), together with that error. The engine
 	// acknowledges no more writes. The caller must close the store and open it again.
 	ErrFailed = errors.New("engine has failed")
 	// ErrCorrupt means that bytes on disk differ from the bytes that were written.
@@ -57,7 +57,7 @@ func classify(err error) error {
 	return err
 }
 
-// failure keeps an engine's first final error (I5) and reports it once.
+// failure keeps an engine's first fatal error (I5) and reports it once.
 type failure struct {
 	first  atomic.Pointer[error]
 	opened atomic.Bool // false: OpenPebble is running and returns the error, so notify is not called

@@ -16,8 +16,8 @@ import (
 // fence it continues without effect until it is closed. The engine acknowledges none of that: the fence records the
 // failure before the operation returns, and the engine checks for a failure before each answer.
 //
-// An operation other than a sync that fails for lack of space is tried once more without the ballast. A compaction that
-// checkSpace stops is not a failure of the engine: it has changed nothing, and Pebble tries it again.
+// An operation other than a sync that fails for lack of space is tried once more after the ballast has been deleted. A
+// compaction that checkSpace stops is not a failure of the engine: it has changed nothing, and Pebble tries it again.
 type fence struct {
 	vfs.FS
 	fail    *failure
@@ -180,7 +180,7 @@ func (f *fencedFile) SyncTo(length int64) (bool, error) {
 	return full || err != nil, nil
 }
 
-// Close frees the file also on a frozen disk.
+// Close closes the underlying file even if the disk is frozen.
 func (f *fencedFile) Close() error {
 	err := f.File.Close()
 	return f.fence.change(func() error { return err })

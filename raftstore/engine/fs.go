@@ -50,8 +50,8 @@ func CreateFile(fs FS, path string) (File, error) {
 type CrashableFS struct {
 	*vfs.MemFS
 
-	// link prevents a deadlock between CrashClone and the operations that take MemFS's clone lock for reading twice. If
-	// CrashClone began to wait for that lock between the two, none of them could continue.
+	// link keeps CrashClone from running concurrently with Link and ReuseForWrite. Those two read-lock MemFS's clone
+	// lock recursively, and would deadlock if CrashClone requested the write lock in between.
 	link sync.Mutex
 }
 
@@ -114,8 +114,8 @@ func InjectFS(fs FS, rule FaultRule) FS {
 	return &injectFS{FS: errorfs.Wrap(fs, i), inj: i}
 }
 
-// injectFS is Pebble's injecting file system with one correction: there, the file that ReuseForWrite returns never
-// fails, so faults would miss the write-ahead log after its first rotation.
+// injectFS wraps Pebble's errorfs.FS to inject faults into files opened by ReuseForWrite, which errorfs does not do.
+// Without it, no fault would reach the write-ahead log after its first rotation.
 type injectFS struct {
 	*errorfs.FS
 	inj errorfs.Injector

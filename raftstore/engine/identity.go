@@ -31,7 +31,7 @@ const (
 	markerMax  = 4096 // bytes
 )
 
-// Identity tells to which cluster and node a store belongs.
+// Identity records which cluster and node a store belongs to.
 type Identity struct {
 	ClusterID     [16]byte
 	StoreID       proto.StoreID
@@ -84,7 +84,7 @@ func ReadIdentity(r storage.Reader) (Identity, error) {
 	return id, nil
 }
 
-// CheckDir tells whether OpenPebble can open or create a store in dir. It changes nothing. It returns nil for a store
+// CheckDir reports whether OpenPebble can open or create a store in dir. It changes nothing. It returns nil for a store
 // and for an empty or missing directory, else ErrForeignDir, a *NewerFormatError, ErrCorrupt or ErrLocked.
 func CheckDir(fs FS, dir string) error {
 	if err := checkMarker(fs, dir); err != nil {
@@ -103,7 +103,7 @@ func CheckDir(fs FS, dir string) error {
 	return nil
 }
 
-// IsStore tells whether OpenPebble has created a store in dir.
+// IsStore reports whether OpenPebble has created a store in dir.
 func IsStore(fs FS, dir string) (bool, error) {
 	_, err := fs.Stat(fs.PathJoin(dir, Marker))
 	if errors.Is(err, os.ErrNotExist) {
@@ -113,8 +113,8 @@ func IsStore(fs FS, dir string) (bool, error) {
 }
 
 // lockDir locks the lock file. If another process holds the lock, Pebble returns an errno from fcntl. If this process
-// holds it, Pebble returns an error that only its text identifies. An *os.PathError means that the file could not be
-// created.
+// holds it, Pebble returns an error that can be recognised only by its text. An *os.PathError means that the file could
+// not be created.
 func lockDir(fs FS, dir string) (*pebble.Lock, error) {
 	l, err := pebble.LockDirectory(dir, fs)
 	if err == nil {
@@ -142,7 +142,8 @@ func checkMarker(fs FS, dir string) error {
 		switch n {
 		case Marker:
 			marked = true
-		case lockName, markerTemp, "lost+found": // of an interrupted first start, or of the file system
+		case lockName, markerTemp, "lost+found":
+			// These are left by an interrupted first start, or created by the file system.
 		default:
 			if foreign == "" || n < foreign {
 				foreign = n

@@ -25,7 +25,7 @@ type plan struct {
 	local  []localRun
 }
 
-// localRun is the total effect of Ingest.Local on one side of the excised span.
+// localRun is the net effect of Ingest.Local on one side of the excised span.
 type localRun struct {
 	dels  []Span // the spans to delete first; sorted and disjoint
 	items []item // the keys to set or delete after that; sorted
@@ -111,9 +111,9 @@ func planLocal(in Ingest) ([]localRun, error) {
 	return runs, nil
 }
 
-// flatten returns the total effect of a batch: first the deleted spans, then the last write of each key. A table
-// needs this form. All its entries have one sequence number, and a range tombstone hides only entries with smaller
-// ones.
+// flatten returns the net effect of a batch: the deleted spans, and the last surviving write of each key. An ingested
+// table cannot express the order of operations, because all its entries share one sequence number. A write that a later
+// range deletion covers must therefore be left out.
 func flatten(b *storage.Batch) localRun {
 	var run localRun
 	for op := range b.Ops {

@@ -71,12 +71,12 @@ func allKeys() pebble.KeyRange {
 	return pebble.KeyRange{Start: []byte{keys.Sentinel}, End: []byte{0xff, keys.Sentinel}}
 }
 
-// pebbleView is a storage.View. It holds an iterator, which pins the memtables and files of its moment, and clones it
-// for each NewIter (I4).
+// pebbleView is a storage.View. It holds an iterator, which pins the current memtables and files, and clones it for
+// each NewIter (I4).
 //
-// Pebble's snapshots do not fit. A plain snapshot sees later excises. An eventually-file-only snapshot does not, and
-// releases the memtables after a while. But it takes Pebble's central lock when it is created and closed, which would
-// delay every read, and Pebble 2.1.7 panics when such a snapshot is closed during an excise.
+// Pebble's snapshots are not suitable. A plain snapshot sees later excises. An eventually-file-only snapshot does not,
+// and releases the memtables after a while. But it takes Pebble's central lock when it is created and closed, which
+// would delay every read, and Pebble 2.1.7 panics when such a snapshot is closed during an excise.
 type pebbleView struct {
 	e    *pebbleEngine
 	base *pebble.Iterator // nil after Close, or if the engine was closed or had failed at NewView

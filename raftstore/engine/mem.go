@@ -13,8 +13,8 @@ import (
 
 // MemDisk is the disk of an in-memory engine, and outlives the engine. It holds a checkpoint and a log as bytes with
 // checksums, and knows which part of the log is synced, so that a crash can lose or tear the rest. It can be full,
-// fail, and corrupt stored bits (Rot). A step is one atomic write: a commit or an ingest. It has no goroutine and no
-// randomness: the same calls give the same bytes.
+// fail, and corrupt stored bits (Rot). A step is one atomic write: a commit or an ingest. A MemDisk has no goroutine
+// and no randomness: the same calls give the same bytes.
 type MemDisk struct {
 	mu      sync.RWMutex
 	bytes   memLog
@@ -25,11 +25,11 @@ type MemDisk struct {
 
 	room     int   // the free space in bytes; negative: no limit
 	injected error // the error of the operation that FailAfter has chosen
-	failsIn  int   // the number of operations until then, including it; 0: none fails
+	failsIn  int   // counts down to the operation that fails; 0: none will
 }
 
 const (
-	memDegree = 6 // small: the first write after a view copies nodes
+	memDegree = 6 // kept small, because the first write after NewView copies tree nodes
 	// stepsMax and logBytesMax are the sizes of the log at which a checkpoint replaces it.
 	stepsMax    = 1024
 	logBytesMax = 4 << 20
@@ -91,7 +91,7 @@ func (d *MemDisk) crashLocked(keep int, stray bool) {
 func (d *MemDisk) leaveLocked() { d.engine, d.live, d.shared = nil, nil, nil }
 
 // SetRoom sets the free space in bytes. Negative: no limit. A write that does not fit fails with ErrDiskFull, which is
-// then the engine's final error (I5). OpenMem fails with ErrDiskFull if the free space is 0.
+// then the engine's fatal error (I5). OpenMem fails with ErrDiskFull if the free space is 0.
 func (d *MemDisk) SetRoom(bytes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -127,7 +127,7 @@ type memEngine struct {
 	disk   *MemDisk
 	fs     FS
 	closed bool  // guarded by disk.mu
-	failed error // guarded by disk.mu; the final error (I5)
+	failed error // guarded by disk.mu; the fatal error (I5)
 }
 
 // OpenMem opens an engine on d. It returns ErrLocked if another engine is open on d, ErrCorrupt if bytes on the disk
@@ -199,7 +199,7 @@ func (e *memEngine) stepLocked(b *storage.Batch, sync bool) error {
 	return nil
 }
 
-// failLocked makes err the engine's final error (I5). The disk does not change any more.
+// failLocked makes err the engine's fatal error (I5). The disk does not change any more.
 func (e *memEngine) failLocked(err error) error {
 	e.failed = fmt.Errorf("%w: %w", ErrFailed, classify(err))
 	return e.failed

@@ -15,8 +15,8 @@ import (
 //
 //	batch length (4) | CRC-32C of the next two fields (4) | durable bytes of the log at the time of the write (8) | batch
 //
-// The third field distinguishes damage from a torn end: if a later frame records that a bad frame was already durable,
-// the bad frame was damaged afterwards.
+// The third field distinguishes corruption from a write torn by a crash: if a later frame records that a bad frame was
+// already durable, the bad frame was damaged afterwards.
 type frame []byte
 
 const frameHeader = 16
@@ -32,7 +32,7 @@ func newFrame(durable int, payload []byte) frame {
 	return f
 }
 
-// whole tells whether the length and the checksum are right.
+// whole reports whether the length and the checksum are right.
 func (f frame) whole() bool {
 	if len(f) < frameHeader || int(binary.LittleEndian.Uint32(f)) != len(f)-frameHeader {
 		return false
@@ -115,7 +115,7 @@ func (l *memLog) recover(t *btree.BTreeG[item]) error {
 		}
 		for _, later := range l.log[i+1:] {
 			if later.whole() && later.durable() > at {
-				return fmt.Errorf("step %d of the log: %w: it was durable", i, ErrCorrupt)
+				return fmt.Errorf("step %d of the log: %w after it was synced", i, ErrCorrupt)
 			}
 		}
 		l.log = l.log[:i:i]

@@ -13,15 +13,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Options configure an engine. The zero value of every field but OnFatal is usable. The in-memory engine uses FS only.
+// Options configure an engine. Every field may be left zero. The in-memory engine uses FS only.
 type Options struct {
 	// FS holds the store directory and the tables to ingest. Default: the operating system's.
 	FS FS
 	// CacheBytes is the size of the cache of uncompressed blocks. A larger cache saves reads and takes memory. Default 64
 	// MiB.
 	CacheBytes int64
-	// MemTableBytes is the size of one memtable, of which there are at most 4. With a larger one, fewer log entries are
-	// flushed shortly before they are truncated, but memory use and recovery time grow. Default 16 MiB.
+	// MemTableBytes is the size of one memtable, of which there are at most 4. With a larger one, more Raft log entries
+	// are truncated before they have to be flushed, but memory use and recovery time grow. Default 16 MiB.
 	MemTableBytes uint64
 	// WALBytesPerSync is the number of bytes of the write-ahead log after which Pebble starts a sync in the background.
 	// That makes the latency of the next real sync more even. Default 512 KiB.
@@ -34,9 +34,9 @@ type Options struct {
 	SpaceInterval time.Duration
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger
-	// OnFatal is called once, with the first final error (I5): a failed write, sync, flush or compaction, or corruption.
-	// errors.Is(err, ErrFailed) is true for it, and every later call returns it. OnFatal runs on any goroutine with locks
-	// held, so it must neither block nor call the engine. Default: no call.
+	// OnFatal is called once, with the first fatal error (I5): a failed write, sync, flush or compaction, or
+	// corruption. errors.Is(err, ErrFailed) is true for it, and every later call returns it. OnFatal runs on any
+	// goroutine with locks held, so it must neither block nor call the engine. Default: no call.
 	OnFatal func(error)
 }
 
@@ -81,8 +81,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// tableOptions returns the options that decide the bytes of a table. They are the same for a store's own tables and for
-// those of a TableWriter.
+// tableOptions returns the options that determine the format of a table. They are the same for a store's own tables and
+// for those of a TableWriter.
 func tableOptions(fs FS) *pebble.Options {
 	o := &pebble.Options{
 		FS:                      fs, // never nil: Pebble would start a goroutine to watch the default one
@@ -108,7 +108,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	// A compaction out of level 0 rewrites most of the next level, so it waits for three memtables. (Pebble counts each
 	// sublevel twice.)
 	p.L0CompactionThreshold = 6
-	p.Experimental.ReadSamplingMultiplier = -1 // reads start no compactions; every write also reads
+	// Disable read-triggered compactions. Every write also reads, so writes would keep triggering them.
+	p.Experimental.ReadSamplingMultiplier = -1
 	p.L0StopWritesThreshold = 1000
 	p.LBaseMaxBytes = 64 << 20
 	p.TargetFileSizes[0] = 4 << 20

@@ -34,7 +34,7 @@ type pebbleEngine struct {
 	db   *pebble.DB
 
 	ballast *ballast      // immutable after open
-	fail    failure       // the first final error (I5)
+	fail    failure       // the first fatal error (I5)
 	stalls  atomic.Int64  // write stalls since open
 	views   atomic.Int64  // open views
 	ingests atomic.Uint64 // the number in the name of the last temporary table
@@ -45,13 +45,14 @@ type pebbleEngine struct {
 	// life is held for reading by every call and for writing by Close.
 	life sync.RWMutex
 
-	// swap is held for reading while an iterator, view or point read is created, and for writing during the atomic step
-	// of an ingest. Pebble publishes the new version before the sequence number of an ingest. A reader that is created
-	// between the two would see the span without the old data and without the new tables.
+	// swap is a lock that is held for reading while an iterator, view or point read is created, and for writing during
+	// the atomic step of an ingest. Pebble publishes the new set of files before the sequence number of an ingest. A
+	// reader that is created between the two would see the span without the old data and without the new tables.
 	swap sync.RWMutex
 	// ingesting lets one ingest at a time take swap. It is locked before swap.
 	ingesting sync.Mutex
-	// swapped is the channel of the newest ingest that took swap. exclude closes it when it releases swap.
+	// swapped holds a channel that is closed when the most recent ingest releases swap. Readers wait on this channel
+	// instead of the lock, so that they can give up if the engine fails.
 	swapped atomic.Pointer[chan struct{}]
 }
 
@@ -79,7 +80,7 @@ func (e *pebbleEngine) open() (err error) {
 	}
 	defer func() {
 		if err != nil {
-			_ = e.lock.Close() // the first error says more
+			_ = e.lock.Close() // err is the more useful error
 		}
 	}()
 	created, err := writeMarker(fs, e.dir)
@@ -102,7 +103,7 @@ func (e *pebbleEngine) open() (err error) {
 	}
 	e.fail.opened.Store(true)
 	if err = e.result(err); err != nil {
-		_ = closeDB(e.db) // the first error says more
+		_ = closeDB(e.db) // err is the more useful error
 		return err
 	}
 	go e.keepSpace() // Close waits for it
@@ -110,8 +111,8 @@ func (e *pebbleEngine) open() (err error) {
 }
 
 // startLog replaces the write-ahead log of a new store. Pebble writes the first log of a directory in its oldest
-// format. That format does not record how much of the log was synced, so damage in the middle would look like a torn
-// end.
+// format. That format does not record how much of the log was synced, so damage in the middle would be mistaken for a
+// write torn by a crash.
 func (e *pebbleEngine) startLog() error { return e.db.Flush() }
 
 // openDB opens Pebble. Pebble panics on some corrupt files; openDB returns ErrCorrupt instead.
@@ -133,8 +134,8 @@ func closeDB(db *pebble.DB) (err error) {
 	return db.Close()
 }
 
-// enter begins a call, or returns an error if the engine is closed or has failed. The engine is not closed before
-// leave.
+// enter begins a call, or returns an error if the engine is closed or has failed. After a successful enter, Close
+// blocks until the caller calls leave.
 func (e *pebbleEngine) enter() error {
 	e.life.RLock()
 	err := e.fail.get()
@@ -149,8 +150,8 @@ func (e *pebbleEngine) enter() error {
 
 func (e *pebbleEngine) leave() { e.life.RUnlock() }
 
-// enterRead is enter, and also takes swap for reading. leaveRead releases both. On a failed engine it does not wait
-// for an ingest, which may never end.
+// enterRead is like enter, but also takes swap for reading. leaveRead releases both. On a failed engine it does not
+// wait for an ingest, which may never end.
 func (e *pebbleEngine) enterRead() error {
 	if err := e.enter(); err != nil {
 		return err
@@ -194,7 +195,7 @@ func (e *pebbleEngine) result(err error) error {
 // backgroundError handles the error of a flush or compaction. Pebble calls it with its lock held, and then retries at
 // once, without limit.
 func (e *pebbleEngine) backgroundError(err error) {
-	if errors.Is(err, pebble.ErrCancelledCompaction) { // by an excise: Pebble repeats the flush
+	if errors.Is(err, pebble.ErrCancelledCompaction) { // an excise cancelled it; Pebble retries
 		return
 	}
 	if vfs.IsNoSpaceError(err) && e.fail.get() == nil { // a compaction was stopped: see fence
@@ -227,7 +228,7 @@ func (e *pebbleEngine) Commit(b *storage.Batch, sync bool) error {
 
 // guard runs f, in which Pebble waits for the disk, on a goroutine of its own. It returns when f ends or the engine
 // fails: after a failure Pebble may wait for ever for a flush that cannot succeed, and the caller must get its error
-// nevertheless. The goroutine ends with f, or else with the process. f must not use memory that the caller may reuse.
+// nevertheless. Since f may outlive the call, it must not use memory that the caller may reuse.
 //
 // A commit without a sync does not use guard, because a goroutine would cost too much. It waits for the disk only
 // when all memtables are full.
@@ -249,7 +250,7 @@ func (e *pebbleEngine) guard(f func() error) error {
 
 // encode returns b as a Pebble batch. It refuses the same keys as checkBatch.
 func (e *pebbleEngine) encode(b *storage.Batch) (*pebble.Batch, error) {
-	pb := e.db.NewBatchWithSize(b.Len() + 32) // the same encoding, after a header
+	pb := e.db.NewBatchWithSize(b.Len() + 32) // Pebble's encoding is as long as b's, plus a header
 	for op := range b.Ops {
 		err := validateKey(op.Key)
 		if err != nil {

@@ -25,8 +25,8 @@ func NewSmallFS(fs FS, total uint64) *SmallFS {
 	return &SmallFS{FS: fs, total: total, reserved: map[string]uint64{}}
 }
 
-// Fill takes space like another program on the same disk, until only free bytes are left. It replaces the effect of
-// earlier calls.
+// Fill simulates another program that fills the disk until only the given number of bytes is free. It replaces the
+// effect of earlier calls.
 func (s *SmallFS) Fill(free uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

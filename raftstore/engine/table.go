@@ -173,7 +173,7 @@ func checkProperties(ctx context.Context, fs FS, path string, o *pebble.Options)
 		return err
 	}
 	if p.NumDeletions+p.NumRangeDeletions+p.NumRangeKeyDels+p.NumRangeKeySets+p.NumMergeOperands > 0 {
-		return fmt.Errorf("%w: table holds more than sets", ErrBadIngest)
+		return fmt.Errorf("%w: table has entries other than Set", ErrBadIngest)
 	}
 	return nil
 }
