@@ -184,7 +184,7 @@ func first(it storage.Iter) []byte {
 func testTimeBounds(t *testing.T, h *Harness) {
 	const newest = uint64(keys.NewestVersion)
 	value := bytes.Repeat([]byte("v"), 1000)
-	timed := func(i uint64) []byte { // has the time 1000+i: a version, or from 300 on a mark
+	timed := func(i uint64) []byte { // a key with timestamp 1000+i; a mark if i >= 300
 		if i < 300 {
 			return version(fmt.Sprintf("k%03d", i), 1000+i)
 		}

@@ -17,8 +17,8 @@ type Harness struct {
 	Dir    string    // an existing directory in FS
 	// Reopen closes the engine and opens it again.
 	Reopen func() error
-	// Crash cuts the power, opens the engine again, and sets Engine and FS. All synced batches survive. keep, any number
-	// >= 0, chooses how many unsynced batches survive as well, if the engine supports that.
+	// Crash cuts the power, opens the engine again, and sets Engine and FS. All synced batches survive. The argument,
+	// which may be any number >= 0, selects how many unsynced batches survive as well, if the engine supports that.
 	Crash func(keep int) error
 	// Churn lets the engine move its data from memory to files, and between files.
 	Churn func() error
@@ -52,7 +52,7 @@ func (h *Harness) Table(kvs []KV) (string, error) {
 func (h *Harness) Ingest(span engine.Span, kvs []KV, local *storage.Batch) error {
 	in := engine.Ingest{Excise: span, Local: local}
 	half := len(kvs) / 2
-	for _, part := range [][]KV{kvs[half:], kvs[:half]} { // in the wrong order, and perhaps an empty one
+	for _, part := range [][]KV{kvs[half:], kvs[:half]} { // out of order; one part may be empty
 		path, err := h.Table(part)
 		if err != nil {
 			return err

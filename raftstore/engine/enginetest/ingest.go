@@ -24,7 +24,7 @@ func testIngest(t *testing.T, h *Harness) {
 		{bare("cc"), []byte("2")}, {bare("d"), []byte("1")},
 	}
 	same(t, want, h.Engine)
-	commit(t, h, batch(bare("cc"), []byte("3")), false) // newer than the table
+	commit(t, h, batch(bare("cc"), []byte("3")), false) // this write must override the ingested value
 	want[3].Value = []byte("3")
 	same(t, want, h.Engine)
 	noError(t, h.Churn())
@@ -182,7 +182,7 @@ func testBarrier(t *testing.T, h *Harness) {
 }
 
 func testIngestCrash(t *testing.T, h *Harness) {
-	for _, churn := range []bool{false, true} { // the span in memory, and in files
+	for _, churn := range []bool{false, true} { // with the old data in memory, then in files
 		before := batch(bare("before"), []byte("1"), bare("m"), []byte("old"), keys.Local(1, 'a'), []byte("1"))
 		commit(t, h, before, false)
 		if churn {
