@@ -39,7 +39,7 @@ func (w *Writer) value(number uint64) []byte {
 	v := make([]byte, max(w.Size, 8))
 	binary.BigEndian.PutUint64(v, number)
 	x := number*0x9E3779B97F4A7C15 + 1
-	for i := 8; i < len(v); i++ { // does not compress
+	for i := 8; i < len(v); i++ { // fill with incompressible bytes
 		x ^= x << 13
 		x ^= x >> 7
 		x ^= x << 17
@@ -103,7 +103,7 @@ func (w *Writer) Acked() uint64 {
 	return 0
 }
 
-// WasAcked tells whether a number was acknowledged. Other numbers may have been written as well.
+// WasAcked reports whether a number was acknowledged. Other numbers may have been written as well.
 func (w *Writer) WasAcked(number uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -346,8 +346,8 @@ func (l *Ledger) note(s rangeState, hash uint64) error {
 	return nil
 }
 
-// Compared returns the number of ranges that Check has seen, and the number of those that it could compare, because it
-// has seen them at least twice at the same applied index.
+// Compared returns how many ranges Check has seen, and how many of them it was able to compare. A comparison requires
+// seeing a range twice at the same applied index.
 func (l *Ledger) Compared() (ranges, compared int) {
 	for _, c := range l.compared {
 		if c {
@@ -427,7 +427,7 @@ func (c *Cluster) compare(id proto.RangeID) error {
 		}
 	}
 	var want uint64
-	for i, view := range views { // the data only when the states are equal, because hashing is slow
+	for i, view := range views { // hashing is slow, so it comes after the states have matched
 		got, err := hashSpan(view, states[i])
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ import (
 // Key returns a key of tenant 1.
 func Key(name string) []byte { return append(slices.Clone(UserStart), "k"+name...) }
 
-// Contains tells whether a descriptor's span holds a key.
+// Contains reports whether a descriptor's span holds a key.
 func Contains(d *internalpb.Descriptor, key []byte) bool {
 	return d != nil && keys.Within(key, d.Start, d.End)
 }
@@ -111,7 +111,7 @@ func WriteCommand(d *internalpb.Descriptor, term uint64, key, value []byte) *int
 			Tenant: 1, Batch: b.Bytes(), DeltaBytes: int64(len(k) + len(value))}}}
 }
 
-// Harmless tells whether err means that a write had no effect and may be evaluated again.
+// Harmless reports whether err means that a write had no effect and may be evaluated again.
 func Harmless(err error) bool {
 	retry := rpcerr.RetryOf(err)
 	return retry == rpcerr.Elsewhere || retry == rpcerr.Later || errors.Is(err, ErrNoLeader)
