@@ -1,13 +1,14 @@
-// Package support detects failures between pairs of stores, with one heartbeat for all ranges that two stores share.
-// A store that answers a heartbeat promises to support the sender for some time. Leases and sleeping ranges rest on
-// these promises (ADR 0031). The package is PURE: the caller passes the time in, and sends the messages.
+// Package support detects failures between pairs of stores, with one heartbeat for all ranges that two stores share. A
+// store that answers a heartbeat promises to support the sender for some time, that is, to treat it as alive. These
+// promises let leaders hold leases, and let idle ranges stop sending Raft heartbeats (ADR 0031). The package is PURE:
+// the caller passes the time in, and sends the messages.
 //
 // The package knows nothing about ranges. Package replica decides what support means for a range.
 //
 // # The life of support
 //
-//  1. Store A needs the support of store B (Table.Request). Table.Advance now returns heartbeats for B, four in the
-//     duration of one promise (Config.Promise).
+//  1. Store A needs the support of store B (Table.Request). Table.Advance now returns heartbeats for B, at least four
+//     per Config.Promise.
 //  2. B answers the first heartbeat without a promise, because it does not know yet whether its answers reach A.
 //  3. A's next heartbeat says that A gets answers. B begins an epoch, which is one uninterrupted period of support, and
 //     names it in its answer. Each further heartbeat makes the epoch last for Config.Promise from its arrival.
@@ -19,11 +20,12 @@
 //   - I1. While View.Holds is true on A for an epoch, that epoch has not ended on B. A counts from the moment at which
 //     it sent the heartbeat, and only for four fifths of the promise, because clocks differ in rate.
 //   - I2. An epoch that has ended never begins again, not even after a restart.
-//   - I3. Before A says that it gets no answers, it gives up the epoch and ignores answers to all earlier heartbeats.
+//   - I3. Before A tells B that it receives no answers, A stops relying on the current epoch. From then on it ignores
+//     late answers to its earlier heartbeats.
 //   - I4. A heartbeat or an answer has no effect if it arrives after a newer one. An answer to a heartbeat from before
 //     the store's restart has no effect either.
-//   - I5. Nothing is written to disk. Instead, View.Starting is true until no other store can rely on a promise of an
-//     earlier process.
+//   - I5. Nothing is written to disk. A restarted store has therefore forgotten its promises. View.Starting is true
+//     until no other store can still be relying on one of them.
 //
 // # Ownership and tests
 //

@@ -38,8 +38,9 @@ type Table struct {
 	peers []*peer // sorted by store
 	epoch Epoch   // the last epoch that this store has begun
 	now   int64   // the time of the last call
-	// running is the time since New, without the pauses of this process. Timeouts use it, because a paused process cannot
-	// tell whether other stores were silent. It never runs faster than the clock.
+	// running is the time since New, excluding periods in which this process was paused. Timeouts are measured against
+	// it, so that a local pause is not mistaken for the silence of other stores. It never advances faster than the
+	// clock.
 	running int64
 }
 
@@ -55,13 +56,13 @@ type peer struct {
 
 	// The support that this store receives.
 	sent     int64 // SentAt of the last heartbeat
-	obsolete int64 // answers are ignored if their SentAt is not above it
+	obsolete int64 // answers with a SentAt at or below this value are ignored
 	answered bool  // an answer has arrived since Request, or since the store was last Silent
 	deadline int64 // the value of Table.running at which the store counts as Silent
 	until    int64 // the time up to which this store may rely on Received
 }
 
-// New returns the table of a process that has started at the time now.
+// New returns the table of a process that has started at the given time.
 func New(cfg Config, now int64) *Table {
 	return &Table{cfg: cfg, epoch: Epoch(cfg.Boot >> 1), now: now} // halved, so it never wraps to 0
 }
@@ -115,7 +116,7 @@ func (t *Table) Advance(now int64) (out []*internalpb.RaftMessage) {
 	return out
 }
 
-// Receive handles a message that has the field Support, and returns the messages to send.
+// Receive handles a message whose Support field is set, and returns the messages to send.
 func (t *Table) Receive(now int64, m *internalpb.RaftMessage) []*internalpb.RaftMessage {
 	if proto.StoreID(m.ToStore) != t.cfg.Store {
 		return nil
@@ -133,7 +134,9 @@ func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.R
 		return nil // I4
 	}
 	if h.Boot != p.boot && p.Given != 0 {
-		return nil // it is not known which process is the newer one, so the promise must run out first
+		// The heartbeat comes from a different process of the same store. Boot ids are random and do not show which
+		// process is newer, so ignore the heartbeat until the current promise has expired.
+		return nil
 	}
 	p.boot, p.newest, p.expires = h.Boot, h.SentAt, t.running+t.cfg.Promise
 	switch {

@@ -28,7 +28,7 @@ type View struct {
 	until map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
 }
 
-// Holds reports whether a store is certain to support this one in the given epoch at the time now (I1).
+// Holds reports whether a store is certain to support this one in the given epoch at the given time (I1).
 func (v *View) Holds(store proto.StoreID, epoch Epoch, now int64) bool {
 	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.until[store]
 }
