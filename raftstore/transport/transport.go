@@ -48,8 +48,8 @@ type peer struct {
 	id    proto.StoreID
 	queue chan *internalpb.RaftMessage
 	bytes atomic.Int64 // the size of the messages in queue
-	// support holds the heartbeats between the stores, which may be sent ahead of the messages in queue. If support is
-	// full, they are dropped.
+	// support holds the heartbeats between the stores, which may be sent ahead of the messages in queue. If the channel
+	// is full, they are dropped.
 	support chan *internalpb.RaftMessage
 }
 
