@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// Attempts lists the calls in progress on other machines, so that they can be cancelled when their destination turns
-// out to be the wrong one, for example after a change of leader. To describes a destination. The zero value is ready.
+// Attempts tracks the calls in progress on other machines, so that they can be cancelled when their destination turns
+// out to be the wrong one, for example after a change of leader. The type parameter To identifies a destination. The
+// zero value is ready to use.
 type Attempts[To any] struct {
 	mu   sync.Mutex
 	open map[*To]context.CancelFunc
@@ -28,12 +29,12 @@ func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 	}
 }
 
-// GiveUp cancels the calls for whose destination vain returns true.
-func (a *Attempts[To]) GiveUp(vain func(To) bool) {
+// GiveUp calls obsolete with the destination of each call in progress, and cancels the call if the result is true.
+func (a *Attempts[To]) GiveUp(obsolete func(To) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for to, cancel := range a.open {
-		if vain(*to) {
+		if obsolete(*to) {
 			cancel()
 		}
 	}

@@ -1,8 +1,8 @@
-// Package wait lets the product's code wait: for a time, for another goroutine, for a deadline. Configs carry a
-// Scheduler; nil stands for Real, which uses Go's clock and goroutines. The simulator has a Scheduler that runs code as
-// coroutines under virtual time. So loops, retries and locks that wait run there unchanged.
+// Package wait abstracts sleeping, timeouts and starting goroutines behind the Scheduler interface. Production code
+// uses Real, which is backed by Go's clock and goroutines; a nil Scheduler in a Config means Real. The simulator
+// provides a Scheduler that runs coroutines in virtual time, so it can run code that blocks without any changes.
 //
-// It is not a clock for data: times to compare with stored ones come from other fields of a Config, such as NowMs.
+// A Scheduler does not tell the time. Code that needs the time gets it from another field of its Config, such as NowMs.
 //
 // To test: go test ./proto/wait.
 package wait

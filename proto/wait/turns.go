@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Turns bounds the number of tasks of one user that run at a time. Waiting tasks get their turns in order of arrival.
-// Users do not wait for each other.
+// Turns is a set of counting semaphores, one for each user, such as a tenant. A task holds a turn while it runs.
+// Waiting tasks get their turns in order of arrival. Users do not wait for each other.
 type Turns[User comparable] struct {
 	wait Scheduler
 
@@ -21,7 +21,7 @@ type queue struct {
 	waiting []chan struct{} // one channel for each waiting task, closed when its turn comes
 }
 
-// NewTurns returns Turns for max tasks of each user at a time.
+// NewTurns returns a Turns that lets each user run up to max tasks at a time.
 func NewTurns[User comparable](max int, w Scheduler) *Turns[User] {
 	return &Turns[User]{max: max, wait: Or(w), used: make(map[User]*queue)}
 }
@@ -76,7 +76,8 @@ func (t *Turns[User]) Give(u User) (waited bool) {
 	return waited
 }
 
-// SetMax changes how many tasks of each user run at a time, at least 1. Waiting tasks notice it at the next Give.
+// SetMax changes how many tasks each user may run at a time. max must be at least 1. A higher limit wakes waiting tasks
+// only at the next Give.
 func (t *Turns[User]) SetMax(max int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

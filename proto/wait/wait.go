@@ -10,18 +10,18 @@ import (
 type Scheduler interface {
 	// Sleep returns nil after d, or the context's error as soon as it ends.
 	Sleep(ctx context.Context, d time.Duration) error
-	// Await returns nil once it has received from ready or ready is closed, or the context's error. If both have
-	// happened, it returns nil.
+	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error.
+	// If both have happened, it returns nil.
 	Await(ctx context.Context, ready <-chan struct{}) error
 	// WithTimeout is context.WithTimeout on the scheduler's clock.
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
-	// Go runs f concurrently. The caller determines when f ends.
+	// Go runs f concurrently. The caller is responsible for making f return.
 	Go(f func())
 }
 
-// ErrStopping is the result of a wait for a service of this node that has ended because the node stops. Other nodes may
-// still have the service.
-var ErrStopping = errors.New("the node stops")
+// ErrStopping means that a service is unavailable because this node is shutting down. Other nodes may still provide the
+// service.
+var ErrStopping = errors.New("the node is stopping")
 
 // Real uses Go's clock and goroutines.
 type Real struct{}
@@ -36,7 +36,7 @@ func (Real) Sleep(ctx context.Context, d time.Duration) error {
 	case <-t.C:
 	case <-ctx.Done():
 	}
-	return ctx.Err() // select chooses at random if both have happened
+	return ctx.Err() // not nil if ctx has ended, even if select chose the timer
 }
 
 // Await implements Scheduler.
@@ -46,7 +46,7 @@ func (Real) Await(ctx context.Context, ready <-chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 	}
-	select { // the one above chooses at random if both have happened
+	select { // prefer ready: the first select chooses at random if both have happened
 	case <-ready:
 		return nil
 	default:
@@ -72,8 +72,8 @@ func Or(s Scheduler) Scheduler {
 	return s
 }
 
-// Limit returns a context that ends after d at the latest, for work that ends before the caller does. If ctx ends
-// sooner by itself, Limit returns it unchanged, which is cheaper than WithTimeout; then the CancelFunc does nothing.
+// Limit is a cheaper form of s.WithTimeout. If the deadline of ctx is at most d away, Limit may return ctx itself and a
+// CancelFunc that does nothing. So the caller must not rely on the CancelFunc to stop work in progress.
 func Limit(
 	ctx context.Context, s Scheduler, d time.Duration,
 ) (context.Context, context.CancelFunc) {
@@ -108,7 +108,7 @@ func All(s Scheduler, fs ...func()) {
 	}
 }
 
-// Signal wakes the goroutine that waits for c, whose capacity is 1, or else the next one that will wait for it.
+// Signal sends on c without blocking. c must have capacity 1, so that the signal is kept if no goroutine is waiting.
 func Signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
