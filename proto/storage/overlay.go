@@ -33,8 +33,8 @@ func NewOverlay(base Reader) *Overlay {
 // ErrRangeDelete is returned by Apply for a batch with a range delete.
 var ErrRangeDelete = errors.New("an overlay does not support range deletes")
 
-// Apply adds a batch, which the overlay aliases. A batch may set only keys that do not exist yet. So a key that is set
-// and deleted again is left out of the result of Batch.
+// Apply adds the writes of b to the overlay, which keeps references to b's memory. b may set only keys that do not
+// exist yet. The overlay relies on this: if a key is set and later deleted, it drops both writes.
 func (o *Overlay) Apply(b *Batch) error {
 	for op := range b.Ops {
 		before, changed := o.changes.Get(overlayChange{key: op.Key})
@@ -90,8 +90,8 @@ func (o *Overlay) NewIter(opts IterOptions) (Iter, error) {
 	return &overlayIter{changes: o.changes, base: it, lower: opts.Lower, upper: opts.Upper}, nil
 }
 
-// overlayIter merges the base's keys with the changes. While it is at an item, base and change are both at the item's
-// key or beyond it, in the direction of travel.
+// overlayIter merges the base's keys with the changes. It has two cursors, base and change. One of them is at the
+// current item. The other is further on in the direction of iteration, or exhausted.
 type overlayIter struct {
 	changes      *btree.BTreeG[overlayChange]
 	base         Iter
@@ -101,7 +101,7 @@ type overlayIter struct {
 	baseOK   bool // base is at an item
 	change   overlayChange
 	changeOK bool
-	onChange bool // the item is change; otherwise it is the base's
+	onChange bool // the current item comes from change rather than from base
 }
 
 func (i *overlayIter) SeekGE(key []byte) bool {
@@ -145,7 +145,8 @@ func (i *overlayIter) changeBefore(key []byte) {
 	})
 }
 
-// settle chooses the nearer of base and change, and skips deleted keys.
+// settle makes the cursor that comes first in the direction of iteration the current item, skipping deleted keys. It
+// returns false if both cursors are exhausted.
 func (i *overlayIter) settle() bool {
 	for i.changeOK {
 		order := -1

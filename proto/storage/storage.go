@@ -1,6 +1,8 @@
 // Package storage defines how packages pass a store's data to each other: a Batch of writes, and a Reader of one
-// consistent state. It is PURE. mvcc evaluates commands into a Batch, the Raft log carries it, the replica adds its
-// local records, and the engine commits it.
+// consistent state. It is PURE: it uses no I/O, clocks or goroutines.
+//
+// Package mvcc evaluates commands into a Batch, the Raft log carries it, the replica adds its local records, and the
+// engine commits it.
 package storage
 
 import (
@@ -26,11 +28,11 @@ type View interface {
 	Close() error
 }
 
-// IterOptions bound an iterator. Nil bounds are open.
+// IterOptions bound an iterator. A nil bound means no limit on that side.
 type IterOptions struct {
 	Lower, Upper []byte
-	// If MaxTS is not 0, the iterator may skip blocks that have only versions outside [MinTS, MaxTS]. It may still
-	// return other versions outside: the caller checks each.
+	// If MaxTS is not 0, the iterator may skip blocks that have only versions outside [MinTS, MaxTS]. This is only an
+	// optimisation, so the caller must still check the timestamp of each version.
 	MinTS, MaxTS uint64
 }
 
@@ -51,7 +53,7 @@ type Iter interface {
 // OpKind is a kind of write.
 type OpKind byte
 
-// The kinds of writes in a Batch. Their numbers are in the log: never change one.
+// The kinds of writes in a Batch. These values are stored in the Raft log and must never change.
 const (
 	OpSet         OpKind = 1
 	OpDelete      OpKind = 2
@@ -64,7 +66,8 @@ type Op struct {
 	Key, Value []byte
 }
 
-// Meta identifies a stored value. The value's envelope is bound to it, and to the key domain of the tenant.
+// Meta identifies a stored value. Encryption authenticates Meta together with the value, so a value that is copied to
+// another key or version fails to decrypt.
 type Meta struct {
 	// Key is the routing form of the replicated key. It leaves out the tenant's id, so that a tenant can be restored under
 	// another id.
@@ -73,9 +76,10 @@ type Meta struct {
 	Start        uint64 // the version's start timestamp, see package txn/mvcc
 }
 
-// Batch is a list of writes that take effect atomically and in order. The zero value is empty. In memory, on the wire
-// and in the log it is encoded as a sequence of: kind (1), varint length and bytes of the key, and, except for
-// OpDelete, varint length and bytes of the value.
+// Batch is a list of writes that take effect atomically and in order. The zero value is empty.
+//
+// A batch has the same encoding in memory, on the wire and in the log. Each write consists of one byte for its kind,
+// the key, and the value. Key and value are each preceded by their length as a varint. OpDelete has no value.
 type Batch struct {
 	data []byte
 }
