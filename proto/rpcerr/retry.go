@@ -20,8 +20,8 @@ const (
 	Unknown                // the attempt may take effect; a retry with its request id shows the outcome
 )
 
-// RetryOf classifies an error. It is the only place that decides this for errors of the table, contexts that ended, and
-// connections that failed.
+// RetryOf classifies an error. It is the single place that decides how to retry after an Error of this package, a
+// context error, or a connection failure.
 func RetryOf(err error) Retry {
 	var e Error
 	if errors.As(err, &e) {

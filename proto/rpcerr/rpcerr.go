@@ -1,9 +1,9 @@
-// Package rpcerr is the table of all errors that callers handle by program. Each has a Go type, a message on the wire
-// (vipkvpb.ErrorDetail in the details of a gRPC status), and a status code. Encode and Decode convert between them;
-// TestRoundTrip covers the whole table.
+// Package rpcerr defines the errors that a calling program can act on. Together they are called the error table. Each
+// has a Go type, a message on the wire (vipkvpb.ErrorDetail in the details of a gRPC status), and a status code. Encode
+// and Decode convert between them; TestRoundTrip covers the whole table.
 //
-// Encode also sends errors that are not in the table: a context's error with the code Canceled or DeadlineExceeded, a
-// gRPC status as it is, and any other error with the code Internal.
+// Encode also handles errors that are not in the table. A context error gets the code Canceled or DeadlineExceeded, a
+// gRPC status is passed through, and any other error gets the code Internal.
 package rpcerr
 
 import (
@@ -31,11 +31,13 @@ type Error interface {
 type (
 	// NotLeaderError: the node does not lead the range. Nothing was done.
 	NotLeaderError struct{ *vipkvpb.NotLeader }
-	// StaleEpochError: the range was split or moved. Nothing was done. It has the current ranges, if they are known.
+	// StaleEpochError: the range was split or moved. Nothing was done. The error lists the current ranges, if they are
+	// known.
 	StaleEpochError struct{ *vipkvpb.StaleEpoch }
 	// ThrottledError: a queue or limit is full. Nothing was done.
 	ThrottledError struct{ *vipkvpb.Throttled }
-	// AmbiguousError: it is unknown whether the write takes effect. A retry with the same request id shows it.
+	// AmbiguousError: it is unknown whether the write takes effect. A retry with the same request id reveals the
+	// outcome.
 	AmbiguousError struct{ *vipkvpb.Ambiguous }
 	// NotNumberError: an Add or SetMax cannot be carried out on the key's value. Nothing was written.
 	NotNumberError struct{ *vipkvpb.NotNumber }
@@ -45,14 +47,14 @@ type (
 	ConditionFailedError struct{ *vipkvpb.ConditionFailed }
 	// TooLargeError: the request exceeds a limit. Nothing was done.
 	TooLargeError struct{ *vipkvpb.TooLarge }
-	// IntegrityError: a stored value does not authenticate. It is never retried or hidden.
+	// IntegrityError: a stored value failed its cryptographic integrity check. This error is never retried or hidden.
 	IntegrityError struct{ *vipkvpb.Integrity }
-	// StreamConflictError: the stream is not as the append expects it. Nothing was written.
+	// StreamConflictError: the stream does not match the append's conditions. Nothing was written.
 	StreamConflictError struct{ *vipkvpb.StreamConflict }
-	// RequestOutsideWindowError: an id is too old or too far in the future: a record's client id if ClientId is set,
-	// else the request id. The error has the cluster's time. This attempt was not executed.
+	// RequestOutsideWindowError: an id is too old or too far in the future. It is the request id or, if ClientId is
+	// set, the client id of a stream record. The error includes the cluster's time. This attempt was not executed.
 	RequestOutsideWindowError struct{ *vipkvpb.RequestOutsideWindow }
-	// RequestReusedError: the request id belongs to a request with another content.
+	// RequestReusedError: the request id was already used for a different request.
 	RequestReusedError struct{ *vipkvpb.RequestReused }
 	// KeyUnavailableError: the tenant's data key is unavailable. If Revoked is set, a retry does not help.
 	KeyUnavailableError struct{ *vipkvpb.KeyUnavailable }
@@ -60,7 +62,8 @@ type (
 	BelowFloorError struct{ *vipkvpb.BelowFloor }
 	// BelowSafePointError: versions that the read needs may have been removed. Read at a newer timestamp.
 	BelowSafePointError struct{ *vipkvpb.BelowSafePoint }
-	// TailFullError: the stream's idempotency window is full. Nothing was written.
+	// TailFullError: the stream has no room left for the recent record ids by which it detects duplicates. Nothing was
+	// written.
 	TailFullError struct{ *vipkvpb.TailFull }
 	// TenantStateError: the tenant is not active.
 	TenantStateError struct{ *vipkvpb.TenantState }
@@ -120,7 +123,7 @@ func (e *IntegrityError) Error() string {
 }
 
 func (e *StreamConflictError) Error() string {
-	if len(e.Epoch) == 0 { // the stream does not exist, or the conflict is not about its end
+	if len(e.Epoch) == 0 { // the error carries no stream state, so LastSeq is meaningless
 		return "stream conflict: " + e.Reason
 	}
 	return fmt.Sprintf("stream conflict: %s (last sequence number %d)", e.Reason, e.LastSeq)
@@ -176,7 +179,7 @@ func (e *TenantStateError) Error() string {
 
 func (e *DiskFullError) Error() string {
 	return fmt.Sprintf("no disk space for new data: the disks of stores %v are nearly full; "+
-		"reads and deletions go on", e.StoreIds)
+		"reads and deletions still work", e.StoreIds)
 }
 
 func (e *InvalidArgumentError) Error() string { return e.Field + ": " + e.Reason }

@@ -8,8 +8,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Settles reports whether err, the answer to the last attempt of a request, also settles the earlier attempts that got
-// no answer: none of them has taken effect, and none ever will. request is the sent message of package vipkvpb. For a
+// Settles reports whether err proves that no attempt of a request has taken effect or ever will. err is the answer to
+// the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent. For a
 // request that writes nothing, the result is always true.
 //
 // An earlier attempt may still be in flight and be carried out after err was returned. So err settles the request only
@@ -39,7 +39,7 @@ func Settles(err error, request any) bool {
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
-			// Permanent, unless the stream may still grow to the expected number.
+			// Permanent, unless the stream may still grow to the expected last sequence number.
 			return r.ExpectLastSeq == nil || *r.ExpectLastSeq < conflict.LastSeq
 		}
 		return settlesWrite(err, nil)
@@ -55,8 +55,9 @@ func Settles(err error, request any) bool {
 	return true
 }
 
-// settlesWrite decides for all kinds of writes. permanent reports whether the failed condition names a version, which
-// makes the refusal permanent; nil means never.
+// settlesWrite implements the part of Settles that all writes share. If a condition has failed, permanent is called
+// with the condition's index, and reports whether the condition can never hold again. If permanent is nil, a failed
+// condition settles nothing.
 func settlesWrite(err error, permanent func(index uint32) bool) bool {
 	var e Error
 	if !errors.As(err, &e) {
