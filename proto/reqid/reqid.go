@@ -1,5 +1,8 @@
 // Package reqid makes and parses request ids: UUIDs of version 7 (RFC 9562, section 5.7), which contain the time at
-// which they were issued. It is PURE: time and randomness come from the caller.
+// which they were issued. A write is recorded together with its request id, so that a retry returns the original answer
+// instead of writing again.
+//
+// The package is PURE: time and randomness come from the caller.
 package reqid
 
 import (
@@ -14,9 +17,9 @@ import (
 // Length of a request id in bytes.
 const Length = 16
 
-// A request id is accepted while its time lies between now - WindowMillis and now + AheadMillis by the cluster's
-// time. The record of a request is kept as long as its id is accepted. HistoryMillis is how long the versions that
-// contain the records are kept by default.
+// A request id is accepted while its time lies between now - WindowMillis and now + AheadMillis by the cluster's time.
+// A request's outcome is recorded in the version that it wrote, and must be kept for as long as its id is accepted.
+// HistoryMillis is the default time for which old versions are kept.
 const (
 	WindowMillis  = 10 * 60 * 1000
 	AheadMillis   = 1000
@@ -26,9 +29,9 @@ const (
 // Window is the time in which ids are accepted, in milliseconds before and after the present.
 type Window struct{ AgeMillis, AheadMillis int64 }
 
-// WindowWithin returns the window for a cluster that keeps versions for historyMillis. An id may be two thirds of that
-// time old, at most WindowMillis, and a fifteenth of it ahead, at most AheadMillis. The remaining history is a margin
-// for commands in flight.
+// WindowWithin returns the window for a cluster that keeps versions for historyMillis. The maximum age of an id is two
+// thirds of the history, capped at WindowMillis. An id may lie in the future by a fifteenth of the history, capped at
+// AheadMillis. The remaining history is a margin for commands in flight.
 func WindowWithin(historyMillis int64) Window {
 	return Window{min(WindowMillis, historyMillis*2/3), min(AheadMillis, historyMillis/15)}
 }
@@ -43,8 +46,8 @@ const (
 	variantAt, variantMask, variant  = 8, 0xC0, 0x80
 )
 
-// New makes an id that was issued at ms, in milliseconds since 1970. It uses 74 bits of random. A time that does not
-// fit into an id becomes the nearest one that does.
+// New makes an id that was issued at ms, in milliseconds since 1970. It takes 74 bits from the argument random. ms is
+// clamped to the range that an id can hold.
 func New(ms int64, random [Length]byte) ID {
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], uint64(min(max(ms, 0), maxMillis))<<16)
@@ -74,13 +77,14 @@ func malformed(what string) error {
 // Millis returns the time at which the id was issued, in milliseconds since 1970.
 func (id ID) Millis() int64 { return int64(binary.BigEndian.Uint64(id[:8]) >> 16) }
 
-// Check compares the time in the id with the cluster's time, in milliseconds since 1970, and the largest window. If
-// the id is outside, it returns a *rpcerr.RequestOutsideWindowError.
+// Check returns a *rpcerr.RequestOutsideWindowError if the id's time lies outside the default window around nowMs.
+// nowMs is the cluster's time, in milliseconds since 1970.
 func (id ID) Check(nowMs int64) error {
 	return WindowWithin(HistoryMillis).Check(id.Millis(), nowMs)
 }
 
-// CheckClientID is ID.Check for the client id of a record, which was made at madeMs. Its error has ClientId set.
+// CheckClientID is like ID.Check for a client id, which an application attaches to a stream record to prevent
+// duplicates. madeMs is the time at which that id was made. The error has ClientId set.
 func CheckClientID(madeMs, nowMs int64) error {
 	err := WindowWithin(HistoryMillis).Check(madeMs, nowMs)
 	var outside *rpcerr.RequestOutsideWindowError
@@ -90,7 +94,7 @@ func CheckClientID(madeMs, nowMs int64) error {
 	return err
 }
 
-// Check is ID.Check with this window, for an id that was issued at the time issued.
+// Check is like ID.Check, but uses the window w. issued is the id's time.
 func (w Window) Check(issued, nowMs int64) error {
 	if issued >= nowMs-w.AgeMillis && issued <= nowMs+w.AheadMillis {
 		return nil
@@ -98,8 +102,8 @@ func (w Window) Check(issued, nowMs int64) error {
 	return w.refuse(issued, nowMs)
 }
 
-// OutsideWindow returns the error for an id that was issued at the time issued, if ids older than ageMax are refused.
-// All arguments are in milliseconds.
+// OutsideWindow builds the error for an id that is too old. issued is the id's time, and ageMax is the maximum age. All
+// arguments are in milliseconds.
 func OutsideWindow(issued, nowMs, ageMax int64) error {
 	return Window{ageMax, AheadMillis}.refuse(issued, nowMs)
 }
