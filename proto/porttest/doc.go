@@ -1,3 +1,3 @@
-// Package porttest reserves ports for tests whose servers stop and start again. With a port from net.Listen that was
-// closed, another process may listen there before the server does.
+// Package porttest reserves ports for tests whose servers stop and start again. Without a reservation, another process
+// could take the port while the server is stopped.
 package porttest

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reserve returns a loopback address with a port that no other program gets until the test ends. Only a
-// server that asks for this port gets it. While none listens there, connections are refused.
+// Reserve returns a loopback address whose port is reserved until the test ends. The kernel does not hand the port out
+// as a free port, but a server can listen on it explicitly. While no server listens, connections are refused.
 func Reserve(tb testing.TB) string {
 	tb.Helper()
 	// A socket that is bound and does not listen keeps its port. SO_REUSEADDR, which net.Listen also sets, lets a
