@@ -25,9 +25,12 @@ const (
 	credentialHeader = "authorization"
 )
 
-// Conn is a connection whose unary calls travel on a pipe where that is possible. All other calls are ordinary calls
-// of gRPC on the same connection: while no pipe is open, without a credential, with other headers, with options other
-// than grpc.Peer and grpc.StaticMethod, and with large requests.
+// Conn is a client connection that sends unary calls on a pipe where possible. It falls back to an ordinary gRPC call
+// on the same connection if:
+//   - no pipe is open for the call's credential, or the pipe is full,
+//   - the call has no credential, or has other headers as well,
+//   - the call has options other than grpc.Peer and grpc.StaticMethod, or
+//   - the request is larger than requestBytesMax.
 type Conn struct {
 	*grpc.ClientConn
 	peerMethods []string // see NewPeer; nil on a client's connection
@@ -71,9 +74,9 @@ func (c *Conn) Close() error {
 func (c *Conn) Invoke(
 	ctx context.Context, method string, request, response any, opts ...grpc.CallOption,
 ) error {
-	in, isMessage := request.(proto.Message)
-	out, isToo := response.(proto.Message)
-	fits := isMessage && isToo && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
+	in, inOK := request.(proto.Message)
+	out, outOK := response.(proto.Message)
+	fits := inOK && outOK && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
 	to := new(peer.Peer)
 	for _, o := range opts {
 		switch o := o.(type) {

@@ -8,30 +8,31 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// get is a call of KV.Get, and also the context of that call.
+// get is one call of KV.Get. It implements context.Context and is passed to the call's handler.
 //
-// Most Gets are answered from memory, in less time than a timer and a switch of goroutines would take. So the Gets of
-// one message run one after the other on one goroutine. A handler that is about to wait calls Done. Only then does the
-// Get start its timer, and the remaining Gets move to another goroutine (I6).
+// Most Gets are answered from memory, which is faster than starting a timer and switching goroutines. So the Gets of
+// one message run one after the other on one goroutine. A handler that is about to block calls the context's Done
+// method. The first such call starts the deadline timer and moves the remaining Gets to another goroutine, so that they
+// are not delayed (I6).
 type get struct {
-	pipe     *served
+	pipe     *serverPipe
 	parent   context.Context // the context of the pipe
 	request  *Request
 	deadline time.Time
 
 	mu        sync.Mutex
-	rest      []*get // while the handler runs and has not called Done: the Gets that are next
+	rest      []*get // the Gets queued behind this one; set while it runs, until Done is called
 	cancelled bool
 	timed     context.Context // the context with the timer; nil before the first call of Done
 	stop      context.CancelFunc
 }
 
-// runGets carries out Gets one after the other on a worker. Their answers leave together.
-func (p *served) runGets(gets []*get) {
+// runGets carries out Gets one after the other on a worker. Their answers are sent together.
+func (p *serverPipe) runGets(gets []*get) {
 	p.server.workers.do(func() {
 		for len(gets) > 0 {
 			g := gets[0]
-			gets[0] = nil // a later Get that waits must not keep this request in memory
+			gets[0] = nil // lets the request be freed even if a later Get blocks
 			g.swapRest(gets[1:])
 			p.call(g, g.request)
 			gets = g.swapRest(nil)
@@ -56,7 +57,8 @@ func (g *get) cancel() {
 	}
 }
 
-// timedLocked returns the context with the timer. The first call creates it, and moves the remaining Gets.
+// timedLocked returns the context with the timer. The first call creates it, and moves the remaining Gets to another
+// goroutine.
 func (g *get) timedLocked() context.Context {
 	if g.timed == nil {
 		g.timed, g.stop = context.WithDeadline(g.parent, g.deadline)
@@ -67,7 +69,7 @@ func (g *get) timedLocked() context.Context {
 			g.pipe.runGets(g.rest)
 			g.rest = nil
 		}
-		wait.Signal(g.pipe.wake) // for the answers to the earlier Gets
+		wait.Signal(g.pipe.wake) // send the answers to the earlier Gets now
 	}
 	return g.timed
 }
@@ -97,7 +99,8 @@ func (g *get) Value(key any) any {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.timed != nil {
-		return g.timed.Value(key) // package context finds it this way, to attach derived contexts
+		// Package context calls Value to find the parent to which it attaches a derived context.
+		return g.timed.Value(key)
 	}
 	return g.parent.Value(key)
 }

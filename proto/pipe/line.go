@@ -22,14 +22,14 @@ import (
 // callsMax bounds the calls in progress on one pipe. The server ends a pipe with more of them.
 const callsMax = 1024
 
-// callsBytes is the size at which a message takes no more calls. With a long round trip, larger messages are faster:
-// the server opens its window for a whole message.
+// callsBytes is the size at which the client stops adding calls to a message. Large messages help on links with high
+// latency, because the server enlarges its flow control window to fit a whole message.
 const callsBytes = 256 << 10
 
 // responseBytesMax is the size of the largest response to a client. A page of 4 MiB and its framing fit.
 const responseBytesMax = 16 << 20
 
-// line is the client's end of a pipe. It is opened once, and never again after it has ended.
+// line is the client's end of a pipe. A line that has ended is never reopened; Conn replaces it with a new one.
 type line struct {
 	wake        chan struct{} // capacity 1: there is something to write, or the pipe is closing
 	responseMax int           // Conn.responseMax
@@ -37,7 +37,7 @@ type line struct {
 	mu struct { // never held across I/O
 		sync.Mutex
 		state state
-		retry time.Time        // when another pipe may be opened; set at the end
+		retry time.Time        // earliest time to open a new pipe; set by end
 		peer  peer.Peer        // the server
 		calls map[uint64]*call // in progress; the value is nil if the caller has given up
 		last  uint64           // id of the newest call
@@ -50,7 +50,7 @@ type state int
 const (
 	opening state = iota
 	open
-	closing // no new calls; the answers to the others are still to come
+	closing // accepts no new calls, but still receives answers
 	ended
 )
 
@@ -62,7 +62,7 @@ type call struct {
 	done     chan struct{}
 }
 
-// errNotSent is the error of a call that the client has not begun to send when its pipe ended.
+// errNotSent is the error of a call that was still queued when its pipe ended.
 var errNotSent = errors.New("not sent")
 
 func newLine() *line {
@@ -89,7 +89,7 @@ func (l *line) run(cc grpc.ClientConnInterface, credential string) {
 		return
 	}
 	if headers, err := stream.Header(); headers == nil || err != nil {
-		_, err = stream.Recv() // has the reason
+		_, err = stream.Recv() // returns the stream's error
 		l.end(err)
 		return
 	}
@@ -116,8 +116,9 @@ func (l *line) opened(ctx context.Context) {
 	}
 }
 
-// end fails all calls in progress. Whether the server has executed them is unknown, unless it has refused the pipe's
-// credential: then it has answered all calls that it had begun.
+// end fails all calls in progress. Calls that are still queued get errNotSent. Calls that were sent normally get the
+// code Unavailable, because the server may have executed them. If the server has rejected the pipe's credential, they
+// get that error instead: the server first answers every call that it has started, so the rest were not executed.
 func (l *line) end(err error) {
 	lost := status.Errorf(codes.Unavailable, "the connection ended before the answer: %v", err)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
@@ -152,7 +153,7 @@ func (l *line) invoke(
 ) (sent bool, err error) {
 	encoded, err := proto.Marshal(request)
 	if err != nil {
-		return false, nil // gRPC finds the same error
+		return false, nil // the ordinary gRPC call will report this error
 	}
 	out, c := &vipkvpb.Call{Method: method, Request: encoded}, &call{done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
@@ -220,7 +221,7 @@ func (l *line) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 			return
 		case <-l.wake:
 		}
-		runtime.Gosched() // callers that can run add their calls first
+		runtime.Gosched() // let runnable callers add their calls to this batch
 		batch, last := l.take()
 		for len(batch) > 0 {
 			n, size := 0, 0
@@ -229,7 +230,7 @@ func (l *line) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 				n++
 			}
 			if stream.Send(&vipkvpb.Calls{Calls: batch[:n]}) != nil {
-				return // run gets the reason
+				return // run gets the stream's error from Recv
 			}
 			batch = batch[n:]
 		}
@@ -240,7 +241,8 @@ func (l *line) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 	}
 }
 
-// take returns the queued calls, without those that were given up meanwhile. last is true if there will be no more.
+// take empties the queue and returns the calls to send, leaving out abandoned calls. last is true if the pipe is
+// closing, so that no new calls will follow.
 func (l *line) take() (batch []*vipkvpb.Call, last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,7 +254,7 @@ func (l *line) take() (batch []*vipkvpb.Call, last bool) {
 			return !running
 		}
 		if c == nil {
-			delete(l.mu.calls, out.Id) // the server will never know it
+			delete(l.mu.calls, out.Id) // never sent, so no answer will come
 		} else if !c.deadline.IsZero() {
 			out.TimeoutMs = uint32(max(1, min(c.deadline.Sub(now).Milliseconds()+1, 1<<31)))
 		}
@@ -268,7 +270,7 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 	for _, a := range in.Answers {
 		c, ok := l.mu.calls[a.Id]
 		if !ok {
-			return errors.New("an answer to no call")
+			return errors.New("the server answered an unknown call id")
 		}
 		if c != nil {
 			if err := c.take(a, l.responseMax); err != nil {
@@ -293,7 +295,7 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 // take adds a part of the answer. An error means that the server has sent a malformed status.
 func (c *call) take(a *vipkvpb.Answer, responseMax int) error {
 	if len(c.response)+len(a.Response) > responseMax {
-		c.err = status.Errorf(codes.ResourceExhausted, // as gRPC for a unary call
+		c.err = status.Errorf(codes.ResourceExhausted, // the code that gRPC uses for a unary call
 			"the response has more than %d bytes", responseMax)
 		return nil
 	}

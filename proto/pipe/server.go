@@ -18,33 +18,36 @@ import (
 )
 
 const (
-	// answersBytes bounds the responses in one message. A larger response is sent in parts of this size, and other
-	// answers travel between them. For each message above 32 KiB, a client of gRPC clears a buffer of 1 MiB.
+	// answersBytes bounds the response bytes in one message. A larger response is sent in parts of this size, and other
+	// answers travel between them. The limit is below 32 KiB because a gRPC client zeroes a 1 MiB buffer for each
+	// larger message that it receives.
 	answersBytes = 30 << 10
-	// aheadMax is two limits. The server begins at most this many calls before it waits for their requests to be
-	// charged. And it begins no calls while this many answers wait to be sent (I5).
+	// aheadMax limits how far the server runs ahead. The server begins at most this many calls before it waits for
+	// their requests to be charged. It also begins no calls while this many answers wait to be sent (I5).
 	aheadMax = 64
 	// chargeTime is how long the server waits for handlers to charge their requests (Request.Taken). A handler may need
 	// longer when it has to look up the caller's rights. The server then begins further calls anyway, unless the
 	// uncharged requests add up to more than lateBytes.
 	chargeTime = 20 * time.Millisecond
 	lateBytes  = 64 << 10
-	// idleTime is the time without calls after which the server ends a pipe. Then gRPC can close an idle connection.
+	// idleTime is the time without calls after which the server ends a pipe. An open pipe would keep gRPC from closing
+	// the idle connection.
 	idleTime = time.Minute
 )
 
 // Request is a call that came on a pipe.
 type Request struct {
 	*vipkvpb.Call
-	pipe *served // nil after Taken
+	pipe *serverPipe // nil after Taken
 	// size is the length of the encoded request. It is kept here because the handler may free the request.
 	size int
-	// uncharged counts the requests of the same call of served.start that still await Taken. pipe.mu guards it.
+	// uncharged is shared by the requests that serverPipe.start began together. It counts the requests in this group for
+	// which Taken has not been called yet. Guarded by pipe.mu.
 	uncharged *int
 }
 
-// Taken says that the handler has charged the request, or will not read it. Until then the pipe reads no further calls,
-// normally for at most chargeTime. Taken is idempotent, and called by the pipe when the handler returns.
+// Taken tells the pipe that the handler has charged the request, or will not read it. Until then the pipe reads no
+// further calls, normally for at most chargeTime. Taken is idempotent. The pipe also calls it when the handler returns.
 func (r *Request) Taken() {
 	p := r.pipe
 	if p == nil {
@@ -69,7 +72,7 @@ type Response struct {
 // Charge accounts for the memory of a response until it is sent.
 type Charge interface {
 	Moved() // a part was sent
-	Gone()  // the response was sent completely or dropped; no further call follows
+	Gone()  // the response was sent completely or dropped; always the last method called
 }
 
 // Handler carries out a call. The context has the headers of the pipe, and ends at the call's deadline or when the
@@ -86,7 +89,7 @@ type Server struct {
 	once    sync.Once
 }
 
-// NewServer returns a server that carries out calls by handle. Its idle goroutines end with Drain.
+// NewServer returns a server that passes each call to handle. Its idle goroutines end with Drain.
 func NewServer(handle Handler) *Server {
 	drain := make(chan struct{})
 	return &Server{handle: handle, drain: drain,
@@ -100,7 +103,7 @@ func (s *Server) Drain() { s.once.Do(func() { close(s.drain) }) }
 func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 	select {
 	case <-s.drain:
-		return status.Error(codes.Unavailable, "the server stops")
+		return status.Error(codes.Unavailable, "the server is stopping")
 	default:
 	}
 	if err := stream.SendHeader(nil); err != nil {
@@ -108,7 +111,8 @@ func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	p := &served{server: s, stream: stream, wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	p := &serverPipe{server: s, stream: stream,
+		wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	p.mu.cancels = map[uint64]context.CancelFunc{}
 	var writer sync.WaitGroup
 	writer.Go(func() { p.write(ctx) })
@@ -122,17 +126,17 @@ func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 	return err
 }
 
-// served is the server's end of a pipe.
-type served struct {
+// serverPipe is the server's end of a pipe.
+type serverPipe struct {
 	server *Server
 	stream vipkvpb.Pipe_ConnectServer
-	wake   chan struct{}  // capacity 1: there is something to write, or last has changed
+	wake   chan struct{}  // capacity 1: an answer was queued, or mu.last was set
 	room   chan struct{}  // capacity 1: the queue has become shorter, or requests were charged
 	calls  sync.WaitGroup // in progress
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		cancels map[uint64]context.CancelFunc // of the calls whose last answer is not written yet
+		cancels map[uint64]context.CancelFunc // by call id, until the answer's last part is sent
 		queue   []*outgoing                   // not completely sent
 		late    int                           // bytes of the requests that are not charged yet
 		used    bool                          // a call has begun since the last check by idle
@@ -160,9 +164,9 @@ func (o *outgoing) moved(gone bool) {
 	}
 }
 
-// read begins the calls that arrive, until the client closes its side or its next message is refused. The client still
-// gets the answers to the calls in progress, except when it has broken the protocol.
-func (p *served) read(ctx context.Context, cancel func()) error {
+// read begins the calls that arrive, until the client closes its side or Recv fails, for example because the credential
+// was revoked. The client still gets the answers to the calls in progress, except when it has broken the protocol.
+func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 	for {
 		in, err := p.stream.Recv()
 		if err != nil {
@@ -173,14 +177,15 @@ func (p *served) read(ctx context.Context, cancel func()) error {
 				cancel()
 				return err
 			}
-			runtime.Gosched() // other pipes, and calls without a pipe, get their turns
+			runtime.Gosched() // let other pipes and ordinary calls run
 		}
 	}
 }
 
-// start begins and cancels calls. It returns when more calls may begin (hasRoom).
-func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
-	uncharged := new(int) // calls; guarded by p.mu
+// start begins the given calls. An entry without a method cancels the earlier call with its id. start returns when more
+// calls may begin (hasRoom).
+func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
+	uncharged := new(int) // see Request.uncharged
 	var gets []*get
 	var err error
 	for _, c := range calls {
@@ -222,17 +227,18 @@ func (p *served) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	return nil
 }
 
-// hasRoom reports whether more calls may begin. Fewer than aheadMax answers must be queued, and the requests that
-// uncharged counts must be charged. If late is true, chargeTime has passed, and up to lateBytes of requests may remain
-// uncharged.
-func (p *served) hasRoom(uncharged *int, late bool) bool {
+// hasRoom reports whether more calls may begin. That requires two things:
+//   - Fewer than aheadMax answers are queued.
+//   - The requests that were just started are all charged (*uncharged is 0). Once chargeTime has passed, late is true,
+//     and it is enough that at most lateBytes of requests are still uncharged.
+func (p *serverPipe) hasRoom(uncharged *int, late bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.mu.queue) < aheadMax && (*uncharged == 0 || late && p.mu.late <= lateBytes)
 }
 
-// begin registers a call, as not charged yet.
-func (p *served) begin(ctx context.Context, c *Request) (context.Context, error) {
+// begin registers a call, counts its request as uncharged, and returns the call's context.
+func (p *serverPipe) begin(ctx context.Context, c *Request) (context.Context, error) {
 	var cancel context.CancelFunc
 	switch timeout := time.Duration(c.TimeoutMs) * time.Millisecond; {
 	case timeout == 0:
@@ -248,7 +254,7 @@ func (p *served) begin(ctx context.Context, c *Request) (context.Context, error)
 	if p.mu.cancels[c.Id] != nil || len(p.mu.cancels) >= callsMax {
 		cancel()
 		return nil, status.Errorf(codes.InvalidArgument,
-			"call %d has the id of another one, or more than %d are in progress", c.Id, callsMax)
+			"call %d reuses an id, or more than %d calls are in progress", c.Id, callsMax)
 	}
 	p.mu.cancels[c.Id] = cancel
 	p.mu.used = true
@@ -258,7 +264,7 @@ func (p *served) begin(ctx context.Context, c *Request) (context.Context, error)
 	return ctx, nil
 }
 
-func (p *served) cancel(id uint64) {
+func (p *serverPipe) cancel(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if cancel := p.mu.cancels[id]; cancel != nil {
@@ -267,9 +273,9 @@ func (p *served) cancel(id uint64) {
 }
 
 // call carries out a call and queues its answer. The caller then wakes the writer.
-func (p *served) call(ctx context.Context, r *Request) {
+func (p *serverPipe) call(ctx context.Context, r *Request) {
 	defer p.calls.Done()
-	defer r.Taken() // not before the answer is queued, so that start sees it
+	defer r.Taken() // runs after the answer is queued, so that hasRoom counts the answer
 	response, err := p.server.handle(ctx, r)
 	o := &outgoing{id: r.Id, Response: response}
 	if err != nil {
@@ -293,7 +299,7 @@ func (p *served) call(ctx context.Context, r *Request) {
 }
 
 // finish lets write return when it has sent all answers.
-func (p *served) finish() {
+func (p *serverPipe) finish() {
 	p.mu.Lock()
 	p.mu.last = true
 	p.mu.Unlock()
@@ -301,7 +307,7 @@ func (p *served) finish() {
 }
 
 // write sends the queued answers, many in one message, until the pipe ends.
-func (p *served) write(ctx context.Context) {
+func (p *serverPipe) write(ctx context.Context) {
 	defer p.abandon()
 	idle := time.NewTicker(idleTime)
 	defer idle.Stop()
@@ -315,7 +321,7 @@ func (p *served) write(ctx context.Context) {
 		case <-idle.C:
 			closing = p.idle()
 		}
-		runtime.Gosched() // handlers that can run add their answers first
+		runtime.Gosched() // let runnable handlers add their answers to this batch
 		for {
 			batch, parts, last := p.take()
 			if len(parts) == 0 && !closing {
@@ -330,14 +336,14 @@ func (p *served) write(ctx context.Context) {
 				o.moved(err != nil || len(o.Bytes) == 0)
 			}
 			if err != nil {
-				return // read gets the reason
+				return // read gets the stream's error from Recv
 			}
 		}
 	}
 }
 
 // idle reports whether no call is in progress and none has begun since the previous check.
-func (p *served) idle() bool {
+func (p *serverPipe) idle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	used := p.mu.used || len(p.mu.cancels) > 0
@@ -347,7 +353,7 @@ func (p *served) idle() bool {
 
 // take returns the next message, and the answers that have a part in it. The queued answers contribute one part each,
 // round robin. last is true if no further answer will be queued.
-func (p *served) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
+func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
 	batch = &vipkvpb.Answers{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -372,7 +378,7 @@ func (p *served) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
 }
 
 // abandon drops the answers that can no longer be sent.
-func (p *served) abandon() {
+func (p *serverPipe) abandon() {
 	p.mu.Lock()
 	left := p.mu.queue
 	p.mu.queue, p.mu.broken = nil, true
