@@ -1,11 +1,17 @@
-// Package keys defines the layout and the order of keys in a store's engine. It is PURE. It is in the lowest layer
-// because the engine (its comparer), the replica (local keys) and mvcc (versions) must agree on it without importing
-// each other. docs/formats.md has the byte tables; TestFormat pins them.
+// Package keys defines the layout and the order of keys in a store's engine. It is PURE: it uses no I/O, clocks or
+// goroutines. Packages engine, replica and mvcc must agree on this layout without importing each other, so it lives in
+// the lowest layer. docs/formats.md has the byte tables, and TestFormat pins them.
 //
-// Every engine key is  prefix | suffix.  The prefix ends with a zero byte, the sentinel. A key without a suffix is the
-// prefix alone, so its last byte is 0. A suffix is a timestamp, 8 bytes big endian of its complement (newest first),
-// and a last byte 9, its own length. So the last byte of any key tells where its prefix ends. Appending a zero byte
-// keeps the order of byte strings, so user keys need no escaping.
+// A user's key is wrapped in three steps:
+//  1. The routing form starts with a byte for the key's Space, such as plain keys or streams. Clients see range bounds
+//     in this form.
+//  2. The replicated key puts the tenant's id before the routing form. A range is a span of replicated keys.
+//  3. The engine key adds a leading byte that separates replicated data from the store's local records.
+//
+// An engine key consists of a prefix and an optional suffix. The prefix ends with a zero byte, the sentinel. The suffix
+// has 9 bytes: a big-endian timestamp, with its bits inverted so that newer versions sort first, and then the byte 9.
+// The last byte of a key, 0 or 9, is thus the length of its suffix. User keys need no escaping, because appending a
+// zero byte does not change the order of byte strings.
 package keys
 
 import (
@@ -26,7 +32,7 @@ const (
 // Sentinel is the last byte of each prefix.
 const Sentinel = 0x00
 
-// suffixLength is the length of a suffix, and its last byte.
+// suffixLength is the length of a suffix. It is also the value of the suffix's last byte.
 const suffixLength = 9
 
 // Kinds of range-local records.
@@ -34,11 +40,12 @@ const (
 	KindHardState = 'h' // Raft's term, vote, commit
 	KindLog       = 'l' // entries of the log, by index
 	KindApplied   = 'a' // RangeState: descriptor, applied index and term, counters
-	KindTruncated = 't' // TruncatedState: index and term before the first entry of the log
+	KindTruncated = 't' // TruncatedState: index and term of the last truncated entry
 	KindTombstone = 'x' // smallest replica id that this store may still host
 )
 
-// Compare orders engine keys: prefixes as bytes, then no suffix before any suffix, then newer timestamps first.
+// Compare orders engine keys bytewise by prefix. Among keys with the same prefix, the key without a suffix comes first,
+// followed by the others from the newest timestamp to the oldest.
 func Compare(a, b []byte) int {
 	ap, bp := Split(a), Split(b)
 	if c := bytes.Compare(a[:ap], b[:bp]); c != 0 {
@@ -52,7 +59,7 @@ func Within(key, start, end []byte) bool {
 	return bytes.Compare(start, key) <= 0 && (len(end) == 0 || bytes.Compare(key, end) < 0)
 }
 
-// Split returns the length of k's prefix, sentinel included. A malformed key is all prefix.
+// Split returns the length of k's prefix, sentinel included. For a malformed key it returns len(k).
 func Split(k []byte) int {
 	if len(k) == 0 {
 		return 0
@@ -131,16 +138,19 @@ func Version(key []byte, ts proto.Timestamp) []byte {
 	return AppendSuffix(k, ts)
 }
 
-// NewestVersion is the greatest timestamp that a version can have. Marks have greater ones.
+// NewestVersion is the greatest timestamp that a version can have. Greater values are reserved for the records of
+// transaction outcomes (see Mark).
 const NewestVersion proto.Timestamp = markBit - 1
 
 // markBit is set in the timestamp of a mark. So the marks of a key come after its intent and before its versions.
 const markBit = 1 << 63
 
-// Mark returns the engine key of the mark that the transaction with a start timestamp leaves on a replicated key.
+// Mark returns the engine key of a mark. A mark records whether a transaction has committed or aborted, and is stored
+// next to the versions of the transaction's primary key. start is the transaction's start timestamp.
 func Mark(key []byte, start proto.Timestamp) []byte { return Version(key, start|markBit) }
 
-// TimeOf returns the time in a version's or a mark's timestamp, as ParseData returns it.
+// TimeOf clears markBit in a timestamp from ParseData. For a mark, the result is the transaction's start timestamp. A
+// version's timestamp is returned unchanged.
 func TimeOf(ts proto.Timestamp) proto.Timestamp { return ts &^ markBit }
 
 // AppendSuffix appends the suffix of a version to a prefix.

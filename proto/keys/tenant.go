@@ -9,17 +9,17 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// A replicated key is the tenant's id (4 bytes, big endian), the space, and the tenant's own key in that space. Without
-// the tenant's id it is in routing form, which clients see.
+// A replicated key consists of the tenant's id (4 bytes, big endian), a Space byte, and the key that the tenant chose.
+// Its routing form is the same key without the tenant's id.
 
-// Space is a part of a tenant's keys.
+// Space separates the kinds of data that a tenant stores.
 type Space byte
 
 // The spaces, in key order.
 const (
 	SpaceInternal Space = 'i' // not for clients
-	SpacePlain    Space = 'k' // keys of KV, as they are
-	SpaceStreams  Space = 's' // streams: AppendStream
+	SpacePlain    Space = 'k' // keys of the KV service, not escaped
+	SpaceStreams  Space = 's' // streams, with their names encoded by AppendStream
 )
 
 // TenantLength is the length of a tenant's id in a replicated key.
@@ -32,7 +32,7 @@ const MaxTenant proto.TenantID = math.MaxUint32 - 1
 // The byte after the stream's name in a key says which part of the stream the key belongs to.
 const (
 	PartRecords = 'm' // a record; its sequence number follows, 8 bytes big endian
-	PartTail    = 'z' // the tail block: the head, and the ids of the newest records
+	PartTail    = 'z' // the tail block: the stream's state (its head) and recent record ids
 )
 
 // TenantPrefix is the beginning of all replicated keys of a tenant.
@@ -40,7 +40,8 @@ func TenantPrefix(tenant proto.TenantID) []byte {
 	return binary.BigEndian.AppendUint32(make([]byte, 0, TenantLength), uint32(tenant))
 }
 
-// TenantOf returns the tenant of a replicated key. A shorter bound of a span counts as if zero bytes followed it.
+// TenantOf returns the tenant of a replicated key. A span bound may be shorter than a tenant id; it is then padded with
+// zero bytes.
 func TenantOf(key []byte) proto.TenantID {
 	var id [TenantLength]byte
 	copy(id[:], key)
@@ -77,8 +78,8 @@ func ParseReplicated(key []byte) (tenant proto.TenantID, space Space, own []byte
 	return proto.TenantID(binary.BigEndian.Uint32(key)), space, key[TenantLength+1:], nil
 }
 
-// AppendStream appends the encoded name of a stream: each zero byte becomes 0x00 0xFF, and 0x00 0x01 marks the end. So
-// the keys of one stream never begin with the encoded name of another.
+// AppendStream appends the encoded name of a stream: each zero byte becomes 0x00 0xFF, and 0x00 0x01 marks the end.
+// This ensures that no encoded name is a prefix of another.
 func AppendStream[S string | []byte](k []byte, name S) []byte {
 	for i := range len(name) {
 		k = append(k, name[i])
@@ -129,9 +130,11 @@ func FromRouting(tenant proto.TenantID, routing []byte) []byte {
 	return append(TenantPrefix(tenant), routing...)
 }
 
-// Clip returns the part of the span [start, end) that has a tenant's keys, in routing form. An empty end means the end
-// of all keys. An empty from means the tenant's first key, and an empty to the end of the tenant's keys. ok is false if
-// the span has no key of the tenant.
+// Clip intersects the span [start, end) of replicated keys with the tenant's keys. An empty end means that the span is
+// unbounded. ok is false if the intersection is empty.
+//
+// The result [from, to) is in routing form. A bound of the result is empty if the span covers all of the tenant's keys
+// on that side.
 func Clip(tenant proto.TenantID, start, end []byte) (from, to []byte, ok bool) {
 	first, last := TenantSpan(tenant)
 	if len(last) > 0 && bytes.Compare(start, last) >= 0 ||
