@@ -1,7 +1,7 @@
-// Package invariant reports states that the code rules out. Such a state is a bug, so it ends the process before it can
-// reach a disk or a client. It is PURE.
+// Package invariant provides assertions. A broken invariant is a bug, so the process panics before the bad state can
+// reach a disk or a client. The package is PURE: it uses no I/O, clocks or goroutines.
 //
-// A check that takes constant time runs in every build. A check that walks over a structure stands behind Costly:
+// A check that takes constant time runs in every build. A check that walks over a structure is guarded by Costly:
 //
 //	if invariant.Costly {
 //		c.checkCounts()
