@@ -19,8 +19,8 @@ var traps struct {
 	set *trap
 }
 
-// KillAt makes the n-th hit of a place (from 1 on) kill this process as SIGKILL does. Hits do not count while active,
-// if not nil, returns false. A later call replaces an earlier one.
+// KillAt arranges for the n-th call of Hit(name) to kill this process with SIGKILL; n starts at 1. If active is not
+// nil, a hit counts only if active returns true. Each call of KillAt replaces the previous one.
 func KillAt(name Name, n int, active func() bool) {
 	traps.Lock()
 	defer traps.Unlock()
