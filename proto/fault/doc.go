@@ -1,10 +1,12 @@
-// Package fault holds the parts of the product that exist only for its tests: probes, which record that the code
-// reached a rare place; and quirks, places where the code may behave in a rare but legal way. (Package point has the
-// places at which a test can kill the process.) In a build without the tag `chaos` every function here does nothing or
-// returns a constant false, so the compiler removes them; a test asserts that the release binary has no symbol of this
-// package. With the tag, quirks are active only between Begin and End. The lists in this package are the registries of
-// all probes and quirks.
+// Package fault provides the hooks that tests need in production code. There are three kinds:
+//   - A probe counts how often the code reaches a rare situation. Probes lists them all.
+//   - A quirk lets the code do something legal but unusual, such as dropping a cache entry early. Quirks lists them
+//     all. They are active only during a run, that is, between Begin and End.
+//   - A mutant is a deliberate bug that the simulator and the checkers must detect. Package chaos/mutants patches
+//     mutants into a test build; this package only switches them on.
 //
-// The package also has the switch for mutants: seeded bugs that test the simulator and the checkers themselves. They
-// are not in the source of the product, but in package chaos/mutants.
+// Package point adds places at which a test can kill the process.
+//
+// Without the build tag `chaos`, all hooks are no-ops that the compiler removes. A test asserts that the release binary
+// contains no symbol of this package.
 package fault

@@ -14,12 +14,12 @@ type QuirkRow struct {
 // Quirks lists all quirks.
 func Quirks() []QuirkRow {
 	return []QuirkRow{
-		{"apply-one", "one entry goes into a batch of applies", 0.25},
+		{"apply-one", "an apply batch is limited to one entry", 0.25},
 		{"append-apart", "two ranges' log writes do not share a step", 0.25},
-		{"sync-anyway", "a log write is synced without need", 0.25},
+		{"sync-anyway", "a log write is synced although it need not be", 0.25},
 		{"delay-commit", "a leader holds back a commit index as if its range were busy", 0.25},
 		{"drop-cache", "an applied entry leaves the entry cache at once", 0.25},
-		{"truncate-eagerly", "a leader cuts the log as far as it may", 0.25},
+		{"truncate-eagerly", "a leader truncates the log as far as it may", 0.25},
 		{"refuse-reservation", "a range snapshot is refused", 0.25},
 		{"snapshot-unavailable", "no range snapshot can be made just now", 0.25},
 		{"read-alone", "reads do not share a quorum round", 0.25},

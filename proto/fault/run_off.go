@@ -5,8 +5,8 @@ package fault
 // Reached does nothing in this build.
 func Reached(Probe) {}
 
-// Sometimes does nothing in this build. Its argument is evaluated all the same, so it must be cheap and free of
-// effects.
+// Sometimes does nothing in this build. The caller still evaluates the condition, so the condition must be cheap and
+// free of side effects.
 func Sometimes(Probe, bool) {}
 
 // Buggify returns false: this build has no quirks.

@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// activeChance is the probability that a quirk is active in a run. It and most values of Fires are FoundationDB's.
+// activeChance is the probability that a quirk is active in a run. This value and most values of QuirkRow.Fires are
+// taken from FoundationDB.
 const activeChance = 0.25
 
 // run counts the probes and quirks of this process since Begin.
@@ -20,13 +21,15 @@ var run struct {
 	fired  map[Quirk]int
 }
 
-// activeQuirk has a random source of its own, so that the draws of other quirks do not affect it.
+// activeQuirk is the state of a quirk during a run. Each quirk has its own random source, so that it fires
+// independently of other quirks.
 type activeQuirk struct {
 	r     *rand.Rand
 	fires float64
 }
 
-// Draw returns the quirks that are active in the run with this seed. Each has the same probability.
+// Draw returns the quirks that are active in the run with this seed. Each quirk is chosen with probability
+// activeChance.
 func Draw(seed uint64) (active []Quirk) {
 	for _, row := range Quirks() {
 		if source(seed, "active/"+string(row.Name)).Float64() < activeChance {
@@ -63,7 +66,7 @@ func End() (probes map[Probe]int, fired map[Quirk]int) {
 	return probes, fired
 }
 
-// Reached counts that the code reached a probe.
+// Reached records that the code reached a probe.
 func Reached(p Probe) {
 	run.Lock()
 	if run.probes != nil {
@@ -72,14 +75,14 @@ func Reached(p Probe) {
 	run.Unlock()
 }
 
-// Sometimes is Reached if holds is true.
+// Sometimes calls Reached if holds is true.
 func Sometimes(p Probe, holds bool) {
 	if holds {
 		Reached(p)
 	}
 }
 
-// Buggify reports whether the code should behave in the rare way this time.
+// Buggify reports whether the quirk fires this time, in which case the caller takes its unusual path.
 func Buggify(b Quirk) bool {
 	run.Lock()
 	defer run.Unlock()
