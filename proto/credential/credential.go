@@ -1,4 +1,4 @@
-// Package credential defines the text of an API key and of the fingerprint in it, for clients and servers.
+// Package credential defines the text format of a credential (an API key). Clients and servers both use it.
 //
 // A credential has five parts with "_" between them:
 //
@@ -56,7 +56,7 @@ func (p Parts) String() string { return scheme + "_" + p.KeyID + "_<secret>" }
 // GoString hides the secret.
 func (p Parts) GoString() string { return p.String() }
 
-// Parse parses a result of Text. The error describes the mistake and its remedy, without the secret.
+// Parse is the inverse of Parts.Text. Its error explains the mistake and how to fix it, and never contains the secret.
 func Parse(text string) (Parts, error) {
 	parts := strings.Split(text, "_")
 	switch {
@@ -85,9 +85,9 @@ func KeyIDOf(text string) (id string, ok bool) {
 	return p.KeyID, err == nil
 }
 
-// Hide returns text for a log, without the secret of a credential that a caller may have put there by mistake. It
-// replaces the parts between underscores that are longer than a key id and have capital letters. Secrets have capital
-// letters; tenants' names have none.
+// Hide makes text safe to log, in case a user has passed a credential by mistake, for example as a tenant name. It
+// splits text at underscores, and replaces each part that looks like a secret: longer than a key id, and with capital
+// letters. Tenant names are not affected, because they have no capital letters.
 func Hide(text string) string {
 	parts := strings.Split(text, "_")
 	for i, p := range parts {
