@@ -1,17 +1,22 @@
-// Package authz has the permissions: which roles may call a method, and which keys a request may touch. It is PURE.
-// Package kv/tenant authenticates a caller and makes its Principal.
+// Package authz decides which roles may call a method, and which keys a request may touch. It is PURE: it uses no I/O,
+// clocks or goroutines.
 //
-// The life of a request. (1) Admission looks up the method's Rule, authenticates the caller, and calls Rule.Check. (2)
-// The gateway makes a command for the principal's tenant, and refuses it unless Principal.Owns all its keys. The node
-// that leads the range does not check again: it trusts the gateway's node.
+// A Principal is an authenticated caller, with its tenant and role; package kv/tenant creates it from a credential. A
+// Rule describes one method and the roles that may call it.
+//
+// The life of a request:
+//  1. Package admission looks up the method's Rule, authenticates the caller, and calls Rule.Check.
+//  2. The gateway turns the request into a command, and refuses the command unless the principal owns all of its keys
+//     (Principal.Owns). The range's leader trusts the gateway and does not repeat the check.
 //
 // Invariants.
-//   - I1. A method that is in no .proto file for clients is denied, as is one that does not start with a slash.
+//   - I1. A method is denied unless Rules lists it under its full name, including the leading slash.
 //   - I2. A principal owns only keys with its tenant's prefix.
 //   - I3. The zero Principal and the zero Rule permit nothing.
-//   - I4. The role of a credential is tenant (of a tenant other than 0) or admin (of tenant 0, and without access to
-//     data).
+//   - I4. A principal with RoleTenant belongs to a tenant other than 0. A principal with RoleAdmin belongs to tenant 0,
+//     the system tenant, and has no access to data.
 //
-// A replicated key is tenant id (4 bytes, big endian), space byte ('k' plain keys, 's' streams, 'i' internal), user
-// key. No goroutines, no locks. How to test it: go test ./proto/authz; TestRules lists the rules of all methods.
+// The keys in this package are replicated keys, which begin with the tenant's id (see package keys).
+//
+// How to test it: go test ./proto/authz; TestRules lists the rules of all methods.
 package authz

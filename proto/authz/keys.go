@@ -7,7 +7,7 @@ import (
 )
 
 // Owns reports whether all replicated keys in [start, end) are data of the principal's tenant: plain keys or streams
-// (I2). An empty end is the end of all keys, which belongs to no tenant.
+// (I2). An empty end makes the span unbounded, and no tenant owns such a span.
 func (p Principal) Owns(start, end []byte) bool {
 	first := keys.Replicated(p.tenant, keys.SpacePlain, nil)
 	last := keys.Replicated(p.tenant, keys.SpaceStreams+1, nil)

@@ -46,8 +46,8 @@ type Principal struct {
 	role   Role
 }
 
-// NewPrincipal is only for authenticated callers: kv/tenant calls it after checking a credential. RoleTenant needs a
-// tenant other than 0; RoleAdmin belongs to tenant 0.
+// NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
+// a tenant other than 0; RoleAdmin belongs to tenant 0.
 func NewPrincipal(tenant proto.TenantID, role Role) (Principal, error) {
 	switch role {
 	case RoleTenant:

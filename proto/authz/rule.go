@@ -7,20 +7,20 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Rule is the permission for a method: the roles that may call it, and the effects that it may have. The zero value
-// permits nothing.
+// Rule describes a method: the roles that may call it, and the effects that it may have. The zero value permits
+// nothing.
 type Rule struct {
 	Public  bool // needs no credential
 	Writes  bool // may change a tenant's data or the cluster's state
 	Manages bool // changes the cluster's state; such calls are logged
-	Carries bool // carries other calls, each of which has a rule of its own
-	roles   Role // the roles that may call it
+	Carries bool // opens a pipe: a stream of other calls, each checked against its own rule
+	roles   Role // bit set of the roles that may call the method
 }
 
-// Rules returns the rules of the methods on the port for clients, by their full names, such as "/vipkv.v1.KV/Get".
-// Tenants may call the services KV and Streams, administrators the service Admin, and both the service Pipe. All of
-// their methods write, except those with the option NO_SIDE_EFFECTS in the .proto file. A method that does not exist
-// there has the zero rule (I1).
+// Rules returns the rules of the methods on the client port, keyed by their full names, such as "/vipkv.v1.KV/Get".
+// Tenants may call the KV and Streams services, and administrators may call the Admin service. Both may open pipes. A
+// method counts as a write unless its .proto file gives it the option NO_SIDE_EFFECTS. Looking up an unknown method
+// yields the zero Rule, which denies the call (I1).
 func Rules() map[string]Rule {
 	const both = RoleTenant | RoleAdmin
 	rules := map[string]Rule{
