@@ -1,13 +1,23 @@
-// Package proto holds the small types that all layers share: ids, timestamps, epochs. Together with the packages in its
-// folder it is the lowest layer: keys (the layout of an engine's keys), storage (batches and readers), rpcerr (the
-// table of errors), reqid (request ids), credential (the text of API keys), authz (authorised spans of keys), wait
-// (pauses and timeouts), pipe (many calls on one gRPC stream), invariant (assertions), porttest (ports for tests),
-// fault (probes and quirks), vipkv/v1 (the API) and vipkv/node/v1 (messages between nodes, and records).
+// Package proto holds the small types that all layers share: ids, timestamps and epochs. It forms the lowest layer,
+// together with its subpackages:
+//   - authz: permissions for methods and keys
+//   - credential: the text format of API keys
+//   - fault: hooks for the simulator and for crash tests
+//   - invariant: assertions
+//   - keys: the layout of keys in the storage engine
+//   - pipe: many calls on one gRPC stream
+//   - porttest: port reservations for tests
+//   - reqid: request ids
+//   - rpcerr: the typed errors of the API
+//   - storage: write batches and readers
+//   - vipkv/v1: the public API
+//   - vipkv/node/v1: messages between nodes, and stored records
+//   - wait: pauses and timeouts that the simulator can control
 //
 // Package proto itself does no I/O and starts no goroutine. No package in its folder imports a higher layer.
 //
-// The life of an id: the placement driver hands out range, node and store ids; a descriptor hands out replica ids; the
-// oracle hands out timestamps. None is ever used twice.
+// The placement driver allocates range, node and store ids. Replica ids come from a counter in the range's descriptor,
+// and timestamps come from the timestamp oracle. No id or timestamp is ever reused.
 //
 // Invariants:
 //

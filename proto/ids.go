@@ -5,8 +5,8 @@ import "fmt"
 // RangeID identifies a range. The placement driver hands range ids out and never reuses one.
 type RangeID uint64
 
-// ReplicaID identifies one copy of a range, also in Raft. A copy that is removed and added again to the same store gets
-// a new id. Each new replica of a range has a greater id than the earlier ones.
+// ReplicaID identifies one copy of a range, and serves as its id in Raft. A copy that is removed and added again to the
+// same store gets a new id. Each new replica of a range has a greater id than the earlier ones.
 type ReplicaID uint64
 
 // StoreID identifies the data of one disk. It is written into the store when the store joins.
@@ -18,13 +18,14 @@ type NodeID uint64
 // TenantID identifies a customer's isolated space. Tenant 0 is the system.
 type TenantID uint32
 
-// SystemTenant owns the placement driver's state: registries, the oracle's bound, wrapped keys.
+// SystemTenant owns the cluster's metadata, such as the lists of nodes and tenants, the state of the timestamp oracle,
+// and the tenants' wrapped encryption keys.
 const SystemTenant TenantID = 0
 
 // SystemRange is the range with the span of tenant 0. It is made at bootstrap and never split.
 const SystemRange RangeID = 1
 
-// FirstUserRange is the range that has the keys of all tenants but tenant 0 in a new cluster, until it is split.
+// FirstUserRange is the second range of a new cluster. Until it splits, it holds all keys outside SystemRange.
 const FirstUserRange RangeID = 2
 
 // Timestamp is a moment handed out by the timestamp oracle: milliseconds since 1970 shifted left by
@@ -47,9 +48,9 @@ func (t Timestamp) Logical() int64 { return int64(t & (1<<TimestampLogicalBits -
 
 func (t Timestamp) String() string { return fmt.Sprintf("%d.%d", t.Physical(), t.Logical()) }
 
-// Epoch versions a descriptor: Version grows by one with each split and merge, Conf with each change of membership. A
-// command carries the Version under which it was evaluated, and has no effect if the range's Version has changed when
-// it is applied. Changes of the descriptor itself carry both.
+// Epoch is the version of a range's descriptor. Version grows by one with each split and merge, Conf with each change
+// of membership. A command carries the Version under which it was evaluated, and has no effect if the range's Version
+// has changed when it is applied. A command that changes the descriptor must match both Version and Conf.
 type Epoch struct {
 	Version uint64
 	Conf    uint64
