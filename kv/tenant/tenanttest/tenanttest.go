@@ -1,4 +1,4 @@
-// Package tenanttest has an in-memory tenant.SystemKV, and the suite that every tenant.SystemKV passes.
+// Package tenanttest provides an in-memory tenant.SystemKV, and a conformance test suite for all implementations.
 package tenanttest
 
 import (
@@ -17,8 +17,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// KV is an in-memory tenant.SystemKV. If Before is set, every method calls it first with the method's name and
-// returns its error. If After is set, Commit calls it after taking effect and returns its error.
+// KV is an in-memory tenant.SystemKV. If Before is set, every method calls it first with the method's name, and fails
+// if it returns an error. If After is set, Commit calls it after taking effect and returns its error.
 type KV struct {
 	Before func(ctx context.Context, method, key string) error
 	After  func() error
@@ -197,7 +197,7 @@ func conditions(t *testing.T, kv tenant.SystemKV) {
 
 func scan(t *testing.T, kv tenant.SystemKV) {
 	var want []string
-	for batch := range 5 { // more than one page of any store
+	for batch := range 5 { // enough keys to need several pages in any implementation
 		mutations := []tenant.Mutation{
 			put(fmt.Sprintf("o%d", batch), "other"), put(fmt.Sprintf("p%d", batch), "other"),
 		}
