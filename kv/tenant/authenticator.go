@@ -40,8 +40,8 @@ type AuthConfig struct {
 	NegativeTTL time.Duration
 	// Grace is how long cached results are used while the system range is unreachable. Default: 30 seconds.
 	Grace time.Duration
-	// LookupTimeout bounds one lookup. Default: 3 seconds. GraceWait is how long a caller waits for a lookup if there is
-	// a cached result from before the latest revocation. Default: 300 milliseconds.
+	// LookupTimeout bounds one lookup. Default: 3 seconds. GraceWait is how long a caller waits for a lookup before it
+	// falls back to a result that was cached under the previous revision. Default: 300 milliseconds.
 	LookupTimeout, GraceWait time.Duration
 	// EntriesMax is how many credentials are cached, about 300 bytes each. Default: 16,384.
 	EntriesMax int
@@ -93,7 +93,7 @@ type Authenticator struct {
 // revision is a version of revisionKey.
 type revision struct {
 	version uint64
-	read    time.Time // when the last read that returned the version began
+	read    time.Time // start time of the latest read that returned this version
 }
 
 // entry is the cached result for a key id. It is guarded by Authenticator.mu.
@@ -106,10 +106,10 @@ type entry struct {
 
 // answer is the result of a lookup.
 type answer struct {
-	sealed    []byte   // the stored form of the secret; nil: the credential does not exist
+	sealed    []byte   // HMAC of the secret; nil if the credential does not exist
 	accepted  [32]byte // SHA-256 of the last credential text whose secret was correct
 	principal authz.Principal
-	err       error     // the error for a caller with the right secret: the tenant is not active
+	err       error     // set if the tenant is not active; shown only if the secret matches
 	checked   time.Time // when the lookup began
 }
 
@@ -124,8 +124,8 @@ func NewAuthenticator(cfg AuthConfig) (*Authenticator, error) {
 	return a, nil
 }
 
-// Run keeps the cache valid until ctx ends: it reads the revision, which changes when access is taken away. Without
-// Run, lookups read it.
+// Run polls the revision until ctx ends, so that revocations invalidate the cache. If Run is not running, the revision
+// is read only during lookups.
 func (a *Authenticator) Run(ctx context.Context) error {
 	t := time.NewTicker(a.cfg.Poll)
 	defer t.Stop()
@@ -136,7 +136,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-t.C:
 		}
 		if a.cached() {
-			// An error means that the system range does not answer. Known checks the age of the latest revision.
+			// Errors can be ignored: find stops trusting the cache once the last successful poll is older than Grace.
 			_ = a.poll(ctx)
 		}
 	}
@@ -168,8 +168,8 @@ func (a *Authenticator) poll(ctx context.Context) error {
 	return nil
 }
 
-// Known does the same as Authenticate if that needs no lookup: the result is cached, or the credential is malformed or
-// was not issued by this cluster. If ok is false, the caller must use Authenticate.
+// Known is like Authenticate, but never does a lookup. It can decide if the result is cached, if the credential is
+// malformed, or if this cluster did not issue it. Otherwise ok is false, and the caller must use Authenticate.
 func (a *Authenticator) Known(text string) (p authz.Principal, err error, ok bool) {
 	sum := sha256.Sum256([]byte(text))
 	_, rest, _ := strings.Cut(text, "_")
@@ -213,7 +213,8 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 	if old != nil {
 		return a.verify(old, c) // the cached result may be used until Grace ends
 	}
-	// The cause is not wrapped: clients must not take an error of the system range for one of their own range.
+	// The cause is not wrapped: clients must not mistake an error from the system range for an error from their own
+	// range.
 	unknown := rpcerr.Throttled("credentials cannot be checked now", throttleWait)
 	return authz.Principal{}, fmt.Errorf("%w: %v", unknown, err)
 }
@@ -253,7 +254,8 @@ func (a *Authenticator) find(keyID string) (cached *answer, fresh bool) {
 	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.read) < a.cfg.Grace:
 		return &known, true
 	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.read) < a.cfg.Grace:
-		// The latest revision may have taken this access away, so a lookup is needed, but not soon after a failed one.
+		// The revision has changed, so this credential may have been revoked. It needs a new lookup, unless one has
+		// just failed.
 		return &known, now.Before(e.retry)
 	}
 	return nil, false
@@ -283,7 +285,7 @@ func (a *Authenticator) lookup(ctx context.Context, keyID string, old *answer) (
 	}
 	select {
 	case <-wait.Done():
-		a.failed(keyID) // other callers do not wait again for a while
+		a.failed(keyID) // lets other callers use the cached result without waiting
 		return nil, wait.Err()
 	case r := <-result:
 		if r.Err != nil {
@@ -293,8 +295,8 @@ func (a *Authenticator) lookup(ctx context.Context, keyID string, old *answer) (
 	}
 }
 
-// read reads the records of a key id and caches the result. It takes the revision before it reads the records, so a
-// later revocation has a later revision.
+// read reads the records of a key id and caches the result. It notes the revision before it reads the records. A
+// revocation that the read misses therefore has a later revision, which invalidates the cached result.
 func (a *Authenticator) read(ctx context.Context, keyID string) (*answer, error) {
 	a.mu.Lock()
 	current := a.mu.latest

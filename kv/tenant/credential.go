@@ -18,8 +18,8 @@ func newCredential(fingerprint string, pepper []byte) Credential {
 		Secret: randomText(credential.SecretLength), Authority: fingerprint}}
 }
 
-// markLength is how many characters at the end of a key id prove that the cluster issued it. One made-up key id in
-// 62^4, or 15 million, has the right ones. So callers cannot make a node look up many unknown key ids.
+// markLength is the length of the MAC at the end of a key id, in characters. A guessed key id has a valid MAC with a
+// probability of 1 in 62^4, or about 15 million. So attackers cannot flood a node with lookups of unknown key ids.
 const markLength = 4
 
 // mark returns the suffix of a key id: a short MAC of drawn, which is the id's random part.
@@ -34,7 +34,7 @@ func mark(pepper []byte, drawn string) string {
 	return string(text)
 }
 
-// issued reports whether a cluster with the pepper has issued the key id.
+// issued reports whether the key id has a valid MAC under the pepper, which shows that this cluster issued it.
 func (c Credential) issued(pepper []byte) bool {
 	const at = credential.KeyIDLength - markLength
 	return hmac.Equal([]byte(c.KeyID()[at:]), []byte(mark(pepper, c.KeyID()[:at])))
@@ -84,7 +84,7 @@ func ParseCredential(text string) (Credential, error) {
 	return Credential{p}, nil
 }
 
-// seal returns the stored form of the secret.
+// seal returns the HMAC of the secret, which is stored instead of the secret itself.
 func (c Credential) seal(pepper []byte) []byte {
 	mac := hmac.New(sha256.New, pepper)
 	mac.Write([]byte(c.parts.Secret))

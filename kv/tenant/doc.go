@@ -1,19 +1,30 @@
 // Package tenant is the registry of tenants and their credentials, and authenticates callers.
 //
 // Package proto/authz decides which methods and keys a caller may use. Package encryption makes and wraps the tenants'
-// keys, which are never stored in clear. The records are read and written through SystemKV.
+// keys, which are never stored unencrypted. The records are read and written through SystemKV.
 //
-// The life of a tenant. Registry.Create writes everything in one Commit: the name (if it is free), the next id (by
-// compare and set), the record with the wrapped keys, and the first credential, which is shown once. Registry.KeysOf
-// is the loader of an encryption.Keyring. Suspend and Resume change the record's state. Delete removes the keys from
-// the record and writes a DeletionRecord. The Eraser of the node that leads the system range finds it, and deletes the
-// older versions of the tenant's record, then the data, then credentials, record and name.
+// Terms:
+//   - A credential is an API key. It contains a public key id and a secret.
+//   - The pepper is a key in the cluster's keyfile. Only HMAC-SHA256(pepper, secret) is stored, never the secret.
+//   - A root key, also in the keyfile, wraps (encrypts) the tenants' encryption keys and seals (encrypts) the records.
+//   - The revision is the version of the key auth/revision. It changes whenever access may have been revoked.
 //
-// The life of a request: Authenticator.Known parses the credential, refuses a key id that the cluster has not issued
-// (the end of a key id is a MAC of its beginning), and looks in its cache. On a miss Authenticate reads ApiKeyRecord
-// and TenantRecord. Both compare HMAC-SHA256(pepper, secret) in constant time.
+// The life of a tenant:
+//  1. Registry.Create reserves the name, allocates an id, and writes the tenant's record and first credential, all in
+//     one Commit. The record contains the tenant's wrapped keys.
+//  2. An encryption.Keyring loads these keys with Registry.KeysOf.
+//  3. Suspend and Resume change the phase in the record.
+//  4. Delete removes the keys from the record and writes a DeletionRecord.
+//  5. The Eraser on the leader of the system range finds the DeletionRecord. It deletes the older versions of the
+//     tenant's record, then the data, and finally the credentials, the record and the name.
 //
-// Every change that may take access away also writes the key auth/revision in the same Commit (revising).
+// The life of a request:
+//  1. Authenticator.Known parses the credential. A key id ends in a short MAC, so a made-up id is refused without a
+//     lookup.
+//  2. Known looks for the key id in the cache. On a miss, Authenticate reads the ApiKeyRecord and the TenantRecord.
+//  3. The HMAC of the secret is compared with the stored HMAC in constant time.
+//
+// Every change that may take access away also writes the key auth/revision in the same Commit (see the type revising).
 // Authenticator.Run reads that key once a second. While its version stays the same, all cached results are valid, and
 // no request waits for the system range.
 //
@@ -28,7 +39,7 @@
 //	tenant/deletion/<10 digits>      DeletionRecord: a tenant that is being deleted
 //	apikey/<key id>                  ApiKeyRecord, with which a credential is checked
 //	alloc/tenant                     AllocatorRecord: the next tenant id
-//	root-key                         RootKeyRecord: the active root key, and how far the Resealer is
+//	root-key                         RootKeyRecord: the active root key, and the Resealer's progress
 //	auth/revision                    gets a new version with each change that may take access away
 //
 // Invariants.
@@ -37,9 +48,9 @@
 //   - I3. A wrong secret and an unknown key id get the same answer.
 //   - I4. After a credential is revoked or its tenant suspended, nodes that reach the system range refuse it within 5
 //     seconds, and other nodes within AuthConfig.Grace.
-//   - I5. No lock is held across SystemKV.
-//   - I6. Once there is an administrator's credential, there always is one: a credential cannot revoke itself, and
-//     must still exist when it revokes another.
+//   - I5. No lock is held during a call to SystemKV.
+//   - I6. The last admin credential cannot be revoked. A credential cannot revoke itself, and a revocation commits only
+//     if the caller's own credential still exists.
 //
 // Goroutines and locks: Authenticator.Run reads the revision. Authenticator.mu guards the cache. A lookup runs in a
 // goroutine of singleflight that ends within AuthConfig.LookupTimeout. The Registry has no state. Eraser.Run owns the

@@ -12,11 +12,11 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// Data gives an Eraser access to the store, besides SystemKV. Both calls are idempotent.
+// Data provides the deletions that an Eraser needs and SystemKV does not offer. Both methods are idempotent.
 type Data interface {
-	// EraseTenant deletes some megabytes of a tenant's data, all versions, on all replicas. It begins at from, which is
-	// a replicated key, or at the tenant's first key if from is empty. next is the key to continue at; it is empty when
-	// all data is deleted.
+	// EraseTenant deletes a few megabytes of a tenant's data, all versions, on all replicas. It begins at from, which
+	// is a replicated key, or at the tenant's first key if from is empty. next is the key to continue at; it is empty
+	// when all data is deleted.
 	EraseTenant(
 		ctx context.Context, t proto.TenantID, from []byte,
 	) (next []byte, bytes uint64, err error)
@@ -48,9 +48,9 @@ type EraserConfig struct {
 
 const erasePauseMin = 5 * time.Millisecond
 
-// Eraser completes the deletion that Registry.Delete began. It deletes the older versions of the tenant's record,
-// which contain its keys, then its data, its credentials, and last its name. It continues where it, or another node's
-// Eraser, has stopped.
+// Eraser completes the deletion that Registry.Delete began. It deletes the older versions of the tenant's record, which
+// contain its keys, then its data, its credentials, and last its name. Progress is saved, so the Eraser of any node can
+// resume the work.
 type Eraser struct {
 	cfg   EraserConfig
 	known map[proto.TenantID]time.Time // when it first saw each deletion; owned by Run
@@ -87,7 +87,7 @@ func repeat(ctx context.Context, interval time.Duration, look func() (more bool)
 	return nil
 }
 
-// look gives each deletion a turn. busy means that a deletion can go on without a wait for the next interval.
+// look advances each pending deletion by one turn. busy is true if more work can be done right away.
 func (e *Eraser) look(ctx context.Context) (busy bool) {
 	list, err := deletions(ctx, e.cfg.KV)
 	if err != nil {
@@ -138,7 +138,7 @@ func (e *Eraser) turn(ctx context.Context, d deletion) (more bool, err error) {
 			return false, e.finish(ctx, d)
 		}
 		d.record.Next = next
-		// Deletions take at most half of the time, to leave the disks to the users' requests.
+		// Pause for as long as the step took, so that the disks serve users' requests at least half of the time.
 		if (wait.Real{}).Sleep(ctx, max(time.Since(began), erasePauseMin)) != nil {
 			break
 		}

@@ -15,8 +15,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The phases of a tenant. Registry.Create sets active; Suspend, Resume and Delete change it. No record has the phase
-// deleted: KeysOf reports it for a tenant whose record is gone.
+// The phases of a tenant. Registry.Create sets active; Suspend, Resume and Delete change it. The last phase, deleted,
+// is never stored: KeysOf reports it for a tenant whose record is gone.
 const (
 	active    = vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE
 	suspended = vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
@@ -94,8 +94,8 @@ func (r *Registry) Create(
 	return nil, Credential{}, rpcerr.Throttled("too many tenants are being created", time.Second)
 }
 
-// tryCreate returns ConditionFailed, with index 0 if the name is taken, and with another index if another creator was
-// faster.
+// tryCreate makes one attempt to create a tenant. It returns a ConditionFailedError with index 0 if the name is taken.
+// Any other index means that it lost a race and should be retried.
 func (r *Registry) tryCreate(
 	ctx context.Context, name string,
 ) (*internalpb.TenantRecord, Credential, error) {
@@ -135,7 +135,7 @@ func (r *Registry) tryCreate(
 	}
 	conditions := []Condition{
 		{nameKey(name), 0}, {allocKey, version}, {idKey(id), 0}, {mutations[0].Key, 0},
-		{RootKeyKey, rootVersion}, // otherwise a replaced root key could still wrap the keys
+		{RootKeyKey, rootVersion}, // fails if the root key has been replaced since it was read
 	}
 	more, err := tenantMutations(record)
 	if err != nil {
@@ -157,8 +157,9 @@ func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 	return []Mutation{byID, byName, alloc}, errors.Join(err1, err2, err3)
 }
 
-// settle returns nil instead of an AmbiguousError if the commit has taken effect: the stored record then has the random
-// domain id of this attempt. Without such a record the outcome stays ambiguous, because the record may still appear.
+// settle tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a random
+// domain id for the tenant's keys. If the stored record has this attempt's id, the commit succeeded and settle returns
+// nil. Otherwise it returns err, because the commit may still take effect later.
 func (r *Registry) settle(ctx context.Context, record *internalpb.TenantRecord, err error) error {
 	var ambiguous *rpcerr.AmbiguousError
 	if !errors.As(err, &ambiguous) {

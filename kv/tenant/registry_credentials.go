@@ -71,7 +71,7 @@ func (r *Registry) credentialMutations(
 	return []Mutation{key, listed}, err
 }
 
-// issue draws a credential and returns it with its description.
+// issue generates a credential and returns it with its description.
 func (r *Registry) issue(ctx context.Context, label string) (Credential, CredentialInfo, error) {
 	authority, err := r.cfg.Fingerprint(ctx)
 	if err != nil {
@@ -84,7 +84,8 @@ func (r *Registry) issue(ctx context.Context, label string) (Credential, Credent
 }
 
 // CreateCredential makes another credential for a tenant, or for an administrator if owner is tenant 0. The label is
-// for people and may be empty. After an error the credential may exist, but its secret is lost, so it is harmless.
+// only for display and may be empty. After an error the credential may exist, but its secret is lost, so it is
+// harmless.
 func (r *Registry) CreateCredential(
 	ctx context.Context, owner proto.TenantID, label string,
 ) (Credential, CredentialInfo, error) {
@@ -184,10 +185,12 @@ func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n 
 	return n, nil
 }
 
-// RevokeCredential deletes a credential of the owner. Within 5 seconds all nodes refuse it. caller is the key id of
-// the administrator's credential that makes the call. It cannot revoke itself, and must still exist when the other
-// one is deleted, so that at least one usable credential remains (I6). Errors: *NotFoundError, *OwnCredentialError,
-// *UnauthenticatedError when the caller's own credential was revoked meanwhile.
+// RevokeCredential deletes a credential of the owner. Within 5 seconds all nodes refuse it. caller is the key id of the
+// administrator's credential that makes the call. That credential cannot revoke itself, and must still exist when the
+// revocation commits. So at least one admin credential always remains (I6).
+//
+// Errors: *NotFoundError, *OwnCredentialError, *UnauthenticatedError when the caller's own credential was revoked
+// meanwhile.
 func (r *Registry) RevokeCredential(
 	ctx context.Context, owner proto.TenantID, keyID, caller string,
 ) error {

@@ -22,8 +22,8 @@ func (r *Registry) Resume(ctx context.Context, name string) (*internalpb.TenantR
 	return r.changePhase(ctx, name, active)
 }
 
-// Delete ends a tenant forever. Its calls are refused as after Suspend, and its wrapped keys are removed from its
-// record at once. An Eraser deletes the rest. Deleting a tenant that is being deleted changes nothing.
+// Delete deletes a tenant permanently. Its calls are refused as after Suspend, and its wrapped keys are removed from
+// its record at once. An Eraser deletes the rest. Deleting a tenant that is being deleted changes nothing.
 func (r *Registry) Delete(ctx context.Context, name string) (*internalpb.TenantRecord, error) {
 	return r.changePhase(ctx, name, deleting)
 }

@@ -14,7 +14,8 @@ import (
 // RootKeyKey is the key of the RootKeyRecord.
 const RootKeyKey = "root-key"
 
-// RootKey returns the active root key of the cluster. While Done is false, records still need older root keys.
+// RootKey returns the active root key of the cluster. While the result's Done field is false, some records still need
+// older root keys.
 func (r *Registry) RootKey(ctx context.Context) (*internalpb.RootKeyRecord, error) {
 	record, _, err := r.rootKey(ctx)
 	return record, err
@@ -48,9 +49,9 @@ func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) 
 	return nil
 }
 
-// Records gives a Resealer access to the system's records, besides SystemKV. All calls are idempotent.
+// Records provides the operations that a Resealer needs and SystemKV does not offer. All are idempotent.
 type Records interface {
-	// Keys returns at most limit plain keys of tenant 0 that follow the key after, in order.
+	// Keys returns at most limit plain keys of tenant 0 in order, starting just past the given key.
 	Keys(ctx context.Context, after string, limit int) ([]string, error)
 	// EraseHistory deletes all but the newest version of a plain key of tenant 0.
 	EraseHistory(ctx context.Context, key string) error
@@ -78,8 +79,8 @@ type ResealerConfig struct {
 const resealPage = 100
 
 // Resealer replaces the root key in the system's records. After another root key has become active, it writes all
-// records again, with the tenants' keys wrapped by the new key, and deletes the older versions. It continues where
-// it, or another node's Resealer, has stopped.
+// records again, with the tenants' keys wrapped by the new key, and deletes the older versions. Progress is saved, so
+// the Resealer of any node can resume the work.
 type Resealer struct {
 	cfg   ResealerConfig
 	using string    // the root key passed to Use, or "" while not leading; owned by Run
@@ -188,7 +189,7 @@ func (s *Resealer) rewrap(ctx context.Context, item Item, root string) ([]byte, 
 	}
 	keys, err := encryption.Rewrap(ctx, s.cfg.Service, root, record.Keys)
 	if err != nil {
-		return nil, err // the old root key may be missing on this node; it is still needed
+		return nil, err // for example, this node's keyfile lacks the old root key
 	}
 	record.Keys = keys
 	m, err := set(item.Key, record)
