@@ -1,4 +1,4 @@
-// Package routetest has ranges in memory for tests of a router and of its users.
+// Package routetest provides a fake route.Ranges, for testing a Router and code that uses one.
 package routetest
 
 import (
@@ -12,15 +12,16 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Ranges implements route.Ranges. It answers from a list of ranges and a function.
+// Ranges implements route.Ranges. Lookup answers from Locations, and Execute calls Run.
 type Ranges struct {
 	sync.Mutex // guards all fields while commands run
 	Locations  []*internalpb.RangeLocation
 	Lookups    int                                                // the number of calls of Lookup
 	Run        func(store proto.StoreID, cmd *mvcc.Command) error // decides the error of each Execute
-	Answer     *mvcc.Response                                     // when Run returns no error; nil: an empty one
-	Asked      []proto.StoreID                                    // the store of each Execute, in order
-	IDs        [][]byte                                           // request ids of the Puts
+	// Returned if Run succeeds; nil: an empty response.
+	Answer *mvcc.Response
+	Asked  []proto.StoreID // the store of each Execute, in order
+	IDs    [][]byte        // request ids of the Puts
 }
 
 // Lookup implements route.Ranges.
