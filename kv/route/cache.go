@@ -23,10 +23,10 @@ type location struct {
 	desc    *internalpb.Descriptor
 	leader  proto.StoreID // 0: not known
 	heardMs int64         // when the leader last answered, by EvenMs
-	next    int           // replica to try when no leader is known, modulo their number
+	next    int           // index of the replica to try while no leader is known; wraps around
 }
 
-// leadsTo reports whether the range contains the key of the route or, for Before, the keys just before it.
+// leadsTo reports whether the range contains at.Key or, if at.Before is set, the keys just before at.Key.
 func leadsTo(d *internalpb.Descriptor, at mvcc.Route) bool {
 	if at.Before {
 		return bytes.Compare(d.Start, at.Key) < 0 &&
@@ -78,10 +78,12 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 	return loc.desc, nil
 }
 
-// startLookup returns the lookup in progress for the route's gap: the uncached keys between two cached ranges. If there
-// is none, it registers one, which the caller must carry out and end with endLookup. So requests share lookups: when a
-// leader was lost, all requests of a node may need the same route, and one lookup each would overload a newly elected
-// placement driver.
+// startLookup lets concurrent requests share one lookup for each gap, the uncached span between two cached ranges. If a
+// lookup for the route's gap is in progress, underWay is closed when it ends. Otherwise underWay is nil, and the caller
+// must do the lookup and then call endLookup.
+//
+// After a leader fails, all requests on a node may need the same route. A separate lookup for each would overload a
+// newly elected placement driver.
 func (r *Router) startLookup(route mvcc.Route) (gap string, underWay <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,7 +106,7 @@ func (r *Router) endLookup(gap string) {
 	delete(r.lookups, gap)
 }
 
-// fill asks the driver for the ranges from the route on and caches them.
+// fill asks the driver for the route's range and the ranges after it, and caches them.
 func (r *Router) fill(ctx context.Context, route mvcc.Route) error {
 	found, err := r.cfg.Ranges.Lookup(ctx, lookupKey(route), lookupLimit)
 	if err != nil {
@@ -119,9 +121,9 @@ func (r *Router) fill(ctx context.Context, route mvcc.Route) error {
 // lookupLimit is the number of ranges that a lookup asks for.
 const lookupLimit = 16
 
-// lookupKey returns the key to look up for a route. For Before, it is a key shortly before route.Key. If that key
-// lies in an earlier range, the lookup nearly always finds the right one too, because it returns the next ranges as
-// well.
+// lookupKey returns the key to look up for a route. If route.Before is set, it is a key shortly before route.Key. If
+// that key lies in an earlier range, the lookup nearly always finds the right one too, because it returns the next
+// ranges as well.
 func lookupKey(route mvcc.Route) []byte {
 	key := bytes.Clone(route.Key)
 	n := len(key)
@@ -194,7 +196,8 @@ func (r *Router) insert(f *internalpb.RangeLocation) {
 	r.cache.ReplaceOrInsert(n)
 }
 
-// newer reports whether a replaces b: it has seen more splits, or is a later configuration of the same range.
+// newer reports whether descriptor a supersedes b, because a has seen more splits, or is a later configuration of the
+// same range.
 func newer(a, b *internalpb.Descriptor) bool {
 	if a.Epoch.Version != b.Epoch.Version {
 		return a.Epoch.Version > b.Epoch.Version
@@ -222,8 +225,9 @@ func (r *Router) Heard(d *internalpb.Descriptor, leader proto.StoreID) {
 	})
 }
 
-// moved records that the store tried is not the leader. The next attempt goes to hint or, without a hint, to the next
-// replica. When all replicas were tried, moved removes the location, so that it is looked up again.
+// moved records that an attempt did not find the leader on the store tried. The next attempt goes to the store hint or,
+// if hint is 0, to the next replica. Once all replicas have been tried, moved evicts the location, so that it is looked
+// up again.
 func (r *Router) moved(loc *location, tried, hint proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

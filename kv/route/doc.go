@@ -4,10 +4,14 @@
 // Package gateway authorises the requests of clients before it sends them here. Package txn evaluates the commands on
 // the leader's node.
 //
-// The life of a command (Router.Send): (1) locate finds the range in the cache, or asks the placement driver for it,
-// once for all commands that wait for it; (2) attempt sends the command, with the epoch of the cached range, to the
-// last known leader; (3) after an error, judge updates the cache, and says whether the command can be sent again, until
-// the deadline. Before these steps, a follower read is offered to this node's replica (readLocal).
+// A command's route (mvcc.Route) is the key that selects its range. A location is a cached range descriptor, together
+// with the range's last known leader.
+//
+// The life of a command (Router.Send):
+//  1. If the command is a follower read, readLocal first tries this node's replica.
+//  2. locate finds the range in the cache, or asks the placement driver. Concurrent commands share one lookup.
+//  3. attempt sends the command to the last known leader, with the epoch of the cached descriptor.
+//  4. After an error, judge updates the cache and decides whether to retry. Retries continue until the deadline.
 //
 // Invariants:
 //

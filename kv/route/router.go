@@ -32,7 +32,7 @@ type Ranges interface {
 	Endpoint(store proto.StoreID) string
 }
 
-// Config of a Router.
+// Config configures a Router.
 type Config struct {
 	Ranges Ranges
 	// Self is the store of this node.
@@ -40,9 +40,9 @@ type Config struct {
 	// Deadline bounds one command with all its attempts, when the caller's context does not. Default
 	// 10 s.
 	Deadline time.Duration
-	// Attempt is the time limit of one attempt, so that a hanging node does not use up the deadline. After the second
-	// attempt that timed out, and after each later one, the limit grows by Attempt, because the leader may be busy or
-	// the command slow. Default 1 s.
+	// Attempt is the time limit of one attempt, so that a hanging node does not use up the deadline. Repeated timeouts
+	// may mean that the leader is busy or the command is slow, so after n timeouts the limit is n * Attempt. Default 1
+	// s.
 	Attempt time.Duration
 	// BackoffMin and BackoffMax bound the pause between attempts. Default 5 ms and 200 ms.
 	BackoffMin, BackoffMax time.Duration
@@ -96,10 +96,11 @@ func New(cfg Config) *Router {
 	return &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
 }
 
-// Send runs a command on the range to which its route leads. If cmd.Together is set and some keys of the command lie
-// outside that range, Send returns mvcc.ErrApart. That error is joined with an AmbiguousError if an attempt may have
-// been executed before the range was split. If ctx has already ended, Send sends nothing. An oversized command
-// also gets mvcc.ErrApart.
+// Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
+//
+// Send returns mvcc.ErrApart if the command has to be divided: either cmd.Oversized is set, or cmd.Together is set and
+// some of the keys lie outside the range. A split can cause this between two attempts. If an earlier attempt may have
+// been executed, ErrApart is joined with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.giveUp(ctx, errors.New("nothing was sent"), false)
@@ -179,13 +180,15 @@ func (r *Router) readLocal(ctx context.Context, cmd mvcc.Command) (*mvcc.Respons
 	return resp, err
 }
 
-// Plan is the common part of mvcc's plans, which read over several ranges.
+// Plan executes a request that spans several ranges, one command at a time. Next returns the next command, or false at
+// the end, and Answer takes that command's response. Package mvcc has the implementations.
 type Plan interface {
 	Next() (mvcc.Step, bool)
 	Answer(*mvcc.Response) error
 }
 
-// Run sends the commands of a plan, one after the other, if allowed returns nil for them.
+// Run sends the commands of a plan, one after the other. It checks each command with allowed first, and stops at the
+// first error.
 func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) error) error {
 	for {
 		step, ok := p.Next()
@@ -214,7 +217,7 @@ func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) er
 func Own(*mvcc.Command) error { return nil }
 
 // ambiguous returns the AmbiguousError of a write: an attempt got no answer, and the last error does not settle the
-// outcome of the write. Admission hides the text of last from tenants, because it may name other nodes.
+// outcome of the write. Admission hides the text of that last error from tenants, because it may name other nodes.
 func ambiguous(last error) error {
 	unknown := rpcerr.Ambiguous("an earlier attempt got no answer, and the last error does not " +
 		"say whether the write took effect")
@@ -266,17 +269,18 @@ func (r *Router) judge(
 	return false, false
 }
 
-// busy reports whether the store has just answered other commands as the leader of the range. A command that timed
-// out there is waiting in the leader's queue. If all such commands tried other replicas and then looked the range up,
-// a queue of one second would stop all work on the range.
+// busy reports whether the store has just answered other commands as the leader of the range. If so, a command that
+// timed out there was probably just queued, and the cached leader is still right. Without this check, a backlog of one
+// second would send all commands to other replicas and then to the placement driver, and the range would make no
+// progress.
 func (r *Router) busy(loc *location, store proto.StoreID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return loc.leader == store && r.cfg.EvenMs()-loc.heardMs < r.cfg.Attempt.Milliseconds()/2
 }
 
-// giveUp returns the error at the deadline: ambiguous if a write may have taken effect, and otherwise the last typed
-// error, or Unavailable.
+// giveUp returns the error for a command whose deadline has passed. If a write may have taken effect, that is an
+// AmbiguousError. Otherwise it is the last error if that is an rpcerr.Error, or else the code Unavailable.
 func (r *Router) giveUp(ctx context.Context, last error, unknown bool) error {
 	if unknown {
 		noAnswer := rpcerr.Ambiguous("there was no answer before the deadline")
