@@ -25,8 +25,8 @@ func (h *Handshaker) Client(node proto.NodeID) credentials.TransportCredentials 
 	return transport{h: h, node: node}
 }
 
-// Server returns the credentials for the port that other nodes call. If a connection has a method Keep, it is called
-// when its caller has proved that it is a member.
+// Server returns the credentials for the port that other nodes call. If an accepted connection has a Keep method, it is
+// called once the caller has proved its membership, to tell the listener not to evict the connection.
 func (h *Handshaker) Server() credentials.TransportCredentials { return transport{h: h} }
 
 // Greet performs one handshake as the called node and closes the connection. It is for a node that does not serve

@@ -1,17 +1,23 @@
 // Package peering lets two nodes verify that they belong to the same cluster before they exchange anything else. They
 // use mutual TLS with member certificates, and then one message each way that identifies the sending process.
 //
-// The Gate, which package node implements, decides which processes are admitted.
+// A process is one run of a node. It is identified by its boot id, a random number chosen at startup. The generation is
+// a counter in the data directory that grows while the node runs, so an old copy of the directory has a lower one. The
+// Gate, which package node implements, uses both to decide which processes are admitted.
 //
-// The life of a connection. (1) TLS 1.3; both sides present member certificates (encryption/authority). (2) The caller
-// checks the certificate of the called node: authority, cluster, and the node id if it calls a particular node. (3) It
-// sends a Hello that identifies its process: a random id of this start, and the generation of its data directory. (4)
-// The called node checks the caller's certificate, asks its Gate about the process, and answers with a Welcome: its own
-// process, or the reason for a refusal. (5) The caller asks its own Gate about that process. Only then gRPC begins.
+// The life of a connection:
+//  1. Both sides present member certificates (encryption/authority) in a TLS 1.3 handshake.
+//  2. The caller checks the authority and the cluster in the called node's certificate. If it wants a particular node,
+//     it also checks the node id.
+//  3. The caller sends a Hello, which describes its process and proves that it has the cluster's keyfile.
+//  4. The called node checks the proof and the caller's certificate, and asks its Gate to admit the process. It answers
+//     with a Welcome, which describes its own process or gives the reason for a refusal.
+//  5. The caller asks its own Gate to admit the called process. Only then does gRPC take over the connection.
 //
 // A joining node has no certificate. It checks the authority by the fingerprint in its join token, sends its request in
 // the Hello and gets its certificate in the Welcome. Then the connection ends. So a caller without a certificate never
-// reaches gRPC, and can only send one message of HelloBytesMax; at most StrangersMax of them are served at a time.
+// reaches gRPC, and can only send one message of up to HelloBytesMax bytes. At most Config.StrangersMax such callers
+// are served at a time.
 //
 // Invariants:
 //

@@ -30,15 +30,14 @@ const (
 	// HelloBytesMax bounds the only message that a caller without a certificate can send.
 	HelloBytesMax = 16 << 10
 
-	// welcomeBytesMax bounds the answer of a member, after its certificate was checked. For a joining node it lists all
-	// members.
+	// welcomeBytesMax bounds a Welcome. It is large because the Welcome for a joining node lists all members.
 	welcomeBytesMax = 16 << 20
 
 	// protocol is the ALPN name. TLS refuses clients that connected to this port by mistake.
 	protocol = "vipkv-peer"
 )
 
-// errEnded closes a connection that was only for a probe or a join request.
+// errEnded closes a connection that was opened only for the handshake, for example to join.
 var errEnded = errors.New("the connection was only for a handshake, which is complete")
 
 // RefusedError means that a node does not accept another one. Retrying does not help until an operator acts.
@@ -70,8 +69,8 @@ type Process struct {
 	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
-// Follows reports whether p is the process with the id boot, or a later process on the same data directory. It is false
-// if p runs on a copy that was made before that process reached the generation.
+// Follows reports whether p is the process with the id boot, or a later process on the same data directory. It returns
+// false if p runs on an old copy, made before the process boot had written the given generation.
 func (p Process) Follows(boot []byte, generation uint64) bool {
 	if string(p.Boot[:]) == string(boot) {
 		return true
@@ -92,10 +91,10 @@ const (
 	historyMax   = 512 * historyEntry
 )
 
-// AddToHistory returns the history for a new process with its boot id and first generation. last is the last
-// generation of the previous process. reported is the boot id of the newest process that may have reported to the
-// placement driver. Later processes are left out, since no other node remembers them. So a node that crashes at each
-// start, before it reports, does not push older entries out of the history.
+// AddToHistory appends a new process, with its boot id and first generation, to a data directory's history. last is the
+// final generation of the previous process. reported is the boot id of the newest process that may have sent a
+// heartbeat. If the previous process never sent one, no other node remembers it, and its entry is dropped. This keeps a
+// node that crashes at every start from pushing the useful entries out of the bounded history.
 func AddToHistory(
 	history []byte, last uint64, reported []byte, boot [16]byte, generation uint64,
 ) []byte {
@@ -103,7 +102,7 @@ func AddToHistory(
 	if n := len(history); n >= historyEntry {
 		if bytes.HasPrefix(reported, history[n-historyEntry:n-8]) {
 			binary.BigEndian.PutUint64(history[n-8:], last)
-		} else { // the last process never reported; the one before has its last generation already
+		} else { // the previous process never reported, so drop its entry
 			history = history[:n-historyEntry]
 		}
 	}
@@ -120,8 +119,8 @@ type Gate interface {
 // Config configures a Handshaker. All fields are required.
 type Config struct {
 	Identity Identity
-	// Secrets are shared by all members, one for each root key of the keyfile. Both sides of a connection prove their
-	// secrets, and need one in common.
+	// Secrets are shared by all members, one for each root key of the keyfile. Each side proves that it knows its
+	// secrets, and the two sides must have at least one in common.
 	Secrets [][]byte
 	// Self returns the current state of this process.
 	Self func() Process
@@ -177,8 +176,8 @@ func (i *Identity) tlsConfig() *tls.Config {
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, ClientAuth: tls.RequestClientCert,
 		Certificates: []tls.Certificate{{
 			Certificate: [][]byte{i.Certificate.Raw, i.Authority.Raw}, PrivateKey: i.Key}},
-		// The handshake checks the certificates itself, against the cluster's authority and without a clock. TLS has then
-		// already proved that the other side has the certificate's key.
+		// memberOf verifies the certificate instead, against the cluster's authority and without relying on a clock.
+		// TLS still proves that the other side has the certificate's private key.
 		InsecureSkipVerify:     true,
 		SessionTicketsDisabled: true,
 		CurvePreferences:       []tls.CurveID{tls.X25519},
@@ -186,8 +185,8 @@ func (i *Identity) tlsConfig() *tls.Config {
 	}
 }
 
-// checkKeyType refuses certificates with signatures that are expensive to check, before TLS checks them: a caller can
-// present any key.
+// checkKeyType accepts only ECDSA P-256 keys. Otherwise any caller could waste this node's CPU time by presenting a key
+// whose signatures are expensive to verify.
 func checkKeyType(chain [][]byte, _ [][]*x509.Certificate) error {
 	if len(chain) > 2 {
 		return errors.New("too many certificates")
@@ -235,7 +234,7 @@ func checkProofs(state tls.ConnectionState, secrets [][]byte, role string, proof
 		}
 	}
 	return Refuse("the keyfiles of the two nodes have no root key in common: " +
-		"every node needs a copy of the cluster's")
+		"every node needs a copy of the cluster's keyfile")
 }
 
 // memberOf checks the other side's certificate and returns its member.
@@ -248,15 +247,15 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 		return m, Refuse("%v", err)
 	}
 	if m.Cluster != i.Member.Cluster {
-		return m, Refuse("the nodes are of cluster %x and of cluster %x", m.Cluster,
+		return m, Refuse("the nodes belong to different clusters, %x and %x", m.Cluster,
 			i.Member.Cluster)
 	}
 	return m, nil
 }
 
-// Call performs the handshake on a new connection to the node with that id, or to any member if it is 0. It returns
-// the process that answered. Errors: *RefusedError from either side, and those of the network. If the called node
-// refuses, the returned Peer has its Member.
+// Call performs the handshake on a new connection to the node with that id, or to any member if it is 0. It returns the
+// process that answered. Errors: *RefusedError from either side, and those of the network. If the called node refuses,
+// the result's Member field still identifies that node.
 func (h *Handshaker) Call(
 	ctx context.Context, raw net.Conn, node proto.NodeID, purpose internalpb.Purpose,
 ) (net.Conn, Peer, error) {
@@ -376,7 +375,8 @@ func (h *Handshaker) admit(
 	if err != nil {
 		return Peer{}, err
 	}
-	// A probe is answered at once: two gates that probe each other must not wait for each other.
+	// A probe only asks which process runs here. It skips the Gate, because Admit may itself send a probe, and two
+	// nodes could then wait for each other.
 	if hello.Purpose != internalpb.Purpose_PROBE {
 		err = h.cfg.Gate.Admit(ctx, m, p)
 	}
@@ -425,7 +425,7 @@ func Join(
 	defer stop()
 	chain := conn.ConnectionState().PeerCertificates
 	if len(chain) != 2 || credential.Fingerprint(chain[1]) != as.Fingerprint {
-		return nil, Refuse("the node that answers is not of the cluster that made the join token")
+		return nil, Refuse("the node that answers is not in the cluster that made the join token")
 	}
 	m, err := authority.MemberOf(chain[0], chain[1])
 	if err != nil {

@@ -175,7 +175,7 @@ func TestRefusals(t *testing.T) {
 		asked  int // how often the server's gate was called
 	}{
 		{"another authority", config(t, foreign, authority.Member{Node: 2, Store: 2}), 0, "another authority", 0},
-		{"another cluster", config(t, a, authority.Member{Cluster: [16]byte{9}, Node: 2, Store: 2}), 0, "of cluster", 0},
+		{"another cluster", config(t, a, authority.Member{Cluster: [16]byte{9}, Node: 2, Store: 2}), 0, "different clusters", 0},
 		{"another node at the address", config(t, a, authority.Member{Node: 2, Store: 2}), 7, "address of node 7", 0},
 		{"a removed node", config(t, a, authority.Member{Node: 3, Store: 3}), 0, "node 3 was removed", 1},
 	} {

@@ -20,7 +20,7 @@ const tokenScheme = "vipkvjoin1"
 //
 //	vipkvjoin1_<expiry, seconds since 1970>_<node id>_<fingerprint of the authority>_<HMAC-SHA256 of all before it>
 //
-// so every node can check it alone, and the joining node can verify the cluster.
+// Any member can check a token without asking other nodes. The joining node uses the fingerprint to verify the cluster.
 type Token struct {
 	Fingerprint string // of the cluster's authority
 	Expires     time.Time
@@ -49,7 +49,7 @@ func ParseToken(text string) (t Token, err error) {
 	parts := strings.Split(text, "_")
 	if len(parts) != 5 || parts[0] != tokenScheme || len(parts[3]) != credential.FingerprintLength ||
 		len(parts[4]) != 2*sha256.Size {
-		return t, fmt.Errorf("this is not a join token: one begins with %s_ and is made by "+
+		return t, fmt.Errorf("this is not a join token: a token begins with %s_ and is made by "+
 			"`vipkv node join-token create`", tokenScheme)
 	}
 	expires, err1 := strconv.ParseInt(parts[1], 10, 64)
@@ -69,7 +69,7 @@ func CheckToken(text string, secrets [][]byte, now time.Time) (Token, error) {
 	}
 	signed := func(secret []byte) bool { return hmac.Equal([]byte(text), []byte(t.Sign(secret))) }
 	if !slices.ContainsFunc(secrets, signed) {
-		return t, fmt.Errorf("the join token is not of this cluster, or was copied with an error")
+		return t, fmt.Errorf("the join token is not for this cluster, or was copied with an error")
 	}
 	if now.After(t.Expires) {
 		return t, fmt.Errorf("the join token expired at %s: make a new one with `vipkv node "+

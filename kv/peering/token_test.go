@@ -15,9 +15,9 @@ func TestToken(t *testing.T) {
 		t.Fatalf("got %+v, %v", got, err)
 	}
 	for _, c := range []struct{ name, text, secret, want string }{
-		{"another cluster", text, "other", "not of this cluster"},
-		{"a longer life", strings.Replace(text, "_4600_", "_9600_", 1), "secret", "not of this cluster"},
-		{"another node", strings.Replace(text, "_3_", "_4_", 1), "secret", "not of this cluster"},
+		{"another cluster", text, "other", "not for this cluster"},
+		{"a longer life", strings.Replace(text, "_4600_", "_9600_", 1), "secret", "not for this cluster"},
+		{"another node", strings.Replace(text, "_3_", "_4_", 1), "secret", "not for this cluster"},
 		{"cut short", text[:len(text)-1], "secret", "not a join token"},
 		{"leading zeros", strings.Replace(text, "_3_", "_03_", 1), "secret", "damaged"},
 		{"something else", "vipkv1_abc", "secret", "not a join token"},
