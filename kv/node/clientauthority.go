@@ -27,9 +27,12 @@ const clientAuthorityKey = "client-authority"
 // have a certificate from the new one.
 const authoritySettle = 2 * time.Minute
 
-// clientAuthority manages the authority that signs the nodes' certificates for clients. At first that is the
-// cluster's own authority, which continues to sign member certificates after a replacement: those are worthless
-// without a root key. It implements gateway.Authorities.
+// clientAuthority manages the certificate authority that signs the certificates which nodes present to clients. It
+// implements gateway.Authorities.
+//
+// Initially this is the cluster's own authority, which also signs the member certificates that nodes present to each
+// other. Replace affects only the certificates for clients. Member certificates can keep the old authority even if its
+// key has leaked, because a node must also prove that it has a root key.
 type clientAuthority struct {
 	kv       tenant.SystemKV
 	registry *tenant.Registry
@@ -39,11 +42,12 @@ type clientAuthority struct {
 // signing is the authority that currently signs the nodes' certificates for clients.
 type signing struct {
 	*authority.Authority
-	// before holds two certificates after a replacement: the previous authority's endorsement of this one, and the
-	// previous authority's own. End clears it.
+	// before lets clients that trust the previous authority verify this one. After Replace, it holds this authority's
+	// certificate cross-signed by the previous authority, followed by the previous authority's certificate. End clears
+	// it.
 	before  [][]byte
 	created time.Time
-	version uint64 // of its record; 0: no record exists, and the cluster's own authority signs
+	version uint64 // version of the stored record; 0 if the authority was never replaced
 }
 
 // chain returns the certificates that a node sends after its own.

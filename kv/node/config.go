@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// Config of a node.
+// Config configures a node.
 type Config struct {
 	// DataDir is the store's directory. Keyfile must be outside of it.
 	DataDir string
@@ -54,8 +54,8 @@ type Config struct {
 	// EraseAfter is how long a tenant's data stays after its deletion has begun. All calls of the tenant must have
 	// ended by then. Default: 2 minutes. Tests shorten it.
 	EraseAfter time.Duration
-	// ResealAfter is the time between a change of the root key and the start of sealing the records again. Default:
-	// 30 seconds. Tests shorten it.
+	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
+	// Default: 30 seconds. Tests shorten it.
 	ResealAfter time.Duration
 	// Ready, if set, is called when the node begins to serve.
 	Ready func(Addresses)
@@ -81,7 +81,8 @@ type Tunables struct {
 	// CacheBytes is the size of the engine's block cache. Default (0): an eighth of the memory that the process may
 	// use, at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it so that they share the memory.
 	CacheBytes int64
-	// DiskReserveBytes is the disk space that stays free of new data. Default (0): see raftstore.DiskReserve.
+	// DiskReserveBytes is the free disk space below which the store refuses new data. Default (0): see
+	// raftstore.DiskReserve.
 	DiskReserveBytes uint64
 	// LostAfter is how long a store may be silent before its replicas are replaced. Default: 60 seconds.
 	LostAfter time.Duration
@@ -182,9 +183,9 @@ func SettingNames() (names []string) {
 	return names
 }
 
-// unreachableAfter returns the silence after which a node counts as unreachable: the driver's default, but at least
-// three heartbeat intervals, since a node must not count as unreachable between two heartbeats, and at most
-// LostAfter.
+// unreachableAfter returns how long a node may be silent before it counts as unreachable. It starts from usual, the
+// driver's default. It raises that to at least three heartbeat intervals, so that the normal gap between heartbeats
+// does not count, and caps the result at LostAfter.
 func (t *Tunables) unreachableAfter(usual time.Duration) time.Duration {
 	return min(max(usual, 3*t.HeartbeatInterval), t.LostAfter)
 }
@@ -192,8 +193,8 @@ func (t *Tunables) unreachableAfter(usual time.Duration) time.Duration {
 // Validate checks the config.
 func (c *Config) Validate() error {
 	if c.LostAfter < 2*c.HeartbeatInterval {
-		return fmt.Errorf("a node that reports each %v would be lost after %v of silence: "+
-			"lost-after must be two heartbeat-intervals at least", c.HeartbeatInterval, c.LostAfter)
+		return fmt.Errorf("a node that reports every %v would be lost after %v of silence: "+
+			"lost-after must be at least two heartbeat-intervals", c.HeartbeatInterval, c.LostAfter)
 	}
 	if c.DataDir == "" || c.Keyfile == "" {
 		return errors.New("a data directory and a keyfile are needed")

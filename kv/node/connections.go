@@ -19,9 +19,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// peerMessageBytesMax bounds one message between nodes. A log entry of up to 32 MiB is sent in one piece, with up to
-// 1 MiB of others. A heartbeat lists the ranges that a store leads, and the driver's view of the cluster lists all
-// ranges, so both grow with the cluster.
+// peerMessageBytesMax bounds one message between nodes. A log entry of up to 32 MiB is sent in one piece, together with
+// up to 1 MiB of other entries. A heartbeat lists the ranges that a store leads, and the driver's view of the cluster
+// lists all ranges, so both grow with the cluster.
 const peerMessageBytesMax = 64 << 20
 
 // connections has the connections to the other nodes, one to each. The two frequent calls, commands and requests for
@@ -42,7 +42,8 @@ func newConnections(network Network) *connections {
 // errClosed means that this node is stopping.
 var errClosed = errors.New("the connections to other nodes are closed")
 
-// dial returns the connection to a place. Connections are made when they are needed, and stay until close or forget.
+// dial returns the connection to another node. Connections are made when they are needed, and stay until close or
+// forget.
 func (c *connections) dial(to member.Place) (grpc.ClientConnInterface, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +97,7 @@ func (c *connections) close() {
 	clear(c.open)
 }
 
-// ask connects to a node, performs only the handshake (a probe or a check-in), and closes the connection.
+// ask connects to a node, performs only the handshake (see gate.probe and gate.checkIn), and closes the connection.
 func (c *connections) ask(
 	ctx context.Context, to member.Place, purpose internalpb.Purpose,
 ) (peering.Peer, error) {

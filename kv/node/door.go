@@ -13,13 +13,13 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 )
 
-// door is a listener for a server that starts later. A node listens on its ports first, and may then wait long until it
-// belongs to a cluster. Until open is called, the door passes connections to greet, which closes them by default. The
-// door also limits the number of connections. A connection that has not authenticated yet is called a stranger. At the
-// limit, a stranger is closed to make room for a new connection.
+// door is a listener for a server that starts later. A node listens on its ports first, and may then wait a long time
+// before it belongs to a cluster. Until open is called, the door passes connections to greet, which closes them by
+// default. The door also limits the number of connections. A connection that has not authenticated yet is called a
+// stranger. At the limit, a stranger is closed to make room for a new connection.
 type door struct {
 	net.Listener
-	most  int           // maximum number of open connections; see admit
+	limit int           // maximum number of open connections; see admit
 	conns chan accepted // unbuffered
 	greet atomic.Pointer[func(net.Conn)]
 
@@ -38,17 +38,17 @@ type accepted struct {
 	err  error
 }
 
-// newDoor returns a door that is not open yet. most is the maximum number of connections. Its goroutine ends when the
+// newDoor returns a door that is not open yet. limit is the maximum number of connections. Its goroutine ends when the
 // listener is closed.
-func newDoor(l net.Listener, most int) *door {
-	d := &door{Listener: l, most: most, conns: make(chan accepted), closed: make(chan struct{})}
+func newDoor(l net.Listener, limit int) *door {
+	d := &door{Listener: l, limit: limit, conns: make(chan accepted), closed: make(chan struct{})}
 	d.mu.strangers = map[string][]*guest{}
 	d.answer(func(c net.Conn) { _ = c.Close() })
 	go d.run()
 	return d
 }
 
-// answer sets greet, which gets all connections until the door is opened. It must not block for long.
+// answer sets greet, which gets all connections until the door is opened. greet must not block for long.
 func (d *door) answer(greet func(net.Conn)) { d.greet.Store(&greet) }
 
 // open passes connections to the server from now on.
@@ -88,7 +88,7 @@ func (d *door) admit(c net.Conn) net.Conn {
 	n := &guest{Conn: c, door: d, address: admission.AddressOf(c.RemoteAddr())}
 	d.mu.Lock()
 	var leaves *guest
-	if d.mu.count >= d.most {
+	if d.mu.count >= d.limit {
 		if leaves = d.evictionVictimLocked(); leaves == nil {
 			d.mu.Unlock()
 			_ = c.Close() // nothing was sent on it
@@ -99,7 +99,7 @@ func (d *door) admit(c net.Conn) net.Conn {
 	d.mu.strangers[n.address] = append(d.mu.strangers[n.address], n)
 	d.mu.Unlock()
 	if leaves != nil {
-		_ = leaves.Close() // its caller sees that it ended
+		_ = leaves.Close() // best effort
 	}
 	return n
 }

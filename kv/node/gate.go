@@ -17,13 +17,13 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// probeTimeout bounds the check of whether a store's admitted process still answers. A process that answers later
-// counts as gone. If it comes back, the gate refuses it.
+// probeTimeout is how long the gate waits for a store's previous process to answer before it admits a new process. A
+// process that takes longer counts as gone, and calls on its open connections are refused.
 const probeTimeout = time.Second
 
-// checkInTimeout bounds how long a starting node waits for members that do not answer, since none may answer after a
-// power cut. A member that answers too late still refuses the node's connections later; only the clear message at the
-// start is lost.
+// checkInTimeout bounds how long a starting node waits for the other members to admit or refuse it. The node must be
+// able to start without them, because all may be down after a power cut. This is safe: a member that would have refused
+// the node still refuses its connections later. The operator only misses a clear message at startup.
 const checkInTimeout = 500 * time.Millisecond
 
 // gate decides which processes this node talks to. For each store it admits one process. The process must belong to a
@@ -50,10 +50,10 @@ func newGate(self authority.Member, boot [16]byte, p *member.Peers, conns *conne
 // Admit implements peering.Gate.
 func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Process) error {
 	if member.Store == g.self.Store && p.Boot != g.boot {
-		return peering.Refuse("node %d runs already: two processes must not run with copies of one "+
-			"directory", member.Node)
+		return peering.Refuse("node %d is already running: two processes must not run with copies "+
+			"of one directory", member.Node)
 	}
-	if err := g.standing(member, p); err != nil {
+	if err := g.checkMember(member, p); err != nil {
 		return err
 	}
 	g.mu.Lock()
@@ -76,8 +76,8 @@ func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Pro
 	return g.peers.Learn(member.Node, p.Node)
 }
 
-// standing checks the member, its certificate and its data directory against the address book.
-func (g *gate) standing(member authority.Member, p peering.Process) error {
+// checkMember checks the member, its certificate and its data directory against the address book.
+func (g *gate) checkMember(member authority.Member, p peering.Process) error {
 	state := g.peers.State(member.Node)
 	if state.GetRemoved() {
 		return peering.Refuse("node %d was removed from the cluster: empty its directories and let it "+
@@ -87,11 +87,11 @@ func (g *gate) standing(member authority.Member, p peering.Process) error {
 		return peering.Refuse("node %d was given a newer certificate, so this one is invalid",
 			member.Node)
 	}
-	// A process writes its boot id and its generation to the data directory before it reports them. If they are
-	// missing here, the directory is a copy that was made earlier.
+	// A process writes its boot id and its generation to the data directory before it reports them. So if the history
+	// of p's directory lacks the last reported values, the directory is an old copy.
 	if len(state.GetBoot()) > 0 && !p.Follows(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
-			"another process has run on a newer one, with %d", member.Node, p.Generation, state.Generation)
+			"another process has already reached generation %d", member.Node, p.Generation, state.Generation)
 	}
 	return nil
 }
@@ -108,9 +108,9 @@ func (g *gate) probe(ctx context.Context, member authority.Member) (peering.Proc
 	return p.Process, err
 }
 
-// checkIn asks the other members whether they admit this process. Both sides also learn each other's current
-// addresses. seeds are additional addresses of possible members. The error is a member's refusal. Members that do not
-// answer are ignored, since all may be starting.
+// checkIn asks the other members whether they admit this process. Both sides also learn each other's current addresses.
+// seeds are additional addresses of possible members. checkIn returns an error only if a member refuses. Members that
+// do not answer are ignored, since all may be starting.
 func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	ctx, cancel := context.WithTimeout(ctx, checkInTimeout)
 	defer cancel()
@@ -152,7 +152,7 @@ func (g *gate) current(ctx context.Context) error {
 	if !ok {
 		return status.Error(codes.Unauthenticated, "not a node of this cluster")
 	}
-	if err := g.standing(from.Member, from.Process); err != nil {
+	if err := g.checkMember(from.Member, from.Process); err != nil {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	g.mu.Lock()
@@ -176,17 +176,17 @@ func (g *gate) unary(
 func (g *gate) stream(
 	srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler,
 ) error {
-	return h(srv, guarded{ss, g})
+	return h(srv, gatedStream{ss, g})
 }
 
-// guarded checks on each message that the sender is still the admitted process of its store.
-type guarded struct {
+// gatedStream checks on each message that the sender is still the admitted process of its store.
+type gatedStream struct {
 	grpc.ServerStream
 	gate *gate
 }
 
 // RecvMsg implements grpc.ServerStream.
-func (s guarded) RecvMsg(m any) error {
+func (s gatedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}

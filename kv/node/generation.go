@@ -19,7 +19,8 @@ import (
 // copy is older than this interval.
 const generationEvery = 10 * time.Second
 
-// The store's local records of the generation and of the processes that ran on the directory (peering.Process).
+// Names of the store's local records that hold the generation and the processes that have run on the data directory
+// (see peering.Process).
 const (
 	generationRecord = "generation"
 	historyRecord    = "history"
@@ -65,7 +66,8 @@ func nextProcess(e engine.Engine, boot [16]byte) (p peering.Process, err error) 
 	return p, nil
 }
 
-// beginReports records that other nodes may know this process from now on.
+// beginReports records durably that this process is about to send heartbeats. Other nodes may then remember it, so it
+// must stay in the data directory's history (see peering.AddToHistory).
 func (n *Node) beginReports() error {
 	var b storage.Batch
 	b.Set(keys.Store(reportedRecord), n.boot[:])
@@ -75,8 +77,8 @@ func (n *Node) beginReports() error {
 	return nil
 }
 
-// nextGeneration raises the generation, first in the data directory and then in the identity directory. So the second
-// number is greater only if the data directory was replaced by an older copy.
+// nextGeneration raises the generation, first in the data directory and then in the identity directory. So the identity
+// directory's number is greater only if the data directory was replaced by an older copy.
 func (n *Node) nextGeneration() error {
 	here, err := readNumber(n.engine, generationRecord)
 	if err != nil {

@@ -48,7 +48,7 @@ func writeRootKey(e engine.Engine, fingerprint string) error {
 	return nil
 }
 
-// writeIdentity makes the store belong to a member, with the keyfile's active root key.
+// writeIdentity writes the member's ids to the store, together with the fingerprint of the active root key.
 func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member) error {
 	if err := writeRootKey(e, k.Active().Fingerprint); err != nil {
 		return err

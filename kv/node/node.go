@@ -46,7 +46,7 @@ const (
 	drainTimeout    = 5 * time.Second
 	// requestTimeMax bounds each request of a client.
 	requestTimeMax = time.Minute
-	// strangersMax bounds the connections of nodes without a certificate that are served at a time.
+	// strangersMax bounds the join requests that are served at a time.
 	strangersMax = 16
 )
 
@@ -65,12 +65,12 @@ type Node struct {
 
 	home       identity.Dir // the identity directory
 	serving    atomic.Bool
-	waiting    atomic.Pointer[string] // why the node waits; nil: it does not
+	waiting    atomic.Pointer[string] // why the node is waiting, or nil
 	id         *peering.Identity      // set by settle
 	boot       [16]byte               // random id of this process
-	boots      uint64                 // number of the store's starts, with this one
+	boots      uint64                 // number of the store's starts, including this one
 	generation atomic.Uint64          // of the data directory
-	history    string                 // of the data directory: see peering.Process
+	history    string                 // see peering.Process.History
 	gate       *gate
 
 	conns     *connections
@@ -81,8 +81,8 @@ type Node struct {
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
 	gateway   *gateway.Gateway
-	services  *gateway.Registrar // of the port for clients; set by servers
-	peerPipes *pipe.Server       // of the port for nodes; set by servers
+	services  *gateway.Registrar // the client port's services; set by servers
+	peerPipes *pipe.Server       // the peer port's pipes; set by servers
 	admission *admission.Control
 	auth      *tenant.Authenticator
 	// certificate is presented to clients.
@@ -325,7 +325,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac := admission.DefaultConfig()
 	ac.Authenticator, ac.Active, ac.Logger, ac.Registerer = n.auth, n.active, n.log, n.reg
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
-	ac.ConnectionsMax = min(ac.ConnectionsMax, int(connectionsMax())) // a share for each tenant
+	ac.ConnectionsMax = min(ac.ConnectionsMax, int(connectionsMax())) // the door's own limit
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs})
@@ -339,8 +339,8 @@ func (n *Node) active(ctx context.Context, t proto.TenantID) error {
 	return err
 }
 
-// serve runs all parts until stop ends or a part fails. After stop has ended, the parts still run while the node
-// hands over its leaderships and completes its requests.
+// serve runs all components until the context stop is cancelled or one of them fails. After a cancellation, they keep
+// running while the node hands over its leaderships and completes its requests.
 func (n *Node) serve(stop context.Context) error {
 	clientS, peerS, healthS := n.servers()
 	live, end := context.WithCancel(context.WithoutCancel(stop))

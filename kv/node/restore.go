@@ -135,8 +135,8 @@ func openCopy(c Copy, k *encryption.Keyfile) (*opened, error) {
 	return o, nil
 }
 
-// readRestoring reads the record of an interrupted restoration. Without one, the copy must have no node identity
-// beside it.
+// readRestoring reads the record of an interrupted restoration. If there is no such record, it checks that no member
+// identity lies beside the data directory, because Restore would overwrite it.
 func (o *opened) readRestoring() error {
 	v, err := o.store.Get(keys.Store(restoringRecord))
 	if err == nil && len(v) == 2*len(o.into) {
@@ -155,8 +155,8 @@ func (o *opened) readRestoring() error {
 	return nil
 }
 
-// sameMoment refuses a copy if another copy's address book shows that its node ran on after the copy was made. Such a
-// copy lacks entries that the node has acknowledged.
+// sameMoment checks that no node kept running after its data directory was copied. Such a copy would lack entries that
+// the node has acknowledged. The check compares each copy with the address books in the other copies.
 func sameMoment(stores []*opened) error {
 	for _, o := range stores {
 		known, err := member.OpenPeers(o.store)
@@ -173,7 +173,7 @@ func sameMoment(stores []*opened) error {
 				return fmt.Errorf("%s: %w", other.DataDir, err)
 			}
 			if !p.Follows(state.Boot, state.Generation) {
-				return fmt.Errorf("%s is older than %s: node %d ran on after this copy of it was made. "+
+				return fmt.Errorf("%s is older than %s: node %d kept running after it was copied. "+
 					"Copies must be "+
 					"made while all nodes are stopped", other.DataDir, o.DataDir, other.id.NodeID)
 			}
@@ -205,7 +205,7 @@ type ranges map[proto.RangeID]*heldRange
 
 // heldRange is a range in the copies.
 type heldRange struct {
-	newest  *internalpb.RangeState // state of the replica that has applied most
+	newest  *internalpb.RangeState // state of the replica with the highest applied index
 	on      *opened                // the copy with that replica
 	holders map[proto.StoreID]bool // all stores with a replica
 }
@@ -267,7 +267,8 @@ func (r ranges) whole() error {
 	return fmt.Errorf("no copy holds the keys from %x on: copies of more nodes are needed", reached)
 }
 
-// quorum reports whether a majority of the voters is there, in both halves of a joint configuration.
+// quorum reports whether the given stores hold a majority of the range's voters. In a joint configuration, they must
+// hold a majority of both the old and the new voters.
 func quorum(d *internalpb.Descriptor, there map[proto.StoreID]bool) bool {
 	var voters, present [2]int // before the change, after it
 	for _, rep := range d.Replicas {
@@ -333,8 +334,8 @@ func (r ranges) records(system *encryption.Domain, stores []*opened) (*authority
 	return authority.Open(rec.Certificate, rec.Key)
 }
 
-// rename makes the stores members of a new cluster: it writes the new cluster id, each other's addresses, and new
-// identities for the nodes.
+// rename makes the stores members of a new cluster: it writes the new cluster id, an address book with the new
+// addresses, and new identities for the nodes.
 func rename(
 	stores []*opened, k *encryption.Keyfile, signer *authority.Authority,
 ) (out []Restored, err error) {
@@ -367,8 +368,8 @@ func rename(
 	return out, nil
 }
 
-// begin marks the stores as being restored, and returns the id of the new cluster. An interrupted restoration
-// continues with its id.
+// begin marks the stores as being restored, and returns the id of the new cluster. If an earlier restoration was
+// interrupted, begin reuses the id chosen then.
 func begin(stores []*opened) (cluster [16]byte, err error) {
 	_, _ = rand.Read(cluster[:]) // never fails
 	for _, o := range stores {

@@ -19,14 +19,14 @@ import (
 const (
 	// rootKeyEvery is the time between two checks of the active root key.
 	rootKeyEvery = 5 * time.Second
-	// resealAfter is the time between the activation of a root key and the start of sealing older records again. By
+	// resealAfter is the time between the activation of a root key and the start of re-encrypting older records. By
 	// then, writes sealed with the old key have been applied or have failed, and the oracle has saved its own record
 	// again.
 	resealAfter = 30 * time.Second
 )
 
-// elected makes this node seal the system's records with the active root key. If the keyfile lacks that key, the node
-// stops, so that another one can lead the system range.
+// elected is called when this node becomes leader of the system range. It makes the node seal the system's records with
+// the active root key. If the keyfile lacks that key, the node stops, so that another one can lead the system range.
 func (n *Node) elected(
 	ctx context.Context, get func(context.Context, string) ([]byte, error),
 ) error {

@@ -60,7 +60,7 @@ type serverCertificate struct {
 
 	mu struct {
 		sync.Mutex
-		shown *tls.Certificate // nil: none yet, or only one that had expired at the start
+		shown *tls.Certificate // nil until the node has loaded or obtained a valid certificate
 	}
 }
 
@@ -170,7 +170,8 @@ func (c *serverCertificate) run(ctx context.Context) error {
 	return nil
 }
 
-// renew gets a new certificate if there is none, or the current one ends soon, has other names or an old authority.
+// renew gets a new certificate if the node has none. It also replaces a certificate that expires soon, covers the wrong
+// names, or comes from a replaced authority.
 func (c *serverCertificate) renew(ctx context.Context) error {
 	names, err := c.names()
 	if err != nil {
@@ -181,9 +182,9 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	old := c.shown()
 	same := old != nil && slices.Equal(namesIn(old.Leaf), names) && !c.replaced(ctx, old)
 	if same && c.asked >= 2 {
-		// The certificate is due if the cluster's time or the machine's clock says so, since either may be wrong.
-		// After a long stop both may be wrong. So the first two checks get a certificate in any case: the second one
-		// comes when the oracle has heard the other nodes' clocks.
+		// Either the cluster's time or the machine's clock may be wrong, so renew if either says that it is time. After
+		// a long downtime both may be wrong, which is why the first two checks after a start always ask for a
+		// certificate. By the second check, the oracle has heard from the other nodes' clocks.
 		due := old.Leaf.NotAfter.Add(-certificateLeft)
 		if c.now().Before(due) && time.Now().Before(due) {
 			return nil
@@ -211,7 +212,7 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 		return err
 	}
 	if same && cert.Leaf.NotAfter.Sub(old.Leaf.NotAfter) < certificateGain {
-		return nil // it was due only by this machine's clock, or by the rule above
+		return nil // the new certificate lasts hardly longer, so keep the old one
 	}
 	if err := c.keep(chain, key); err != nil {
 		return err
@@ -249,7 +250,7 @@ func (c *serverCertificate) keep(chain [][]byte, key []byte) error {
 // tlsConfig returns the configuration of the client port. TLS 1.2 is for clients without TLS 1.3.
 func (c *serverCertificate) tlsConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true,
-		// Other curves cost the server far more than the client.
+		// Other curves would let a client cheaply force expensive work on the server.
 		CurvePreferences: []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256},
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			ctx, cancel := context.WithTimeout(hello.Context(), certificateWait)
@@ -323,7 +324,8 @@ func namesIn(cert *x509.Certificate) []string {
 	return names
 }
 
-// ValidName reports whether a server certificate can be for a host: an IP address, a DNS name, or *. and a DNS name.
+// ValidName reports whether name may appear in a server certificate. It must be an IP address, a DNS name, or a
+// wildcard such as *.example.com.
 func ValidName(name string) bool {
 	if net.ParseIP(name) != nil {
 		return true

@@ -31,10 +31,10 @@ const (
 	joinTimeout = 5 * time.Second
 )
 
-// situation is the content of a node's two directories, with the operator's order for the node.
+// situation describes the state of a node's data and identity directories, and the operator's order, if any.
 type situation struct {
 	store   *engine.Identity  // nil: the data directory is empty, or its creation was interrupted
-	member  *peering.Identity // the node's identity; nil: it is no member
+	member  *peering.Identity // the node's identity; nil if it is not a member
 	pending *peering.Identity // the identity of a node that is joining; nil: none
 	order   identity.Order
 	// made is the path of the admin credential's file, or "" if the file does not exist. The file shows that this
@@ -47,7 +47,7 @@ type step uint8
 
 const (
 	idle    step = iota // wait for an operator
-	ready               // none: the two directories belong together
+	ready               // nothing to do: the node is a member
 	confirm             // complete an interrupted join: only the last step is missing
 	create              // make a new cluster
 	join                // ask a cluster for an identity
@@ -76,20 +76,20 @@ func (s situation) next() (next step, why string) {
 	case s.member != nil && belongs(s.store, s.member):
 		if t, err := peering.ParseToken(s.order.Token); err == nil &&
 			t.Fingerprint != credential.Fingerprint(s.member.Authority) {
-			return idle, fmt.Sprintf("the join token is of another cluster, but this machine is %v: to "+
+			return idle, fmt.Sprintf("the join token is for another cluster, but this machine is %v: to "+
 				"give up its data and join, remove the data directory and the identity directory; to keep it, "+
-				"take the token away", s.member.Member)
+				"remove the token", s.member.Member)
 		}
 		return ready, ""
 	case s.member != nil:
-		return idle, fmt.Sprintf("the data directory is that of node %d of cluster %x, but this machine "+
+		return idle, fmt.Sprintf("the data directory belongs to node %d of cluster %x, but this machine "+
 			"is %v: put the right directories together", s.store.NodeID, s.store.ClusterID, s.member.Member)
 	case s.pending != nil && s.pending.Certificate != nil && belongs(s.store, s.pending):
 		return confirm, ""
 	case s.order.Token != "":
 		return renew, ""
 	}
-	return idle, fmt.Sprintf("the data directory is that of node %d, but its key is not on this "+
+	return idle, fmt.Sprintf("the data directory belongs to node %d, but its key is not on this "+
 		"machine: put the identity directory back, or get a new key with `vipkv node join-token create "+
 		"--node %d` and `vipkv node join`",
 		s.store.NodeID, s.store.NodeID)
@@ -292,14 +292,14 @@ func (n *Node) joined(s situation, resp *internalpb.JoinResponse) error {
 		return fmt.Errorf("join: the cluster's answer: %w", err)
 	}
 	if s.store != nil && !belongs(s.store, id) {
-		return fmt.Errorf("join: the store is that of node %d, the certificate that of %v",
+		return fmt.Errorf("join: the store belongs to node %d, but the certificate to %v",
 			s.store.NodeID, id.Member)
 	}
 	if err := n.openEngine(); err != nil {
 		return err
 	}
 	if s.store == nil {
-		if err := member.ClearRanges(n.engine); err != nil { // of an interrupted attempt to make a cluster
+		if err := member.ClearRanges(n.engine); err != nil { // left by an interrupted createCluster
 			return err
 		}
 	}
@@ -340,9 +340,9 @@ func (n *Node) joinToken(of proto.NodeID, valid time.Duration) (token string, ex
 	return t.Sign(tokenSecrets(n.keyfile, n.id.Member.Cluster)[0]), t.Expires
 }
 
-// Invite leaves an order for a node on the same machine to join the cluster of member. guest is the identity
-// directory of that node, and join has peer addresses of the cluster. Invite does nothing if the node belongs to a
-// cluster already.
+// Invite orders a node on this machine to join a cluster. member is the identity directory of an existing member, and
+// guest is the identity directory of the node that should join. join lists peer addresses of the cluster. Invite does
+// nothing if the guest already belongs to a cluster.
 func Invite(keyfile string, member, guest identity.Dir, join []string) error {
 	if id, err := guest.Member(); id != nil || err != nil {
 		return err
@@ -375,7 +375,8 @@ func (n *Node) admit(
 }
 
 // tokenSecrets returns the secrets that sign the join tokens of a cluster; new tokens are signed with the first. They
-// contain the cluster's id, because a restored copy of the cluster has the same keyfile and authority.
+// contain the cluster's id, because a restored copy of the cluster has the same keyfile and authority, but must not
+// accept the original's tokens.
 func tokenSecrets(k *encryption.Keyfile, cluster [16]byte) [][]byte {
 	secrets := k.JoinSecrets()
 	for i, s := range secrets {
