@@ -15,7 +15,7 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// replication implements txn.Engine with the raftstore, whose other methods already have the right form.
+// replication implements txn.Engine on top of the raftstore. Only Begin needs an adapter.
 type replication struct{ *raftstore.Calls }
 
 // Begin implements txn.Engine.
@@ -29,7 +29,7 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation,
 }
 
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which
-// combines requests into shared calls to the node whose oracle serves.
+// combines requests into shared calls to the node that runs the active oracle.
 type timestamps struct {
 	own     tso.Fetch
 	batcher *tso.Batcher
@@ -81,7 +81,8 @@ func (s systemRange) get(ctx context.Context, key string) ([]byte, error) {
 	return mvcc.AnswerOf[*vipkvpb.GetResponse](resp).GetValue(), nil
 }
 
-// putAt writes at a given timestamp. The oracle saves its bound this way, since it cannot ask itself for a timestamp.
+// putAt writes at a given timestamp. The oracle persists the upper bound of its timestamps this way, since it cannot
+// ask itself for a timestamp.
 func (s systemRange) putAt(
 	ctx context.Context, key string, value []byte, at proto.Timestamp,
 ) error {

@@ -6,8 +6,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// answering is a fault point between the execution of a command and its answer.
-func answering(cmd *mvcc.Command) {
+// hitAnswerPoint lets a test kill the process after a command has been executed and before its answer is sent.
+func hitAnswerPoint(cmd *mvcc.Command) {
 	switch cmd.Message.(type) {
 	case *vipkvpb.PutRequest:
 		point.Hit(point.AnswerPut)

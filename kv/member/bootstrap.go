@@ -29,7 +29,7 @@ func Bootstrap(
 	e engine.Engine, system *encryption.Domain, self *internalpb.NodeInfo,
 ) (authority.Member, *authority.Authority, error) {
 	first := authority.Member{Node: 1, Store: 1, Issue: 1}
-	if err := ClearRanges(e); err != nil { // of an earlier, interrupted attempt
+	if err := ClearRanges(e); err != nil { // left by an interrupted attempt
 		return first, nil, err
 	}
 	_, _ = rand.Read(first.Cluster[:]) // never fails
@@ -77,8 +77,8 @@ func ClearRanges(e engine.Engine) error {
 	return nil
 }
 
-// EvaluateOffline evaluates a request for records of the cluster on a store without a running node. d is the system
-// range. It writes nothing: the result has the batch.
+// EvaluateOffline evaluates a request against the system range, described by d, while no node runs on the store. It
+// does not change the store; any writes are returned as a batch in the result.
 func EvaluateOffline(
 	r storage.Reader, system *encryption.Domain, d *internalpb.Descriptor, request gproto.Message,
 ) (*mvcc.Result, error) {

@@ -24,8 +24,8 @@ type clusterTime struct {
 }
 
 // heard records the cluster's time from a heartbeat response. A time is provisional while it may still jump, and
-// certain afterwards (see tso.Oracle.Time). A provisional time does not replace a certain one: it comes from a new
-// oracle, which will get the certain time from this node's next heartbeat.
+// certain afterwards (see tso.Oracle.Time). A provisional time never replaces a certain time, because it comes from a
+// new oracle, which will get the certain time from this node's next heartbeat.
 func (t *clusterTime) heard(resp *internalpb.HeartbeatResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

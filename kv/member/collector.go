@@ -23,8 +23,9 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// The pace of garbage collection. After a step that took t, the collector rests for restNormal * t, or for restLow *
-// t while less than twice the disk's reserve is free. So it takes a twentieth, or half, of one goroutine's time.
+// These constants pace garbage collection. After a step that took time t, the collector sleeps for restNormal * t, so
+// it is busy 5% of the time. While disk space is low (see collector.low), it sleeps for only restLow * t and is busy
+// 50% of the time.
 const (
 	restNormal = 19
 	restLow    = 1
@@ -46,7 +47,7 @@ type collector struct {
 	evenMs   func() int64 // a monotonic clock, in milliseconds
 	log      *slog.Logger
 
-	largest map[proto.RangeID]peak // for reclaim
+	largest map[proto.RangeID]peak // each replica's peak size; see shrunk
 	removed atomic.Int64           // total bytes of removed keys and values
 }
 
@@ -61,7 +62,8 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// peak is the largest size of a replica since its last compaction, with the version of the range's epoch.
+// peak is the largest size of a replica since its last compaction. epoch is the range's epoch version, which shows
+// whether the replica has shrunk merely because of a split.
 type peak struct{ bytes, epoch uint64 }
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
@@ -112,13 +114,15 @@ func (c *collector) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// fits reports whether the disk has room for a compaction that writes this many bytes, or is of unknown size.
+// fits reports whether the disk has room for a compaction that writes this many bytes. It returns true if the size of
+// the disk is unknown.
 func (c *collector) fits(bytes uint64) bool {
 	disk := c.store.Space()
 	return disk.TotalBytes == 0 || disk.FreeBytes >= bytes+disk.ReserveBytes/8
 }
 
-// low reports whether the free disk space is less than twice the reserve.
+// low reports whether the free disk space is less than twice the reserve, the level at which the store stops accepting
+// new data.
 func (c *collector) low() bool {
 	disk := c.store.Space()
 	return disk.FreeBytes < 2*disk.ReserveBytes
@@ -158,7 +162,7 @@ func (c *collector) round(ctx context.Context) {
 		return
 	}
 	for _, st := range c.led() {
-		safe, border := points.of(st.Descriptor) // also right after a split: the span only shrinks
+		safe, border := points.of(st.Descriptor) // still valid after a split, which only shrinks the span
 		if border != nil {
 			_, err := c.ranges.split(ctx, st.Range, border)
 			c.warn(ctx, "a tenant with a barrier did not get ranges of its own", st.Range, err)
@@ -184,9 +188,9 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 		}
 		c.removed.Add(w.Removed() - before)
 		took := c.evenMs() - begun
-		c.truncate(ctx, id, w) // mostly waits, so it needs no rest
+		c.truncate(ctx, id, w) // not counted in took, because it mostly waits for other ranges
 		if done && took == 0 {
-			break // a rest would cost more than the walk of an idle range did
+			break // the range was idle, so there is no need to rest
 		}
 		if err := c.wait.Sleep(ctx, c.rest(took)); err != nil {
 			return err
@@ -195,10 +199,10 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 	return nil
 }
 
-// truncate removes the garbage of the streams that a step has found. After a failure it leaves that tenant's streams to
-// the next round.
+// truncate deletes the leftover stream records that the walk's last step has found. If this fails for one stream, it
+// skips that tenant's remaining streams until the next round.
 func (c *collector) truncate(ctx context.Context, id proto.RangeID, w *mvcc.Walk) {
-	failed := proto.SystemTenant // has no streams
+	failed := proto.SystemTenant // means none: the system tenant has no streams
 	for _, plan := range w.Truncations() {
 		first, _ := plan.Next()
 		if first.Request.Tenant == failed {

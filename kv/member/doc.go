@@ -6,18 +6,25 @@
 // connections, the engine, the clocks and the tenants' keys. A Member does not start goroutines itself: Config.Wait
 // does, so that the simulator can run it.
 //
+// Terms:
+//   - The system range holds the cluster's metadata. Its leader runs the placement driver, which decides where replicas
+//     live, and the timestamp oracle.
+//   - A step is one change to a range: a split, a leadership transfer, or a change of its replicas.
+//   - A peer address is the address at which a node accepts other nodes. The address book (Peers) lists them.
+//   - A tenant's safe point is the oldest timestamp that it can still read at. A barrier holds the safe point back.
+//
 // The life of a command from the gateway:
 //
-//  1. Router finds the range's leader in the answers of the placement driver (placementClient.lookup).
-//  2. reach.Execute runs the command here, or sends it to the leader's rangesServer. If that node does not answer
+//  1. The router finds the range's leader by asking the placement driver (placementClient.lookup).
+//  2. rangeClient.Execute runs the command here, or sends it to the leader's rangesServer. If that node does not answer
 //     pings, conn.Invoke sends it through a third node.
-//  3. txn.Executor gets a timestamp from this node's oracle if that serves. Otherwise the batcher asks the
+//  3. txn.Executor gets a timestamp from this node's oracle if it is the active one. Otherwise the batcher asks the
 //     placementServer of the node that leads the system range.
-//  4. The executor evaluates the command and proposes the result through replication, its view of the raftstore.
+//  4. The executor evaluates the command and proposes the result to the raftstore, through the replication adapter.
 //
 // In addition, each member sends heartbeats and carries out the scheduling steps in the answers (reporter), pings the
-// others (links), and removes garbage (collector). The member that leads the system range runs the timestamp oracle and
-// the placement driver (placementServer).
+// others (links), and removes garbage (collector). placementServer starts and stops the oracle and the driver as
+// leadership of the system range changes.
 //
 // Invariants:
 //
@@ -30,12 +37,13 @@
 //	    other nodes are in the store (Peers).
 //	I5. A call to another node is relayed at most once, by a third node, and only while the direct connection is lost.
 //	    Raft messages and range snapshots are never relayed, so leadership does not depend on relays.
-//	I6. Request ids made by a member carry the cluster's time (ClusterMs). Only before the placement driver's first
-//	    answer is that the time of the wall clock.
+//	I6. Request ids made by a member carry the cluster's time (ClusterMs). Until the placement driver has first
+//	    answered, they carry the time of the local wall clock.
 //	I7. After this node becomes leader of the system range, Config.Elected succeeds before a timestamp is returned.
 //
-// Goroutines: the caller runs Loops, which end with their context. Steps end by their timeouts, and reporter.run waits
-// for them. Locks: Peers.saving is held while the address book is written. No other lock is held across a call or I/O.
+// Goroutines: the caller runs Loops, which end with their context. Each step runs in its own goroutine with a timeout,
+// and reporter.run waits for them. Locks: Peers.saving is held while the address book is written. No other lock is held
+// across a call or I/O.
 //
 // How to test it: `go test ./kv/member`; `go test ./chaos/sim` runs whole clusters of members. ADR 0008 (timestamps),
 // 0012 (the cluster's time) and 0013 (relays) have the decisions.

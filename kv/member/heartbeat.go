@@ -28,7 +28,7 @@ type reporter struct {
 	peers    *Peers
 	links    *links
 	interval time.Duration
-	orphan   int // ticks without a leader after which a replica asks whether it was removed
+	orphan   int // see Config.OrphanTicks
 	self     *internalpb.NodeInfo
 	info     StoreInfo
 	log      *slog.Logger
@@ -44,7 +44,7 @@ type reporter struct {
 	reported  bool          // the driver has accepted the previous heartbeat; owned by run
 
 	mu sync.Mutex
-	// running has the ranges with a step in progress, and allRanges while leaveDisk is in progress.
+	// running is the set of ranges with a step in progress. It contains the special key allRanges while leaveDisk runs.
 	running map[proto.RangeID]bool
 	heard   bool                      // the driver has answered at least one heartbeat
 	last    int64                     // time of the driver's last answer, if heard
@@ -79,15 +79,15 @@ func (r *reporter) run(ctx context.Context) error {
 	}
 }
 
-// retireHeard bounds how long a stopping node waits until the driver has answered a heartbeat that reports the stop.
-const retireHeard = 300 * time.Millisecond
+// retireTimeout bounds how long a stopping node waits for the driver to acknowledge that the node is stopping.
+const retireTimeout = 300 * time.Millisecond
 
 // retire tells the driver that this node is stopping, before the node transfers its leaders. Otherwise the driver
 // would see a live store without leaders, and move leaders back to it.
 func (r *reporter) retire(ctx context.Context) {
 	r.retiring.Store(true)
 	wait.Signal(r.wake)
-	ctx, cancel := r.wait.WithTimeout(ctx, retireHeard)
+	ctx, cancel := r.wait.WithTimeout(ctx, retireTimeout)
 	defer cancel()
 	_ = r.wait.Await(ctx, r.announced) // best effort
 }
@@ -159,17 +159,19 @@ func (r *reporter) slowDisk() bool {
 	return r.slow.is
 }
 
-// slowDiskFor is how long a store leads nothing after its disk was slower than those of a quorum.
+// slowDiskFor is how long a store avoids leadership after its disk was found to be slow. A disk is slow if a quorum of
+// other replicas commits entries before this store has written them.
 const slowDiskFor = 30 * time.Second
 
-// slowDisk remembers when the disk was last slower than those of a quorum.
+// slowDisk remembers when the disk was last found to be slow.
 type slowDisk struct {
-	count uint64 // the store's total of slow ticks at the last call of lately
+	count uint64 // the argument of the last call of lately
 	at    int64  // when count last changed, in milliseconds of the monotonic clock
 	is    bool   // the result of the last call of lately
 }
 
-// lately takes the number of slow ticks so far, and reports whether the last one was less than slowDiskFor ago.
+// lately reports whether the disk was slow within the last slowDiskFor. count is the total number of Raft ticks in
+// which the store has found its disk slow.
 func (s *slowDisk) lately(count uint64, nowMs int64) bool {
 	if count != s.count {
 		s.count, s.at = count, nowMs
@@ -178,8 +180,8 @@ func (s *slowDisk) lately(count uint64, nowMs int64) bool {
 	return s.is
 }
 
-// start carries out a step in the background, unless another step of its range is in progress. A late change of
-// replicas fails, since it carries the epoch for which it was decided.
+// start carries out a step in the background, unless another step of its range is in progress. A stale change of
+// replicas is harmless: it carries the epoch for which it was decided, and fails if the range has changed since.
 func (r *reporter) start(ctx context.Context, step *internalpb.AdminRangeRequest) {
 	id := proto.RangeID(step.RangeId)
 	r.mu.Lock()
@@ -187,7 +189,7 @@ func (r *reporter) start(ctx context.Context, step *internalpb.AdminRangeRequest
 	if r.running[id] || len(r.running) >= stepsMax {
 		return
 	}
-	r.beginLocked(id, func() { // ends by the step's timeouts
+	r.beginLocked(id, func() { // the step has its own timeouts
 		if _, err := r.ranges.step(ctx, step); err != nil && ctx.Err() == nil {
 			r.log.Info("a step was not carried out", "range", uint64(id), "error", err)
 		}
@@ -211,7 +213,8 @@ const allRanges proto.RangeID = 0
 
 // leaveDisk transfers the leadership of all ranges in the background, because the disk is slow. Without this, the store
 // would keep leading an idle range until the disk delays a write of that range too, or until the driver moves the
-// leader. The system range is often idle, and all writes need its timestamps.
+// leader. This matters most for the system range, which is often idle, but whose leader issues the timestamps for all
+// writes.
 func (r *reporter) leaveDisk(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -233,8 +236,8 @@ func (r *reporter) drain() {
 	}
 }
 
-// silence returns the time since the driver's last answer, or math.MaxInt64 before the first, and the newest
-// heartbeat's error.
+// silence returns the time since the driver last answered, and the error of the latest heartbeat. The time is
+// math.MaxInt64 if the driver has never answered.
 func (r *reporter) silence() (time.Duration, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,17 +16,17 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// pingEvery is the time between two pings of each other node, pingTimeout the longest time for an answer. A lost link
-// is noticed after at most the sum of both. Calls in flight then end by their own timeouts. Both times are short,
-// because a wrong decision costs only a hop through a third node.
+// pingEvery is the interval at which each other node is pinged, and pingTimeout is how long to wait for the answer. A
+// broken link is detected within their sum. Calls that are already in flight are not cancelled; they time out. Both
+// values can be short, because a false alarm only costs an extra hop through a third node.
 const (
 	pingEvery   = 300 * time.Millisecond
 	pingTimeout = 600 * time.Millisecond
 )
 
-// links records which other nodes this node reaches, and finds a third node that can relay calls to the others. It
-// judges by pings alone: a request may be slow for many reasons, a ping only because of the connection or the whole
-// node. Each node judges its own direction, so two nodes may disagree about the link between them.
+// links records which other nodes this node reaches, and finds a third node that can relay calls to unreachable nodes.
+// It judges by pings alone: a request may be slow for many reasons, but a slow ping means that the connection or the
+// whole node is in trouble. Each node judges its own direction, so two nodes may disagree about the link between them.
 type links struct {
 	peers *Peers
 	// dial returns the direct connection to another node.
@@ -36,8 +36,8 @@ type links struct {
 	log  *slog.Logger
 
 	mu sync.Mutex
-	// nodes has the other nodes of the address book, by node id. No two have the same address. The slice is replaced,
-	// never changed.
+	// nodes has the other nodes of the address book, sorted by node id. No two have the same address. The slice is
+	// replaced, never changed.
 	nodes []*link
 }
 
@@ -80,7 +80,7 @@ func (l *links) refresh() []*link {
 	at := map[string]*link{}
 	for _, n := range l.peers.known() {
 		if n.PeerAddress != l.self && n.PeerAddress != "" {
-			// If two nodes have the same address, the newer one is there now.
+			// If two nodes have the same address, the one with the higher id has taken it over.
 			at[n.PeerAddress] = &link{Place: Place{n.PeerAddress, proto.NodeID(n.NodeId)}}
 		}
 	}

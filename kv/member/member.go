@@ -33,7 +33,7 @@ type Config struct {
 	// Address is this node's peer address. Seeds are peer addresses of a cluster to join.
 	Address string
 	Seeds   []string
-	// Connect returns a connection to a place, without waiting for it.
+	// Connect returns a connection to another node, without waiting for it to be established.
 	Connect func(to Place) (grpc.ClientConnInterface, error)
 	// Removed, if set, is called when the membership of another node has ended.
 	Removed func(proto.NodeID)
@@ -88,15 +88,15 @@ type Member struct {
 	time   *clusterTime
 
 	// Set by Assemble.
-	executor *txn.Executor
-	stamps   timestamps
-	ranges   *rangesServer
-	server   *placementServer
-	router   *route.Router
-	commits  *coordinator.Coordinator
-	reporter *reporter
-	reach    *reach
-	garbage  *collector
+	executor    *txn.Executor
+	stamps      timestamps
+	ranges      *rangesServer
+	server      *placementServer
+	router      *route.Router
+	commits     *coordinator.Coordinator
+	reporter    *reporter
+	rangeClient *rangeClient
+	garbage     *collector
 }
 
 // StoreInfo describes a member's store in heartbeats.
@@ -203,9 +203,9 @@ func (m *Member) Assemble(
 		return err
 	}
 	rc := route.DefaultConfig()
-	m.reach = &reach{self: id.StoreID, executor: m.executor, ranges: m.ranges, links: m.links,
-		placement: m.client}
-	rc.Ranges, rc.Self = m.reach, id.StoreID
+	m.rangeClient = &rangeClient{self: id.StoreID, executor: m.executor, ranges: m.ranges,
+		links: m.links, placement: m.client}
+	rc.Ranges, rc.Self = m.rangeClient, id.StoreID
 	rc.Wait, rc.Jitter, rc.EvenMs = m.cfg.Wait, m.cfg.Jitter, m.cfg.EvenMs
 	if m.cfg.Attempt > 0 {
 		rc.Attempt = m.cfg.Attempt
@@ -228,7 +228,7 @@ func (m *Member) Assemble(
 	return nil
 }
 
-// send is Router.Send for the parts that Assemble creates before the router.
+// send calls Router.Send. The executor needs this indirection because it is created before the router.
 func (m *Member) send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	return m.router.Send(ctx, cmd)
 }
@@ -281,8 +281,8 @@ func (m *Member) Register(s grpc.ServiceRegistrar) {
 	internalpb.RegisterRelayServer(s, &relayServer{links: m.links})
 }
 
-// Dial returns the connection to the node with a store. Calls on it go through a third node while the node does not
-// answer; streams do not.
+// Dial returns the connection to the node that has the given store. Calls on it go through a third node while the node
+// does not answer; streams do not.
 func (m *Member) Dial(store proto.StoreID) (grpc.ClientConnInterface, error) {
 	return m.links.connectStore(store)
 }
@@ -294,12 +294,12 @@ func (m *Member) Peers() *Peers { return m.peers }
 func (m *Member) Cluster() gateway.Cluster { return m.client }
 
 // Steps returns the calls by which administrators change ranges.
-func (m *Member) Steps() gateway.RangeSteps { return m.reach }
+func (m *Member) Steps() gateway.RangeSteps { return m.rangeClient }
 
 // Leads reports whether this node leads the system range.
 func (m *Member) Leads() bool { return m.server.leading() != 0 }
 
-// SystemKV returns the access to the system tenant's keys.
+// SystemKV provides access to the system tenant's keys.
 func (m *Member) SystemKV() SystemKV { return SystemKV{m.router, m.ClusterMs} }
 
 // Router returns the router that sends commands to ranges on any node.
@@ -318,7 +318,7 @@ func (m *Member) Driver() *placement.Driver { return m.server.driver }
 func (m *Member) Oracle() *tso.Oracle { return m.server.oracle }
 
 // Retire tells the placement driver that this node is stopping, so that the driver moves no leaders here. It returns
-// when the driver has answered, or after retireHeard.
+// when the driver has answered, or after retireTimeout.
 func (m *Member) Retire(ctx context.Context) { m.reporter.retire(ctx) }
 
 // Close waits for the commands in progress. No new ones may arrive.
@@ -329,7 +329,7 @@ func (m *Member) Close() {
 	}
 }
 
-// errNoReport is the reason in an error of Ready if no heartbeat has failed: the first one has no answer yet.
+// errNoReport is the reason that Ready gives if the latest heartbeat has neither failed nor been answered.
 var errNoReport = errors.New("a heartbeat is under way")
 
 // Ready returns nil if the node is not stopping and the placement driver has answered recently.

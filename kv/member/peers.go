@@ -85,7 +85,8 @@ type nodeList interface {
 }
 
 // Update merges an answer of the placement driver into the address book. An answer without nodes changes nothing. If
-// the book has the addresses of a later start of a node, they stay: a new driver may not know them yet.
+// the book's entry for a node comes from a more recent start of that node, Update keeps the entry, because a new driver
+// may still have the node's old addresses.
 func (p *Peers) Update(t nodeList) error {
 	if len(t.GetNodes()) == 0 {
 		return nil
@@ -142,8 +143,9 @@ func WriteBook(e engine.Engine, book *internalpb.AddressBook) error {
 	return nil
 }
 
-// Learn stores the addresses that a known member reports after a restart. The placement driver distributes them too,
-// but it needs a quorum, and nodes that have all moved to new addresses need each other to form one.
+// Learn stores the addresses that a known member reports after a restart. The placement driver also distributes
+// addresses, but it runs only with a quorum. If all nodes restart at new addresses, they must find each other directly
+// before they can form that quorum.
 func (p *Peers) Learn(id proto.NodeID, n *internalpb.NodeInfo) error {
 	if n == nil || n.PeerAddress == "" || proto.NodeID(n.NodeId) != id {
 		return nil
@@ -194,7 +196,7 @@ func (p *Peers) nodeOf(store proto.StoreID) *internalpb.NodeInfo {
 	return p.nodes[p.stores[store]]
 }
 
-// PlaceOf returns the place of the node with a store.
+// PlaceOf returns the place of the node that has the given store.
 func (p *Peers) PlaceOf(store proto.StoreID) (Place, error) {
 	n := p.nodeOf(store)
 	if n.GetPeerAddress() == "" {

@@ -24,7 +24,7 @@ const placementAttempt = time.Second
 type placementClient struct {
 	peers *Peers
 	links *links
-	self  *placementServer // this node's driver, called without a connection; nil: it does not run yet
+	self  *placementServer // this node's own driver, called directly; nil before Assemble
 	addr  string           // this node's peer address
 	seeds []string         // from --join
 	wait  wait.Scheduler
@@ -33,8 +33,8 @@ type placementClient struct {
 	last  atomic.Value          // string: peer address of the node that answered last; empty: unknown
 }
 
-// call retries f until a driver answers or ctx ends. It returns final errors at once. f gets nil for this node's
-// driver.
+// call retries f until a driver answers or ctx ends. An error that cannot be retried is returned at once. When it tries
+// this node's own driver, call passes a nil client to f.
 func (c *placementClient) call(
 	ctx context.Context, f func(context.Context, internalpb.PlacementClient) error,
 ) error {

@@ -22,9 +22,9 @@ import (
 	"github.com/vipkv/vipkv/raftstore"
 )
 
-// activationRetry is the pause after a failed activation, activationTimeout bounds one activation. leadershipEvery is
-// the time between two checks of leadership while a task has yet to start or stop; settledEvery is the time between
-// checks otherwise.
+// Timing of the tasks that run on the leader of the system range (see leaderTask). activationTimeout bounds the start
+// of a task, and activationRetry is the pause after a failed start. While a task is due to start or stop, leadership is
+// checked at intervals of leadershipEvery, and otherwise at intervals of settledEvery.
 const (
 	activationRetry   = 500 * time.Millisecond
 	activationTimeout = 10 * time.Second
@@ -43,7 +43,7 @@ type placementServer struct {
 	oracle *tso.Oracle
 	peers  *Peers
 	links  *links
-	// pauses holds the waits between checks of leadership. A new leader of the system range ends them.
+	// pauses tracks the tasks that are sleeping between leadership checks, so that a change of leader can wake them.
 	pauses wait.Attempts[struct{}]
 }
 
@@ -57,7 +57,7 @@ func (s *placementServer) leading() uint64 {
 	return led.Term
 }
 
-// leaderTask is a part of the placement driver that runs while this node leads the system range.
+// leaderTask is a service that runs only while this node leads the system range: the oracle or the driver.
 type leaderTask struct {
 	name  string
 	term  func() uint64 // the term in which it should be active; 0: none
@@ -65,7 +65,8 @@ type leaderTask struct {
 	stop  func(term uint64)
 }
 
-// runOracle runs the timestamp oracle while this node leads the system range. Writes need only the oracle.
+// runOracle runs the timestamp oracle while this node leads the system range. It starts independently of the driver,
+// because writes need only the oracle.
 func (s *placementServer) runOracle(ctx context.Context) error {
 	start := func(ctx context.Context, term uint64) error {
 		if s.cfg.Elected != nil {
@@ -140,7 +141,7 @@ func (s *placementServer) pause(ctx context.Context, active uint64) error {
 	return ctx.Err()
 }
 
-// startingPause is the time after which to ask a new placement driver again.
+// startingPause is how long a caller should wait before it retries a placement driver that is still starting.
 const startingPause = 10 * time.Millisecond
 
 // redirect returns an error that names the leader of the system range, if it is known. The endpoint is
@@ -202,9 +203,11 @@ func (s *placementServer) certify(
 	return certificate, signer.Certificate(), err
 }
 
-// attest refuses a heartbeat in another node's name. In a relayed heartbeat, it removes the node's certificate number,
-// process and addresses: other nodes refuse a node whose certificate or process is not the newest reported one, so only
-// the node itself may report them, on a direct connection.
+// attest prevents one node from speaking for another. It refuses a heartbeat that names a node other than the caller.
+//
+// A heartbeat also reports the node's certificate number, process and addresses. A forged report could lock the real
+// node out, because members accept only the newest reported certificate and process. So attest trusts these fields only
+// on a direct connection, and clears them in a relayed heartbeat.
 func attest(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
@@ -318,12 +321,12 @@ func (s *placementServer) ServerCertificate(
 	ctx context.Context, req *internalpb.ServerCertificateRequest,
 ) (*internalpb.ServerCertificateResponse, error) {
 	term := s.leading()
-	// The signer needs the cluster's time. This node may not know it yet, and its own clock may be wrong.
+	// Signing needs the cluster's time, because this node's clock may be wrong. Refuse until the oracle knows it.
 	if _, _, ok := s.oracle.Time(); !ok || term == 0 {
 		return nil, rpcerr.Encode(s.redirect())
 	}
-	// Latest is used because the cluster's time may be behind, while clients judge the certificate's end by correct
-	// clocks.
+	// Clients check the certificate's expiry against their own clocks, and the cluster's time may lag behind those.
+	// Latest is an upper bound on the true time, so the certificate does not expire early.
 	chain, err := s.cfg.SignServer(ctx, s.system.in(term).get, req, time.UnixMilli(s.oracle.Latest()))
 	if err != nil {
 		return nil, s.outcome(err)
@@ -371,7 +374,7 @@ func (d driverState) Save(
 	return d.system.in(term).commit(ctx, mutations)
 }
 
-// oracleState stores the oracle's bound in the system range. It implements tso.Saver.
+// oracleState stores the upper bound of the oracle's timestamps in the system range. It implements tso.Saver.
 type oracleState struct{ system systemRange }
 
 // LoadBound implements tso.Saver.

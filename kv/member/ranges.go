@@ -35,7 +35,7 @@ func (s *rangesServer) Execute(
 	}
 	resp, err := s.executor.Execute(ctx, cmd)
 	if fault.Built && err == nil {
-		answering(cmd)
+		hitAnswerPoint(cmd)
 	}
 	if err != nil {
 		return nil, rpcerr.Encode(err)
@@ -50,7 +50,7 @@ func (s *rangesServer) AdminRange(
 	return resp, rpcerr.Encode(err)
 }
 
-// step carries out one scheduling step, or an administrator's, on a range that this store leads.
+// step executes one step on a range that this store leads. The step comes from the driver or from an administrator.
 func (s *rangesServer) step(
 	ctx context.Context, req *internalpb.AdminRangeRequest,
 ) (*internalpb.AdminRangeResponse, error) {

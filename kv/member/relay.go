@@ -38,7 +38,7 @@ func (l *links) connect(to Place) (grpc.ClientConnInterface, error) {
 	return &conn{direct, to, l}, nil
 }
 
-// connectStore returns the connection to the node with a store.
+// connectStore returns the connection to the node that has the given store.
 func (l *links) connectStore(store proto.StoreID) (grpc.ClientConnInterface, error) {
 	to, err := l.peers.PlaceOf(store)
 	if err != nil {

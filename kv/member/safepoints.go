@@ -15,7 +15,7 @@ import (
 
 // safePoints are the safe points of all tenants at one timestamp.
 type safePoints struct {
-	usual proto.Timestamp // of the tenants that are not in held
+	usual proto.Timestamp // the safe point of all tenants that are not in held
 	held  []heldTenant    // in the order of the tenants' ids
 }
 
@@ -45,8 +45,9 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePo
 	return s, nil
 }
 
-// of returns the safe point for a range: the lowest one of the tenants in its span. If a held tenant shares the range,
-// border is a key at which a split separates tenants, so that a barrier does not keep the garbage of other tenants.
+// of returns the safe point for a range, which is the lowest safe point of the tenants in its span. One tenant's
+// barrier therefore also keeps the garbage of the other tenants in the range. In that case, border is a boundary
+// between tenants at which the caller should split the range. Otherwise border is nil.
 func (s safePoints) of(d *internalpb.Descriptor) (safe proto.Timestamp, border []byte) {
 	safe = s.usual
 	var borders [][]byte

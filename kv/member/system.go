@@ -21,8 +21,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// reach sends the gateway's commands to stores, on this node and others. It implements route.Ranges.
-type reach struct {
+// rangeClient sends the gateway's commands to stores, on this node and others. It implements route.Ranges.
+type rangeClient struct {
 	self      proto.StoreID
 	executor  *txn.Executor
 	ranges    *rangesServer // of this node
@@ -31,7 +31,7 @@ type reach struct {
 }
 
 // Lookup implements route.Ranges.
-func (r *reach) Lookup(
+func (r *rangeClient) Lookup(
 	ctx context.Context, key []byte, limit int,
 ) ([]*internalpb.RangeLocation, error) {
 	found, err := r.placement.lookup(ctx, key, limit)
@@ -45,13 +45,13 @@ func (r *reach) Lookup(
 }
 
 // Execute implements route.Ranges.
-func (r *reach) Execute(
+func (r *rangeClient) Execute(
 	ctx context.Context, store proto.StoreID, cmd *mvcc.Command,
 ) (*mvcc.Response, error) {
 	if store == r.self {
 		resp, err := r.executor.Execute(ctx, cmd)
 		if fault.Built && err == nil {
-			answering(cmd)
+			hitAnswerPoint(cmd)
 		}
 		return resp, err
 	}
@@ -71,8 +71,9 @@ func (r *reach) Execute(
 }
 
 // Step implements gateway.RangeSteps.
-func (r *reach) Step(ctx context.Context, store proto.StoreID, req *internalpb.AdminRangeRequest) (
-	*internalpb.AdminRangeResponse, error) {
+func (r *rangeClient) Step(
+	ctx context.Context, store proto.StoreID, req *internalpb.AdminRangeRequest,
+) (*internalpb.AdminRangeResponse, error) {
 	if store == r.self {
 		return r.ranges.step(ctx, req)
 	}
@@ -85,7 +86,7 @@ func (r *reach) Step(ctx context.Context, store proto.StoreID, req *internalpb.A
 }
 
 // Endpoint implements route.Ranges.
-func (r *reach) Endpoint(store proto.StoreID) string {
+func (r *rangeClient) Endpoint(store proto.StoreID) string {
 	return r.links.peers.nodeOf(store).GetClientAddress()
 }
 
