@@ -1,8 +1,9 @@
-// Package identity stores a node's identity on its machine, outside of the data directory: the private key and the
-// member certificate by which other nodes recognise it, the generation of its data directory, and an operator's order
-// for it. The generation is a counter that a running node raises in both directories, so that an old copy of the data
-// is recognised. An order tells the node to make or join a cluster. A copy of the data directory contains none of this,
-// so a node started on a copy reaches no other node.
+// Package identity manages a node's identity directory, which is kept outside the data directory. It holds:
+//   - The node's private key and member certificate, by which other nodes recognise it. A copy of the data directory
+//     lacks them, so a node that is started on such a copy cannot connect to the cluster.
+//   - The generation, a counter that a running node regularly increments in both directories. If the data directory has
+//     the lower number, it has been replaced by an old copy.
+//   - An order, which is an operator's instruction to create or join a cluster.
 //
 // Files of the directory, all readable only by the owner:
 //
@@ -14,7 +15,7 @@
 // Invariants:
 //
 //	I1. Each file is replaced as a whole and durably.
-//	I2. member.pem is written after the store has its identity durably (Confirm is the last step). After a crash in
+//	I2. member.pem is written last, by Confirm, once the node's ids are durable in the store. After a crash in
 //	    between, the node joins again with the same key.
 //	I3. The number in generation is never above that in the data directory, unless the directory is an old copy.
 //
@@ -71,7 +72,7 @@ func (d Dir) Member() (*peering.Identity, error) {
 // returns nil if there is none.
 func (d Dir) Pending() (*peering.Identity, error) { return d.load(pendingFile) }
 
-// Begin returns the pending identity. If there is none, it makes the key.
+// Begin returns the pending identity. If there is none, it creates one with a new private key.
 func (d Dir) Begin() (*peering.Identity, error) {
 	id, err := d.Pending()
 	if err != nil || id != nil {
@@ -107,7 +108,8 @@ func (d Dir) Certify(certificate, root []byte) (*peering.Identity, error) {
 	return d.load(pendingFile)
 }
 
-// Confirm makes the pending identity the node's own. The store must already have its identity durably (I2).
+// Confirm turns the pending identity into the member identity. The caller must first write the cluster, node and store
+// ids durably to the store (I2).
 func (d Dir) Confirm() error {
 	content, err := encryption.ReadPrivate(d.file(pendingFile))
 	if err != nil {
@@ -148,7 +150,7 @@ func (d Dir) SetGeneration(n uint64) error {
 type Order struct {
 	// Init orders the node to make a new cluster.
 	Init bool `json:"init,omitempty"`
-	// Join has peer addresses of the cluster to join with Token.
+	// Join lists peer addresses of the cluster to join. Token is the join token to present there.
 	Join  []string `json:"join,omitempty"`
 	Token string   `json:"token,omitempty"`
 }
@@ -215,7 +217,7 @@ func (d Dir) load(name string) (*peering.Identity, error) {
 	return id, nil
 }
 
-// encode returns a key, and optionally a certificate with its authority's, as PEM.
+// encode encodes a private key and any certificates as PEM.
 func encode(key []byte, certificates ...[]byte) []byte {
 	out := pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: key})
 	for _, c := range certificates {
