@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Listen wraps l so that the Control admits and tracks its connections. A server whose calls go through Do must
-// accept all connections from the returned listener; ConnectionOf then finds the connection of a call. If a connection
-// of l has a method Keep, it is called when a call on the connection has authenticated.
+// Listen wraps l so that the Control admits and tracks its connections. A server whose calls go through Do must accept
+// all connections from the returned listener; ConnectionOf then finds the connection of a call. If l's connections have
+// a Keep method, it is called after the first successful authentication, to tell l not to evict the connection.
 func (c *Control) Listen(l net.Listener) net.Listener { return &listener{l, c} }
 
 type listener struct {
@@ -32,21 +32,21 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Connection is a client's connection. Until a call on it has authenticated, it is a stranger: it counts towards the
-// limit of its address, and is read slowly.
+// Connection is a client's connection. Until a call on it has authenticated, it is called a stranger. The number of
+// strangers from one address is limited, and so is the rate at which they may send.
 type Connection struct {
 	net.Conn
 	control *Control
 	address string    // see AddressOf
 	since   time.Time // when it was accepted
 
-	owner atomic.Pointer[owner] // nil until a call on it has authenticated; Close sets an empty owner
+	owner atomic.Pointer[owner] // nil until authenticated; Close sets an empty owner
 	// writing is the start of the write in progress, in nanoseconds since 1970, or 0.
 	writing atomic.Int64
 	closed  chan struct{} // closed by Close
 	once    sync.Once
 
-	bytes int64 // read before a call has authenticated; only Read uses it
+	bytes int64 // bytes read before authentication; used only by Read
 
 	mu struct {
 		sync.Mutex
@@ -61,7 +61,8 @@ type owner struct {
 	party party
 }
 
-// remoteAddr is the remote address of a connection. ConnectionOf gets the connection from it.
+// remoteAddr is the remote address of a connection. It also points back to the Connection, because gRPC gives handlers
+// only the address (see ConnectionOf).
 type remoteAddr struct {
 	net.Addr
 	connection *Connection
@@ -78,7 +79,7 @@ func ConnectionOf(a net.Addr) (c *Connection, ok bool) {
 }
 
 // AddressOf returns the part of a remote address that limits apply to: a whole IPv4 address, or the /64 network of an
-// IPv6 address, because one customer of a provider gets all of its 2^64 addresses.
+// IPv6 address, because a single user typically controls a whole /64.
 func AddressOf(a net.Addr) string {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -95,8 +96,9 @@ func AddressOf(a net.Addr) string {
 	return network.String()
 }
 
-// connect admits a new connection, or closes it and returns nil if its address has too many strangers. If the oldest
-// of them is older than strangerGrace, connect closes that one instead.
+// connect admits a new connection. If the remote address already has strangersMax unauthenticated connections, connect
+// closes the oldest to make room. But if the oldest is younger than strangerGrace, connect closes the new connection
+// instead and returns nil.
 func (c *Control) connect(conn net.Conn) *Connection {
 	n := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()), since: time.Now(),
 		closed: make(chan struct{})}
@@ -116,7 +118,7 @@ func (c *Control) connect(conn net.Conn) *Connection {
 	c.mu.connections[n] = struct{}{}
 	c.mu.Unlock()
 	if oldest != nil {
-		_ = oldest.Close() // its client sees that it ended
+		_ = oldest.Close() // best effort
 	}
 	return n
 }
@@ -199,9 +201,10 @@ func (c *Connection) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// mayRead reports whether the node reads from the connection now. A stranger may send strangerBytes, and strangerRate
-// more per second, so that its streams hold little memory while they are refused or wait for a look-up. While a write
-// hangs, nothing is read: gRPC keeps the received data of a refused call until it has written the refusal.
+// mayRead reports whether the node may read from the connection now. It limits memory use in two cases:
+//   - A write is blocked because the client is not reading. gRPC keeps the data of a refused call until it has written
+//     the refusal, so reading more calls would pile up data.
+//   - The connection is unauthenticated and has used up its allowance: strangerBytes, plus strangerRate per second.
 func (c *Connection) mayRead() bool {
 	if began := c.writing.Load(); began != 0 && time.Since(time.Unix(0, began)) > writeHangs {
 		return false
@@ -219,7 +222,7 @@ func (c *Connection) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// stalled reports whether a write or an answer has made no progress since before.
+// stalled reports whether a write or an answer has made no progress since the given time.
 func (c *Connection) stalled(before time.Time) bool {
 	if began := c.writing.Load(); began != 0 && time.Unix(0, began).Before(before) {
 		return true

@@ -17,28 +17,30 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// Limits that are not configured.
+// Limits that are not configurable.
 const (
 	// RequestBytesMax is the size of the largest request other than a Commit, encoded.
 	RequestBytesMax = 4 << 20
 	// commitBytesMax is the size of the largest Commit, encoded: 16 MiB of data and the framing of 100,000 mutations.
 	commitBytesMax = 18 << 20
-	// partBytes is the approximate memory of a nested message, or of an element of a list, after decoding.
+	// partBytes is the approximate memory that one part of a request takes after decoding. A part is a nested message
+	// or a list element.
 	partBytes = 128
-	// partsMax bounds the parts of a request. A Commit may have 100,000 mutations and 10,000 records. The charges for
-	// these and for commitBytesMax together fit into the half of ReceivedBytesMax that one tenant gets.
+	// partsMax bounds the number of parts in a request. It allows the largest Commit, with 100,000 mutations and 10,000
+	// records. The charge for that Commit, commitBytesMax plus partBytes for each part, still fits into one tenant's
+	// half of the default ReceivedBytesMax.
 	partsMax = 1 << 17
-	// A party works on largeRequestsMax requests of at least largeBytes, encoded, at a time. Further ones wait for their
-	// turns, so that they leave processors, disks and connections to other parties.
+	// A request is large if its encoded size is at least largeBytes. The node executes at most largeRequestsMax large
+	// requests of one party at a time. The others wait, which leaves CPU, disk and network capacity to other parties.
 	largeRequestsMax = 2
 	largeBytes       = 128 << 10
 	// ReceiveTimeout bounds the time that one message may take to arrive.
 	ReceiveTimeout = 20 * time.Second
-	// A message that carries calls may have callsMax of them, cancellations included. The client of a pipe has at most
-	// 1,024 calls in progress, and may cancel each once.
+	// callsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024
+	// calls in progress, and may cancel each once.
 	callsMax = 2 << 10
-	// pipesMax bounds the pipes of all tenants. A client may send 64 KiB on each before the node reads and charges them.
-	// Clients without a pipe make unary calls.
+	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers up to 64 KiB for each pipe
+	// that is not charged to any party. A client that is refused a pipe makes ordinary unary calls.
 	pipesMax = 2048
 	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close it before then.
 	PipeIdleMax = 5 * time.Minute
@@ -46,7 +48,8 @@ const (
 	stallTimeout = 20 * time.Second
 	// answerOverhead is the memory that an answer needs besides its encoded bytes.
 	answerOverhead = 1 << 10
-	// A page may have 1/pagesAtATime of the answer bytes that its party can still take, and at least pageBytesMin.
+	// One page of a scan or stream read may use 1/pagesAtATime of the party's remaining budget for answers. The limit
+	// is never lower than pageBytesMin.
 	pagesAtATime = 32
 	pageBytesMin = 64 << 10
 
@@ -61,20 +64,20 @@ const (
 	// publicBytesMax is the size of the largest request without a credential.
 	publicBytesMax = 4 << 10
 
-	readPause  = 20 * time.Millisecond  // between two checks whether a connection may be read
-	writeHangs = 200 * time.Millisecond // while a write takes longer, its connection is not read
+	readPause  = 20 * time.Millisecond  // interval at which a paused reader checks again
+	writeHangs = 200 * time.Millisecond // a write blocked for this long pauses reading
 )
 
 // Authenticator turns credentials into principals. Its errors carry the gRPC code Unauthenticated, or say that a
 // credential cannot be checked now.
 type Authenticator interface {
-	// Known answers from memory. ok is false for a credential that must be looked up.
+	// Known checks a credential using only the cache. ok is false for a credential that must be looked up.
 	Known(credential string) (p authz.Principal, err error, ok bool)
-	// Authenticate answers after a look-up, if it needs one.
+	// Authenticate checks a credential, and looks it up in the system range if it is not cached.
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }
 
-// Config of a Control. All fields are required, except Wait.
+// Config configures a Control. All fields are required, except Wait.
 type Config struct {
 	Authenticator Authenticator
 	// Active returns nil if the tenant may be served, and else the error for the caller.
@@ -104,8 +107,10 @@ func DefaultConfig() Config {
 type Control struct {
 	cfg   Config
 	rules map[string]authz.Rule // by method
-	// Each call is charged to one pool: tenants for calls with a tenant's credential, operators for all other roles, and
-	// strangers for calls without a credential and for credentials that are being looked up.
+	// Each call is charged to one of three pools:
+	//   - tenants, for calls with a tenant's credential,
+	//   - operators, for calls with an admin credential,
+	//   - strangers, for calls without a credential, and while a credential is being looked up.
 	tenants, operators, strangers *pool
 	turns                         *wait.Turns[party] // limits concurrent large requests
 	latency                       *prometheus.HistogramVec
@@ -209,7 +214,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	return err
 }
 
-// throttled counts a refusal and returns its error. The party of the call has used up its share of the resource.
+// throttled returns the error for a party that has used up its share of r, and counts the refusal in the metrics.
 func (c *Control) throttled(r resource) error {
 	c.refused.WithLabelValues(r.String()).Inc()
 	switch r {
@@ -237,7 +242,7 @@ func (c *Control) Run(ctx context.Context) error {
 	}
 }
 
-// endStalled closes the connections with a write or an answer that has made no progress since before.
+// endStalled closes the connections with a write or an answer that has made no progress since the given time.
 func (c *Control) endStalled(before time.Time) {
 	c.mu.Lock()
 	var stalled []*Connection
@@ -251,6 +256,6 @@ func (c *Control) endStalled(before time.Time) {
 		c.refused.WithLabelValues("stalled").Inc()
 		c.cfg.Logger.Warn("closed a connection: its client does not read its answers",
 			"address", n.address)
-		_ = n.Close() // an error changes nothing: the connection is given up
+		_ = n.Close() // best effort
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// outward returns the error that the caller may see (I4). Operators see the whole text. For other callers, an error
-// of package rpcerr loses the texts that wrap it, and any other error gets a general text, because its own may name
-// ranges of other tenants or addresses of nodes. Internal errors are logged.
+// outward returns the error that the caller may see (I4). Operators see the whole text. For other callers, an rpcerr
+// error is stripped of its wrapping context, and other errors from inside the cluster get a generic text. The original
+// text could name other tenants' ranges or the addresses of nodes. Internal errors are logged.
 func (c *Control) outward(s *Share, err error) error {
 	var typed rpcerr.Error
 	switch {
@@ -23,7 +23,7 @@ func (c *Control) outward(s *Share, err error) error {
 	}
 	told := rpcerr.Encode(err)
 	code := status.Code(told)
-	text := hidden(code)
+	text := genericText(code)
 	if text == "" {
 		return told
 	}
@@ -33,9 +33,8 @@ func (c *Control) outward(s *Share, err error) error {
 	return status.Error(code, text)
 }
 
-// hidden returns the general text that replaces the text of an error with this code. It is empty if the code is only
-// used for errors that callers may read.
-func hidden(code codes.Code) string {
+// genericText returns the generic text for errors with this code, or "" if their original text is safe to show.
+func genericText(code codes.Code) string {
 	switch code {
 	case codes.Internal, codes.Unknown:
 		return "internal error; the node's log has the cause"

@@ -50,14 +50,14 @@ type pool struct {
 	mu   sync.Mutex
 	used amounts
 	of   map[party]*amounts // parties that hold something
-	// answers has the expected size of the next answer to a read, for each party where it is above usualMin. It is the
-	// size of the last large answer, and each smaller answer halves it.
+	// answers predicts the size of each party's next answer to a read. After each answer, the prediction becomes that
+	// answer's size or half of the old prediction, whichever is larger. Predictions up to usualMin are not stored.
 	answers map[party]int
 }
 
 const (
-	usualMin  = 32 << 10 // the smallest expected size of an answer, in bytes
-	usualsMax = 10_000   // pool.answers is cleared when it has this many parties
+	usualMin       = 32 << 10 // the smallest expected size of an answer, in bytes
+	predictionsMax = 10_000   // pool.answers is cleared when it has this many parties
 )
 
 func newPool(total amounts) *pool {
@@ -79,7 +79,7 @@ func (p *pool) read(who party, n int) {
 		delete(p.answers, who)
 		return
 	}
-	if len(p.answers) >= usualsMax {
+	if len(p.answers) >= predictionsMax {
 		clear(p.answers)
 	}
 	p.answers[who] = n
@@ -115,7 +115,7 @@ func (p *pool) room(by party, r resource) int64 {
 // add changes the amount that the party holds by n, without checking its share.
 func (p *pool) add(by party, r resource, n int64) {
 	if n == 0 {
-		return // without the lock: most calls release charges that they never made
+		return // skip the lock in this common case
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Share is the account of the resources that one call holds. Only the goroutine that executes the call uses it, except
-// that in a streaming call, one goroutine may charge requests while another one charges answers.
+// Share tracks the resources that one call holds. Only the goroutine that executes the call uses it, except that in a
+// streaming call, one goroutine may charge requests while another one charges answers.
 type Share struct {
 	control *Control
 	call    Call
@@ -25,7 +25,7 @@ type Share struct {
 	entered bool     // the call holds a place
 	place   resource // the resource that the call counts as: places or pipes
 	message int64    // bytes charged for the newest message received
-	turn    bool     // the newest message is large, and the call has a turn for it
+	turn    bool     // the call holds one of its party's turns (see Begin)
 
 	unsized  bool  // expected is an estimate made by ExpectUsual
 	expected int64 // bytes charged by Expect, until the answer is ready
@@ -72,7 +72,8 @@ func (c *Control) stranger(from *Connection) owner {
 	return owner{c.strangers, party{address: from.address}}
 }
 
-// authenticate returns the caller's principal. While a credential is looked up, the call holds a place of its address.
+// authenticate returns the caller's principal. While a credential is looked up, the call is charged to the caller's
+// address in the strangers' pool.
 func (c *Control) authenticate(ctx context.Context, call Call) (authz.Principal, error) {
 	if p, err, known := c.cfg.Authenticator.Known(call.Credential); known {
 		return p, err
@@ -132,10 +133,12 @@ func (s *Share) Receive(n int) error {
 	return nil
 }
 
-// ReceiveCalls is Receive for a message that carries calls. A refusal ends the pipe. So ReceiveCalls waits while the
-// party's share does not allow the message, and refuses it only if it is too large or the credential is no longer
-// valid. It also charges the memory for decoding, which Unpack charges for other messages. If pipes held one charge
-// while they waited for the other, they could deadlock.
+// ReceiveCalls is like Receive for a message on a pipe. Refusing such a message would end the whole pipe, so if the
+// party's share is used up, ReceiveCalls waits instead. It fails only if the message is too large, the credential is no
+// longer valid, or ctx ends.
+//
+// The charge includes the memory for decoding, which Unpack charges separately for other messages. With two separate
+// charges, pipes could deadlock, each holding the first charge while waiting for the second.
 func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	s.Received()
 	if n > RequestBytesMax {
@@ -145,7 +148,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if known && err != nil {
 		return err
 	}
-	charge := int64(n) + int64(min(n/2, callsMax))*partBytes // an empty call has two bytes
+	charge := int64(n) + int64(min(n/2, callsMax))*partBytes // each call takes at least two bytes
 	for !s.pool.take(s.party, received, charge) {
 		if err := s.control.cfg.Wait.Sleep(ctx, readPause); err != nil {
 			return err
@@ -155,8 +158,9 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	return nil
 }
 
-// Begin waits before the work on a large message, until the party works on fewer than largeRequestsMax of them. The
-// turn ends when the message's charge is released. Messages that carry other calls need no turn.
+// Begin must be called before a message is processed. If the message is large, Begin waits for a turn: each party may
+// have only largeRequestsMax large messages in progress. The turn ends when the message's charge is released. A pipe's
+// messages need no turn.
 func (s *Share) Begin(ctx context.Context) error {
 	if s.message < largeBytes || s.Rule.Carries {
 		return nil

@@ -15,9 +15,10 @@ import (
 const (
 	// usageShown is the number of tenants in the metrics. It bounds the series that a node exports.
 	usageShown = 20
-	// usageMax is the number of tenants that are counted. Beyond it, a new tenant replaces a small one.
+	// usageMax is the number of tenants that are counted. Beyond it, a new tenant replaces one with little traffic.
 	usageMax = 1024
-	// usageSample is the number of tenants that an eviction compares. The one with the least recent traffic is evicted.
+	// usageSample is the number of tenants that an eviction compares. The one with the lowest weight (see below) is
+	// evicted.
 	usageSample = 16
 	// Tenants are ranked by weight: the bytes of their requests and answers, plus usageRequestBytes for each request.
 	usageRequestBytes = 1 << 10
@@ -38,8 +39,8 @@ type usage struct {
 type use struct {
 	tenant                   proto.TenantID
 	requests, received, sent uint64
-	// minute is the minute since 1970 to which roll has advanced. now is the weight of the requests in it, before is
-	// that of the requests in the previous minute.
+	// minute is the current minute, counted from 1970, as of the last call of roll. now is the tenant's weight in that
+	// minute, and before is its weight in the previous minute.
 	minute      int64
 	now, before uint64
 }
@@ -87,7 +88,7 @@ func (o *use) roll(minute int64) uint64 {
 	return o.before + o.now
 }
 
-// forgetLocked evicts the smallest of usageSample tenants.
+// forgetLocked evicts the tenant with the lowest weight among a sample of usageSample.
 func (u *usage) forgetLocked(minute int64) {
 	var smallest *use
 	seen := 0
@@ -102,7 +103,7 @@ func (u *usage) forgetLocked(minute int64) {
 	delete(u.tenants, smallest.tenant)
 }
 
-// largest returns copies of the largest tenants, at most usageShown.
+// largest returns copies of the counters of the usageShown tenants with the highest weight.
 func (u *usage) largest(now time.Time) []use {
 	minute := now.UnixMilli() / minuteMs
 	u.mu.Lock()
