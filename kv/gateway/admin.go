@@ -96,7 +96,7 @@ func (a *Admin) ListRanges(
 		}
 		if len(out.Ranges) == limit {
 			if out.Next = out.Ranges[limit-1].Start; len(out.Next) == 0 {
-				out.Next = []byte{0} // a key inside the system range, since an empty one ends the list
+				out.Next = []byte{0} // the first range starts at the empty key, which means "no more"
 			}
 			break
 		}

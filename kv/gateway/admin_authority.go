@@ -48,9 +48,9 @@ func (a *Admin) EndAuthority(
 	}
 	if caller.Authority() == now.OldFingerprint {
 		return nil, status.Error(codes.FailedPrecondition, "the credential that makes this call is for "+
-			"the old authority, and could not connect any more: make a new one by vipkv cluster "+
-			"credential create, two minutes after the replacement or later, and end the old "+
-			"authority with that")
+			"the old authority, and would stop working: wait until two minutes after the "+
+			"replacement, run vipkv cluster credential create, and repeat this call with the new "+
+			"credential")
 	}
 	return a.Authorities.End(ctx)
 }

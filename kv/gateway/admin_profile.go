@@ -15,11 +15,10 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// profileSecondsMax bounds a CPU profile. It is well below the time that a request may take.
+// profileSecondsMax is the longest CPU profile, in seconds. It is well below the time limit of a request.
 const profileSecondsMax = 30
 
-// Profile implements vipkvpb.AdminServer. Profiles contain names of functions and numbers, but no contents of the
-// memory.
+// Profile implements vipkvpb.AdminServer. Profiles contain function names and counters, but no user data.
 func (a *Admin) Profile(
 	ctx context.Context, req *vipkvpb.ProfileRequest,
 ) (*vipkvpb.ProfileResponse, error) {

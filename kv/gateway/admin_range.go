@@ -31,12 +31,12 @@ type RangeSteps interface {
 // stepRetry is the pause before a failed step is retried.
 const stepRetry = 100 * time.Millisecond
 
-// findRange returns the store of the range's leader, or 0 if it is not known, and the step to send there. The request
-// has no step while the range itself is not known.
+// findRange returns the store that leads a range, and the request to send there. The store is 0 if the leader is
+// unknown. If the range itself is not known yet, the request's Step is nil.
 type findRange func(context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error)
 
-// step sends the step that find returns to the range's leader, and retries until it succeeds or is refused. It
-// follows the leader when that moves. Steps are idempotent.
+// step sends the step that find returns to the range's leader, and retries until it succeeds or is refused. Each retry
+// looks up the leader again. Retries are safe because steps are idempotent.
 func (a *Admin) step(
 	ctx context.Context, find findRange,
 ) (*internalpb.AdminRangeResponse, error) {
@@ -67,7 +67,7 @@ func (a *Admin) step(
 	}
 }
 
-// stepAgain reports whether a failed step may succeed later, and on which store; 0 if that is not known.
+// stepAgain reports whether a failed step should be retried. hint is the store to try next, or 0 if it is unknown.
 func stepAgain(err error) (hint proto.StoreID, again bool) {
 	var notLeader *rpcerr.NotLeaderError
 	if errors.As(err, &notLeader) {

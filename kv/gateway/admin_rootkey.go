@@ -100,7 +100,7 @@ func commonRootKey(keys []*vipkvpb.RootKeyInfo, id string) (encryption.RootKey, 
 			"nodes, and restart them one after the other", id)
 	case len(keys[0].MissingOn) > 0:
 		return refuse("the nodes %v lack the root key %s: copy the keyfile there, and restart "+
-			"them one after the other; a node that is gone for good is ended by vipkv node remove",
+			"them one after the other; if a node is gone for good, run vipkv node remove",
 			keys[0].MissingOn, id)
 	}
 	return encryption.RootKey{ID: keys[0].Id, Fingerprint: keys[0].Fingerprint}, nil

@@ -18,11 +18,11 @@ const stateLive = vipkvpb.NodeState_NODE_STATE_LIVE
 // stateUnknown is the state of a node that has not reported to a new placement driver yet.
 const stateUnknown = vipkvpb.NodeState_NODE_STATE_UNKNOWN
 
-// statusWithin is how long Status waits for the placement driver. It is less than the second after which a client tries
-// another endpoint.
+// statusWithin is how long Status waits for the placement driver. It is shorter than the client's default attempt
+// timeout of one second, so that the client gets a partial answer before it gives up on this node.
 const statusWithin = 600 * time.Millisecond
 
-// Status implements vipkvpb.AdminServer. The driver notices a dead node after two seconds, so Status pings all nodes
+// Status implements vipkvpb.AdminServer. The driver takes two seconds to notice a dead node, so Status pings all nodes
 // itself. When the driver does not answer, Status returns the results of these pings alone.
 func (a *Admin) Status(
 	ctx context.Context, _ *vipkvpb.StatusRequest,
@@ -58,13 +58,13 @@ func (a *Admin) Status(
 	return out, nil
 }
 
-// silentNodes names the nodes that do not answer others, unless the placement driver has reported them as down. seen
-// contains the results of the pings that the node self has just made; the findings of other nodes are as old as their
-// last reports.
+// silentNodes returns a problem description for each node that some other node cannot reach. It skips nodes that the
+// placement driver already reports as down. self is this node's id, and seen holds the results of the pings that it has
+// just sent. The other nodes' ping results come from their last heartbeats, in view.
 func silentNodes(
 	self uint64, view *internalpb.ClusterViewResponse, seen []*internalpb.StoreStatus,
 ) (problems []string) {
-	askers := map[uint64][]string{} // by the node that does not answer them
+	askers := map[uint64][]string{} // for each node, the nodes that cannot reach it
 	for _, s := range view.Stores {
 		for _, id := range s.Unreached {
 			if s.State == stateLive && s.Node.GetNodeId() != self {

@@ -96,7 +96,8 @@ func (a *Admin) addDeletions(ctx context.Context, tenants ...*vipkvpb.Tenant) er
 	return nil
 }
 
-// rangesFrom counts the ranges that may hold keys of a tenant from next on, or all its keys if next is empty.
+// rangesFrom counts the ranges that overlap the tenant's keys at or after next. If next is empty, it counts all of the
+// tenant's ranges.
 func rangesFrom(view *internalpb.ClusterViewResponse, t proto.TenantID, next []byte) (n uint32) {
 	start, end := keys.TenantSpan(t)
 	if len(next) > 0 {

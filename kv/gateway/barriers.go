@@ -30,8 +30,9 @@ func (g *Gateway) Barriers(
 	return g.barriers(ctx, &internalpb.TenantBarriersRequest{})
 }
 
-// barriers sends a request for the caller's barriers to the system range. This is the only command of a tenant outside
-// its own keys. The key follows from the credential alone.
+// barriers sets, releases or lists the caller's barriers, which keep old versions from being garbage collected. They
+// are stored in the system range, so this is the only command by which a tenant touches a key that it does not own.
+// That is safe because the key is derived from the authenticated tenant id alone.
 func (g *Gateway) barriers(
 	ctx context.Context, req *internalpb.TenantBarriersRequest,
 ) (*vipkvpb.BarriersResponse, error) {

@@ -65,7 +65,7 @@ func (g *Gateway) BatchAppend(
 
 var errBatchFailed = errors.New("a command of a batch failed")
 
-// appendInRange carries out those of the items that have no outcome yet. An append is refused if a transaction has
+// appendInRange executes the items that have no outcome yet. Within a batch, an append is refused if a transaction has
 // locked its stream. appendInRange then sends it again alone, because a single append waits for the lock.
 func (g *Gateway) appendInRange(
 	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
@@ -87,9 +87,9 @@ func (g *Gateway) appendInRange(
 	return nil
 }
 
-// appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart only if no attempt can take
-// effect. This matters because the items are then regrouped and sent again, under a new request id if the client gave
-// none.
+// appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart if the items turn out to lie
+// in several ranges, and the caller then regroups and resends them. It never does so after an attempt that may have
+// been executed: the resent items may get a new request id, and could be appended twice.
 func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: id}
 	for _, i := range part {

@@ -4,20 +4,26 @@
 // these limits. Package route sends each command to the leader of its range, where package txn evaluates it. The
 // gateway stores no data.
 //
-// The life of a Put: (1) a handler that Admitting has registered enters admission.Control.Do with the call's headers;
-// (2) wire.receiveOnly reads the message, which is charged before it is read, and price charges the answer in advance
-// if the request is a read; (3) Put makes a command of the request, and execute checks it, gives it a request id if the
-// caller sent none, and passes it to route.Router.Send; (4) wire.SendMsg encodes the answer, which is charged until it
-// is sent. A call that came on a pipe, together with others, is decoded and encoded by Registrar.piped instead of steps
-// (2) and (4).
+// A request that may span several ranges, such as a Scan, is executed as a plan (route.Plan), which yields one command
+// after another. A pipe is a gRPC stream that carries many calls (package pipe).
+//
+// The life of a request:
+//  1. The gRPC handler (see Admitting) passes the call's headers to admission.Control.Do.
+//  2. wire.receiveSingle charges the request and then reads it. For a read, price also charges the expected size of the
+//     answer.
+//  3. The method, such as Gateway.Put, calls execute. That function validates the request, adds a request id if a write
+//     has none, and passes the command to route.Router.Send.
+//  4. wire.SendMsg encodes the answer, which stays charged until it is sent.
+//
+// For a call that arrives on a pipe, Registrar.piped performs steps 1, 2 and 4.
 //
 // Invariants:
 //
-//	I1. No message is read before its call is admitted, and no command is sent with keys of another tenant than the
-//	    caller's (allowed), except for the system tenant's record of the caller's barriers (Gateway.barriers).
-//	I2. A write takes effect once under its request id (package route). It gets another id only if the gateway had made
-//	    the old one and no attempt can have been executed (execute).
-//	I3. Pages over several ranges are read at one timestamp (mvcc's plans).
+//	I1. No message is read before its call is admitted. A command may touch only keys of the caller's tenant (see
+//	    allowed). The one exception is the tenant's record in the system range that Gateway.barriers maintains.
+//	I2. A write takes effect at most once under its request id (package route). execute replaces an id only if the
+//	    gateway generated it and no attempt can have been executed.
+//	I3. A page that spans several ranges is read at one timestamp.
 //
 // Goroutines and locks: none of its own.
 //

@@ -25,7 +25,7 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Config of a Gateway.
+// Config configures a Gateway.
 type Config struct {
 	Router *route.Router
 	// Commits carries out a Commit whose keys lie in several ranges.
@@ -52,7 +52,8 @@ func New(cfg Config) *Gateway {
 	return &Gateway{cfg: cfg, systemTurns: wait.NewTurns[proto.TenantID](1, cfg.Wait)}
 }
 
-// Register adds the tenants' services to a server: to one that Admitting returned, or one that calls Unary.
+// Register adds the KV and Streams services to s. So that calls pass admission, s must either come from Admitting or
+// use the Unary interceptor.
 func (g *Gateway) Register(s grpc.ServiceRegistrar) {
 	vipkvpb.RegisterKVServer(s, g)
 	vipkvpb.RegisterStreamsServer(s, g)
@@ -98,7 +99,8 @@ func execute[Answer gproto.Message](
 	}
 }
 
-// commitApart carries out a Commit with keys in several ranges. apart is the router's error that says so.
+// commitApart carries out a Commit with keys in several ranges. apart is the mvcc.ErrApart that the router returned for
+// it.
 func (g *Gateway) commitApart(
 	ctx context.Context, commit *vipkvpb.CommitRequest, apart error,
 ) (*mvcc.Response, error) {
@@ -134,8 +136,8 @@ func (g *Gateway) Get(ctx context.Context, req *vipkvpb.GetRequest) (*vipkvpb.Ge
 // batchGetMax bounds the keys of one BatchGet.
 const batchGetMax = 1000
 
-// BatchGet implements vipkvpb.KVServer. It reads all keys at one timestamp: that of the first range's answer, unless
-// the request names one.
+// BatchGet implements vipkvpb.KVServer. It reads all keys at one timestamp. If the request gives none, the first range
+// chooses the timestamp, and the other ranges use it too.
 func (g *Gateway) BatchGet(
 	ctx context.Context, req *vipkvpb.BatchGetRequest,
 ) (*vipkvpb.BatchGetResponse, error) {

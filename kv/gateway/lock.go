@@ -10,7 +10,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// cycleMax is the length of the longest cycle that Lock finds. A longer one ends when a lock expires.
+// cycleMax is the length of the longest deadlock cycle that Lock detects. A longer cycle is broken when one of its
+// locks expires.
 const cycleMax = 16
 
 // Lock implements vipkvpb.KVServer.
@@ -27,9 +28,12 @@ func (g *Gateway) Lock(
 	return resp, nil
 }
 
-// findCycle notes the caller's wait on each lock that the caller holds. Then it follows such notes from the lock that
-// the caller waits for (edge chasing). It returns the waits if they lead back to the caller, and all other owners are
-// older. So only one transaction of a cycle gives up. The search is a best effort: it ignores errors.
+// findCycle detects deadlocks by edge chasing. First it records, on each lock that the caller holds, which key the
+// caller is waiting for. Then it asks which key the owner of that key is waiting for, and so on. If this chain leads
+// back to the caller, there is a cycle.
+//
+// findCycle returns the cycle only if the caller is its youngest transaction, so that just one transaction gives up.
+// The search is best effort and ignores errors.
 func (g *Gateway) findCycle(ctx context.Context, req *vipkvpb.LockRequest) []*vipkvpb.LockWait {
 	own := &vipkvpb.LockWait{Owner: req.Owner.Id, Key: req.Key}
 	ownerWait := func(key []byte) *vipkvpb.LockWait {

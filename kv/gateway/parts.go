@@ -13,7 +13,7 @@ type shape []shapeField
 
 type shapeField struct {
 	list  bool  // a list of strings or bytes: each element is a part
-	inner shape // the shape of a field with messages, which are parts themselves; nil for other fields
+	inner shape // the shape of a nested message; nil for other fields
 }
 
 // shapes caches the shapes of requests, by descriptor.
@@ -31,7 +31,7 @@ func (k *shapes) of(m protoreflect.MessageDescriptor) shape {
 // newShape builds the shape of a message type. It would recurse for ever on a message that contains itself. No request
 // contains itself (TestPartsOfRequests).
 func newShape(of protoreflect.MessageDescriptor) shape {
-	s := shape{} // not nil, also without fields
+	s := shape{} // never nil, even for a message without fields
 	for i := range of.Fields().Len() {
 		f := of.Fields().Get(i)
 		for len(s) <= int(f.Number()) {

@@ -46,11 +46,12 @@ func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Respon
 	return out, err
 }
 
-// freeDetailBytes is the size of the largest detail of an error that is not charged. The pipe bounds their number.
+// freeDetailBytes is the size up to which an error's detail is sent without being charged. This is safe because a pipe
+// limits the number of queued answers.
 const freeDetailBytes = 512
 
 // chargeError charges an error with a large detail, such as the keys of a deadlock, like an answer. It returns the
-// error for the caller, which is a refusal if the call is a read and its party has no room.
+// charge and the error to send. If admission refuses the charge, that refusal replaces err.
 func chargeError(s *admission.Share, err error) (pipe.Charge, error) {
 	typed, ok := errors.AsType[rpcerr.Error](err)
 	if !ok {

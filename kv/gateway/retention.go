@@ -65,7 +65,7 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 	}
 }
 
-// trim truncates a stream before its first record that has not expired.
+// trim removes a stream's expired records, and reports whether it removed any.
 func (r *Retention) trim(
 	ctx context.Context, t proto.TenantID, s *vipkvpb.NamedHead,
 ) (bool, error) {

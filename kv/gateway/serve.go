@@ -16,7 +16,7 @@ import (
 )
 
 // windowBytes is the number of bytes that a client may send on a stream before the call is admitted. For a longer
-// message, wire.arrive enlarges the window.
+// message, wire.readBody enlarges gRPC's flow control window.
 const windowBytes = 64 << 10
 
 // ServerOptions returns the options that a gRPC server needs for Admitting. Its connections must come from
@@ -28,8 +28,8 @@ func ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// Admitting returns a registrar that adds services to s. Each of their calls enters by Control.Do before its message
-// is read. It also adds the service Pipe, on which all their unary methods can be called.
+// Admitting returns a registrar that adds services to s. Each of their calls passes through Control.Do before its
+// message is read. It also adds the Pipe service, on which all their unary methods can be called.
 func Admitting(c *admission.Control, s grpc.ServiceRegistrar) *Registrar {
 	r := &Registrar{server: s, control: c}
 	r.pipes = pipe.NewServer(r.piped)
@@ -72,7 +72,7 @@ func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamH
 	return func(server any, ss grpc.ServerStream) error {
 		return r.do(ss, method, false, func(ctx context.Context, w *wire) error {
 			receive := func(into any) error {
-				if err := w.receiveOnly(into); err != nil {
+				if err := w.receiveSingle(into); err != nil {
 					return err
 				}
 				return price(w.share, into)
@@ -116,7 +116,7 @@ func (r *Registrar) do(
 	})
 }
 
-// callOf describes a call to admission by the headers and the connection in its context.
+// callOf builds an admission.Call from the headers and the connection in ctx.
 func callOf(ctx context.Context, method string) (admission.Call, error) {
 	call := admission.Call{Method: method, Credential: bearer(ctx)}
 	from, ok := peer.FromContext(ctx)

@@ -36,8 +36,8 @@ func (g *Gateway) Read(
 	return p.Response(), nil
 }
 
-// Truncate implements vipkvpb.StreamsServer. It succeeds once the stream's floor has moved. If the deletion of records
-// in other ranges fails then, garbage collection repeats it.
+// Truncate implements vipkvpb.StreamsServer. It succeeds once the stream's floor (its first readable sequence number)
+// has been raised. If deleting the records in other ranges then fails, garbage collection deletes them later.
 func (g *Gateway) Truncate(
 	ctx context.Context, req *vipkvpb.TruncateRequest,
 ) (*vipkvpb.TruncateResponse, error) {
@@ -57,7 +57,7 @@ func (g *Gateway) Retain(
 ) (*vipkvpb.RetainResponse, error) {
 	resp, err := execute[*vipkvpb.RetainResponse](ctx, g, req)
 	var conflict *rpcerr.StreamConflictError
-	if errors.As(err, &conflict) { // Retain fails with it only if the stream does not exist
+	if errors.As(err, &conflict) { // for Retain, a conflict means that the stream is missing
 		err = status.Error(codes.NotFound, "the stream does not exist")
 	}
 	return resp, err
@@ -84,8 +84,9 @@ type amendment interface {
 	GetSeq() uint64
 }
 
-// amend executes a Replace or Redact. The stream's head may lie in another range than the record, so amend reads the
-// head first: a truncated record may still be stored, but must not be changed.
+// amend executes a Replace or Redact. A truncated record may still be stored, but must not be changed. Only the
+// stream's head says which records are truncated, and it may lie in a different range from the record. So amend reads
+// the head first.
 func amend[Answer gproto.Message](
 	ctx context.Context, g *Gateway, req amendment,
 ) (none Answer, err error) {

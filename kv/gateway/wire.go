@@ -20,16 +20,15 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 )
 
-// transport is the part of gRPC's stream below grpc.ServerStream that returns the length of a message before the
-// client may send all of it. grpc.ServerTransportStreamFromContext returns a value with these methods. They are
-// exported, but belong to an internal type. The tests TestHalfMessages* fail if a new version of gRPC has changed
-// them.
+// transport is gRPC's low-level stream. Unlike grpc.ServerStream, it can read a message's length before the body
+// arrives, so that the message can be charged first. grpc.ServerTransportStreamFromContext returns a value with these
+// methods. Its type is internal to gRPC; the TestHalfMessages tests fail if a new version changes them.
 type transport interface {
 	// ReadMessageHeader fills header with the next bytes from the client, or returns io.EOF if the client sends no more.
 	ReadMessageHeader(header []byte) error
 	// Read returns the next n bytes. It enlarges the stream's window for them.
 	Read(n int) (mem.BufferSlice, error)
-	// WriteStatus ends the stream. Readers of the stream return.
+	// WriteStatus ends the stream and unblocks pending reads.
 	WriteStatus(*status.Status) error
 }
 
@@ -56,9 +55,9 @@ func newWire(
 // Context implements grpc.ServerStream.
 func (w *wire) Context() context.Context { return w.ctx }
 
-// receiveOnly reads the only message of a call. It fails if another message follows.
-func (w *wire) receiveOnly(into any) error {
-	encoded, err := w.arriveOnly()
+// receiveSingle reads the only message of a call. It fails if another message follows.
+func (w *wire) receiveSingle(into any) error {
+	encoded, err := w.readSingle()
 	if err != nil {
 		return err
 	}
@@ -66,14 +65,14 @@ func (w *wire) receiveOnly(into any) error {
 	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
-// arriveOnly charges and reads the only message of a call, without decoding it.
-func (w *wire) arriveOnly() (encoded mem.Buffer, err error) {
+// readSingle charges and reads the only message of a call, without decoding it.
+func (w *wire) readSingle() (encoded mem.Buffer, err error) {
 	defer w.endAfter(admission.ReceiveTimeout, "the request did not arrive").Stop()
 	var header [headerLength]byte
 	if err := w.transport.ReadMessageHeader(header[:]); err != nil {
 		return nil, notReceived(err)
 	}
-	if encoded, err = w.arrive(header); err != nil {
+	if encoded, err = w.readBody(header); err != nil {
 		return nil, err
 	}
 	switch err = w.transport.ReadMessageHeader(header[:]); {
@@ -103,7 +102,7 @@ func (w *wire) RecvMsg(into any) error {
 		return notReceived(err)
 	}
 	timer := w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
-	encoded, err := w.arrive(header)
+	encoded, err := w.readBody(header)
 	timer.Stop()
 	if err != nil {
 		return err
@@ -116,8 +115,8 @@ func (w *wire) RecvMsg(into any) error {
 // four bytes with its length.
 const headerLength = 5
 
-// arrive charges a message and reads it.
-func (w *wire) arrive(header [headerLength]byte) (mem.Buffer, error) {
+// readBody charges a message and reads it.
+func (w *wire) readBody(header [headerLength]byte) (mem.Buffer, error) {
 	if header[0] != 0 {
 		return nil, status.Error(codes.Unimplemented, "compressed requests are not supported")
 	}
@@ -154,10 +153,11 @@ func decode(
 	if err := s.Unpack(parts); err != nil {
 		return err
 	}
-	// Unknown fields could outlive the charge: in a call on a pipe, or in a Commit that is settled after its answer.
+	// Discard unknown fields, which could keep memory in use after its charge is released. That happens with calls on a
+	// pipe, and with a Commit whose cleanup continues after the answer.
 	options := gproto.UnmarshalOptions{DiscardUnknown: true}
 	if err := options.Unmarshal(encoded, message); err != nil {
-		return status.Error(codes.InvalidArgument, "the request is not a message of its method")
+		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
 	}
 	s.Request = message
 	return nil
@@ -177,7 +177,7 @@ func notReceived(err error) error {
 		return s.Err()
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return status.Error(codes.InvalidArgument, "the request ended before its message")
+		return status.Error(codes.InvalidArgument, "the call ended before its request was complete")
 	}
 	return status.Error(codes.Canceled, "the connection ended before the request arrived")
 }
@@ -212,12 +212,12 @@ func (w *wire) SendMsg(m any) error {
 	return err
 }
 
-// trackedBytes is the smallest capacity of a buffer that gRPC gives back to its pool. gRPC does not count the
-// references to smaller buffers.
+// trackedBytes is the minimum capacity of an answer's buffer. gRPC does not return smaller buffers to their pool, so
+// outgoing.Put would never be called and the answer would stay charged.
 const trackedBytes = 2 << 10
 
-// outgoing is an encoded answer that was passed to gRPC for sending. It implements mem.BufferPool, to which gRPC gives
-// back each piece that it has written to the connection.
+// outgoing is an encoded answer that was passed to gRPC for sending. It implements mem.BufferPool in order to track
+// progress: gRPC calls Put for each piece that it has written to the connection.
 type outgoing struct {
 	*admission.Answer
 	whole *[]byte      // the buffer that holds all pieces; it comes from gRPC's pool
