@@ -56,8 +56,8 @@ func (n *adminServer) ListTenants(ctx context.Context, _ *vipkvpb.ListTenantsReq
 	return res, err
 }
 
-// owned calls f like admin, and passes it the named tenant. It returns NotFound if there is no such tenant, so this
-// fake cannot list or change the administrators' credentials, which have no tenant.
+// owned is like admin, but also looks up the named tenant and passes it to f. It returns NotFound if there is no such
+// tenant. As a result, this fake does not support managing admin credentials, which belong to no tenant.
 func (n *adminServer) owned(
 	ctx context.Context, name string, f func(s *store, t *tenant) error,
 ) error {
@@ -122,7 +122,7 @@ func (n *adminServer) SuspendTenant(ctx context.Context, r *vipkvpb.SuspendTenan
 	return res, err
 }
 
-// DeleteTenant leaves the tenant in the state deleting for ever.
+// DeleteTenant marks the tenant as being deleted. In this fake, the deletion never completes.
 func (n *adminServer) DeleteTenant(ctx context.Context, r *vipkvpb.DeleteTenantRequest) (
 	res *vipkvpb.Tenant, err error,
 ) {

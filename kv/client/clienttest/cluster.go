@@ -37,14 +37,14 @@ type Fault func(ctx context.Context, c Call) error
 type Cluster struct {
 	tb        testing.TB
 	plaintext bool
-	unary     bool // without the service Pipe
+	unary     bool // the nodes do not offer the Pipe service
 	addrs     []string
 
 	mu struct {
 		sync.Mutex
 		servers []*server // nil: stopped
 		leader  int
-		forward bool // nodes that do not lead execute calls too; otherwise they answer NotLeader
+		forward bool // followers execute calls instead of answering NotLeader
 		before  Fault
 		after   Fault
 		calls   []Call
@@ -78,7 +78,7 @@ func StartPlaintext(tb testing.TB, n int) *Cluster {
 	return start(&Cluster{tb: tb, plaintext: true}, n)
 }
 
-// StartUnary is Start without the service Pipe, as in nodes of earlier versions.
+// StartUnary is like Start, but the nodes do not offer the Pipe service, like nodes of earlier versions.
 func StartUnary(tb testing.TB, n int) *Cluster {
 	tb.Helper()
 	return start(&Cluster{tb: tb, unary: true}, n)
@@ -258,7 +258,7 @@ func (n *node) locked(ctx context.Context, f func(s *store, t *tenant) error) er
 	return status.Error(codes.Unauthenticated, "unknown credential")
 }
 
-// data calls f like locked, and refuses the administrator.
+// data is like locked, but accepts only a tenant's credential.
 func (n *node) data(ctx context.Context, f func(s *store, t *tenant) error) error {
 	return n.locked(ctx, func(s *store, t *tenant) error {
 		if t == nil {
@@ -268,7 +268,7 @@ func (n *node) data(ctx context.Context, f func(s *store, t *tenant) error) erro
 	})
 }
 
-// admin calls f like locked, and refuses tenants.
+// admin is like locked, but accepts only the admin credential.
 func (n *node) admin(ctx context.Context, f func(s *store) error) error {
 	return n.locked(ctx, func(s *store, t *tenant) error {
 		if t != nil {

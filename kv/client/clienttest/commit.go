@@ -123,7 +123,8 @@ func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.Appe
 	return t.append(r, s.next()), nil
 }
 
-// checkAppend returns the answer of a duplicate if the stream has the records, and nil if they may be appended.
+// checkAppend validates an append. If the stream already contains the records, it returns the original answer, marked
+// as a duplicate. It returns nil, nil if the records may be appended.
 func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	if len(r.Records) == 0 || len(r.Stream) == 0 {
 		return nil, rpcerr.Invalid("records", "none")

@@ -1,4 +1,4 @@
-// Package clienttest has an in-memory cluster for tests of code that uses kv/client: real gRPC servers on loopback
-// that follow the comments in proto/vipkv/v1, with fault injection and a record of all calls. It keeps no data on
-// disk and replicates nothing.
+// Package clienttest provides an in-memory cluster for tests of code that uses kv/client. Its nodes are real gRPC
+// servers on loopback that implement the API documented in proto/vipkv/v1. Tests can inject faults and inspect all
+// calls. It keeps no data on disk and replicates nothing.
 package clienttest

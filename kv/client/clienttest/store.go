@@ -51,7 +51,7 @@ type stream struct {
 	byID    map[string]*vipkvpb.Record // by client id
 }
 
-// requestKey identifies a write. The appends of a batch have the same id.
+// requestKey identifies a write. It includes the stream, because all appends of a batch share one request id.
 type requestKey struct {
 	id     reqid.ID
 	stream string

@@ -54,7 +54,8 @@ func (s *signer) sign(tb testing.TB, t, parent *x509.Certificate) *x509.Certific
 	return cert
 }
 
-// certify makes the servers' certificate, for loopback. change may make it invalid.
+// certify makes the servers' certificate, for loopback. If change is not nil, it edits the certificate before signing,
+// for example to make it invalid.
 func (s *signer) certify(tb testing.TB, change func(*x509.Certificate)) {
 	tb.Helper()
 	t := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
