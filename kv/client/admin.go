@@ -9,7 +9,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Admin has the administrator's calls. They need the cluster's admin credential.
+// Admin provides the administrative operations. They need the cluster's admin credential.
 type Admin struct{ c *Client }
 
 // Admin returns the administrator's calls, made with c's credential.
@@ -64,8 +64,8 @@ func (a *Admin) ListNodes(ctx context.Context) ([]*vipkvpb.Node, error) {
 	return res.GetNodes(), err
 }
 
-// ListRanges returns a page of at most limit ranges (0: 1,000) with start keys greater than after. next is the value
-// of after for the next page, or empty if there is none.
+// ListRanges returns one page of the ranges whose start keys are greater than after. limit is the page size; 0 means
+// 1,000. To get the following page, pass next as after. next is empty on the last page.
 func (a *Admin) ListRanges(ctx context.Context, after []byte, limit int) (
 	ranges []*vipkvpb.RangeInfo, next []byte, err error,
 ) {
@@ -101,9 +101,9 @@ func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error
 		}})
 }
 
-// SplitRange splits the range that holds key, which has the format of ListRanges. It returns the key of the split:
-// key itself or one soon after it. It fails with the status code FailedPrecondition if the range cannot be split
-// there. Calling it again is harmless.
+// SplitRange splits the range that holds key. key has the same format as the range bounds from ListRanges. If a split
+// is not allowed exactly at key, the next allowed key is used. SplitRange returns the key that was used. It fails with
+// the status code FailedPrecondition if the range cannot be split there. Calling it again is harmless.
 func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	var res *vipkvpb.SplitRangeResponse
 	req := &vipkvpb.SplitRangeRequest{Key: key}
@@ -115,8 +115,9 @@ func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	return res.GetKey(), err
 }
 
-// CreateJoinToken makes a token with which nodes can join the cluster for the duration valid, or for an hour if valid
-// is 0. If node is not 0, only the member with that id can use the token, to join again after losing its key.
+// CreateJoinToken makes a token with which nodes can join the cluster until it expires. valid is the token's lifetime;
+// 0 means one hour. If node is not 0, only the member with that id can use the token, to join again after losing its
+// private key.
 func (a *Admin) CreateJoinToken(
 	ctx context.Context, node uint64, valid time.Duration,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
@@ -146,7 +147,7 @@ func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse
 
 // RemoveNode removes a dead node from the cluster for good: its id is never reused, and the other nodes refuse it. It
 // returns the node's last peer address. It fails with the status code FailedPrecondition while the node runs or has
-// replicas that were not replaced. Calling it again is harmless.
+// replicas that have not been replaced yet. Calling it again is harmless.
 func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string, err error) {
 	var res *vipkvpb.RemoveNodeResponse
 	req := &vipkvpb.RemoveNodeRequest{NodeId: node}
@@ -178,8 +179,8 @@ func (a *Admin) drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error 
 		}})
 }
 
-// Profile returns a profile of the process at one endpoint, for go tool pprof. kind is cpu, heap, allocs or
-// goroutine. A cpu profile takes the given seconds, 1 to 30, and Options.Timeout must be longer.
+// Profile returns a profile of the process at one endpoint, for go tool pprof. kind is cpu, heap, allocs or goroutine.
+// A cpu profile runs for the given number of seconds (1 to 30), so Options.Timeout must be longer.
 func (a *Admin) Profile(ctx context.Context, kind string, seconds int) ([]byte, error) {
 	var res *vipkvpb.ProfileResponse
 	req := &vipkvpb.ProfileRequest{Kind: kind, Seconds: uint32(seconds)}

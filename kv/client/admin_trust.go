@@ -20,9 +20,9 @@ func (a *Admin) ListRootKeys(ctx context.Context) ([]*vipkvpb.RootKeyInfo, error
 	return res.GetKeys(), err
 }
 
-// ActivateRootKey makes the root key with this id the active one. Stored records are sealed again in the background.
-// ListRootKeys shows when the old key is no longer needed. The call fails with the status code FailedPrecondition
-// while a node lacks the new key. Calling it again is harmless.
+// ActivateRootKey makes the root key with this id the active one. Stored records are re-encrypted in the background.
+// ListRootKeys shows when the old key is no longer needed. The call fails with the status code FailedPrecondition while
+// a node lacks the new key. Calling it again is harmless.
 func (a *Admin) ActivateRootKey(ctx context.Context, id string) error {
 	req := &vipkvpb.ActivateRootKeyRequest{Id: id}
 	return a.c.do(ctx, call{name: "activate root key", writes: true,
@@ -44,9 +44,10 @@ func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
 	return res, err
 }
 
-// ReplaceAuthority makes a new authority that signs the nodes' certificates for clients. Credentials made more than
-// two minutes later name the new authority. Older ones work until EndAuthority. The call fails with the status code
-// FailedPrecondition if an earlier replacement was not completed by EndAuthority.
+// ReplaceAuthority makes a new authority that signs the nodes' certificates for clients. Every credential contains the
+// fingerprint of one authority. Credentials created from two minutes after the call onwards contain that of the new
+// authority. Older credentials keep working until EndAuthority. The call fails with the status code FailedPrecondition
+// if an earlier replacement was not completed by EndAuthority.
 func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
 	var res *vipkvpb.Authority
 	req := &vipkvpb.ReplaceAuthorityRequest{}
@@ -58,8 +59,9 @@ func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error
 	return res, err
 }
 
-// EndAuthority ends the old authority: clients with credentials that name it can no longer connect. It fails with the
-// status code FailedPrecondition if this client's credential is one of them. Calling it again is harmless.
+// EndAuthority retires the authority that ReplaceAuthority has replaced: clients with credentials that name it can no
+// longer connect. It fails with the status code FailedPrecondition if this client's credential is one of them. Calling
+// it again is harmless.
 func (a *Admin) EndAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
 	var res *vipkvpb.Authority
 	req := &vipkvpb.EndAuthorityRequest{}

@@ -20,8 +20,8 @@ import (
 const (
 	backoffMin   = 10 * time.Millisecond
 	backoffMax   = 500 * time.Millisecond
-	reroutesMax  = 3   // consecutive retries at a better endpoint that need no pause
-	brokenMax    = 3   // a call gives up after this many errors with verdict.broken
+	reroutesMax  = 3   // limit on consecutive retries without a pause
+	brokenMax    = 3   // limit on internal errors in one call (see verdict.broken)
 	locateRanges = 100 // the number of routes that one Locate asks for
 )
 
@@ -29,10 +29,10 @@ const (
 type call struct {
 	name   string        // for errors
 	key    []byte        // routing key; nil: any node
-	writes bool          // an unanswered attempt may have changed something (I2)
+	writes bool          // the operation may change data (I2)
 	once   bool          // must not be retried once it may have been executed
-	sent   identified    // the message of a write with a request id; the client fills in an empty id
-	extra  time.Duration // added to the time of the call and of each attempt
+	sent   identified    // the request, if it has a request id; attempt fills in a missing id
+	extra  time.Duration // extends the timeouts of the call and of each attempt
 	invoke invoke
 }
 
@@ -59,7 +59,7 @@ type progress struct {
 	timeouts int            // grows with each timeout; attemptTime derives its limit from it
 }
 
-// do makes attempts at op until one succeeds, one fails for good, or the time is over.
+// do makes attempts at op until one succeeds, one fails for good, or the call times out.
 func (c *Client) do(ctx context.Context, op call) error {
 	if c.refused != nil {
 		return fmt.Errorf("%s: %w", op.name, c.refused)
@@ -112,7 +112,7 @@ func (c *Client) attempt(ctx context.Context, op call, p *progress) (addr string
 		ctx = limited
 	}
 	if p.ownID && len(op.sent.GetRequestId().Id) == 0 {
-		id, _ := c.clock.newID() // after preferred, which may learn the time from Locate
+		id, _ := c.clock.newID() // preferred may just have learned the cluster's time
 		op.sent.GetRequestId().Id = id[:]
 	}
 	var to peer.Peer
@@ -127,8 +127,9 @@ func (c *Client) attempt(ctx context.Context, op call, p *progress) (addr string
 	return addr, to.Addr != nil, rpcerr.Decode(err)
 }
 
-// attemptTime returns the time for one attempt while there are other endpoints. An operation that must not be sent
-// twice gets half of all its time: after a timeout its outcome would stay unknown.
+// attemptTime returns the timeout for one attempt. It applies only if there are other endpoints to try. An operation
+// that must not be sent twice gets at least half of Options.Timeout, because it cannot be retried after a timeout, and
+// its outcome would stay unknown.
 func (c *Client) attemptTime(op call, p *progress) time.Duration {
 	limit := c.opts.AttemptTimeout << min(p.timeouts/len(c.opts.Endpoints), 6)
 	if op.once {
@@ -169,7 +170,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	defer func() { c.routes.endLocate(pause) }()
 	limit := c.opts.AttemptTimeout
 	if r := c.routes.find(key); r != nil && r.leader != "" {
-		limit /= 10 // the old route is good enough
+		limit /= 10 // do not wait long, because the cached route is still usable
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, limit)
 	defer cancel()
@@ -224,7 +225,7 @@ func (c *Client) judge(ctx context.Context, op call, addr string, err error, p *
 		p.hint = notLeader.LeaderEndpoint
 	case errors.As(err, &stale):
 		c.routes.update(stale.Ranges, c.opts.World.Now())
-		p.tried[addr]-- // it may be the right node for the new range too
+		p.tried[addr]-- // the same node may lead the new range too
 	case errors.As(err, &outside):
 		c.clock.answer(outside.NowMs)
 		fault.Sometimes("request-id-kept", p.ownID && p.unknown)
@@ -266,7 +267,7 @@ func (c *Client) finish(ctx context.Context, op call, p *progress, settles bool)
 	if e := ctx.Err(); e != nil && !errors.Is(err, e) && !settles {
 		switch status.Code(err) {
 		case codes.DeadlineExceeded, codes.Canceled:
-			err = e // the status only repeats the context's error
+			err = e // the status adds nothing to the context's error
 		default:
 			err = fmt.Errorf("%w: %w", e, err)
 		}

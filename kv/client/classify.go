@@ -48,7 +48,8 @@ func classify(err error) verdict {
 	case codes.Unknown, codes.Internal, codes.DataLoss:
 		return verdict{again: true, unknown: true, broken: true}
 	case codes.ResourceExhausted:
-		return verdict{unknown: true} // gRPC's limit on a message's size; the message may be the answer
+		// A message exceeded gRPC's size limit. If it was the response, the write was executed.
+		return verdict{unknown: true}
 	case codes.InvalidArgument, codes.NotFound, codes.Unimplemented:
 		return verdict{settles: true}
 	}
@@ -73,6 +74,6 @@ func classifyTyped(e rpcerr.Error) verdict {
 	case *rpcerr.TooLargeError, *rpcerr.InvalidArgumentError:
 		return verdict{settles: true}
 	}
-	// Whether the other errors settle earlier attempts depends on the request: see rpcerr.Settles.
+	// For the other errors, verdict.settles depends on the request. Client.judge sets it.
 	return verdict{}
 }

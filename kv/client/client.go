@@ -18,19 +18,21 @@ import (
 // ErrNotFound is returned by Get for a key that does not exist.
 var ErrNotFound = errors.New("not found")
 
-// Options of a Client.
+// Options configures a Client.
 type Options struct {
 	// Endpoints are host:port addresses of nodes. One reachable node is enough. Required.
 	Endpoints []string
 	// Credential is the API key of a tenant, or the cluster's admin credential. It also names the cluster's
 	// certificate authority: the client connects only to servers with a certificate from this authority.
 	Credential string
-	// Roots, if set, replaces that authority, for instance with the one of a proxy in front of the cluster.
+	// Roots, if set, lists the certificate authorities to trust instead of the cluster's own, for example when a proxy
+	// in front of the cluster terminates TLS.
 	Roots *x509.CertPool
 	// Plaintext turns off TLS, for nodes that were started with --plaintext. Loopback only.
 	Plaintext bool
-	// Timeout bounds one call with all its retries. An earlier deadline of the context also applies. Default: 10 s.
-	// A Commit and its attempts get one more second for each full MiB, and for each 4,096 mutations.
+	// Timeout bounds one call with all its retries. An earlier deadline of the context also applies. Default: 10 s. For
+	// a Commit, Timeout and AttemptTimeout both grow by one second for each full MiB and by one second for each 4,096
+	// mutations.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more
 	// than this. It doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
@@ -50,8 +52,8 @@ type World struct {
 	Wait    wait.Scheduler
 	// Now is the clock for the deadlines of contexts.
 	Now func() time.Time
-	// Clock is the machine's clock, which may be wrong. It measures the time since the last answer with the cluster's
-	// time.
+	// Clock is the machine's clock, which may be wrong. The client uses it to measure how long ago a node last reported
+	// the cluster's time.
 	Clock func() time.Time
 	// Draw returns a random number from [0, n).
 	Draw func(n int64) int64
@@ -73,10 +75,11 @@ type Client struct {
 	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
 	// the calls of the transaction that holds the lock.
 	lockGate *gate
-	shared   bool // the pool belongs to the Client on which WithCredential was called
-	// follower is set only in the copy that a FollowerReader has. All its calls are follower reads.
+	shared   bool // created by WithCredential; the original Client owns the pool
+	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
-	// refused, if set, is the error of every call: the credential must not be sent over the pool's connections.
+	// refused, if set, is returned by every call. WithCredential sets it if the credential is malformed or belongs to
+	// another cluster.
 	refused error
 }
 
@@ -131,8 +134,8 @@ func (c *Client) Close() error {
 }
 
 // RequestID makes a write safe to retry: for 10 minutes, the same id returns the recorded answer. It is a UUID of
-// version 7. The client makes an id for each write by itself. Give one only to retry a write after a restart of your
-// process: store the id together with the write before the first attempt.
+// version 7. The client makes an id for each write by itself. Supply your own id only to retry a write after a restart
+// of your process: store the id together with the write before the first attempt.
 type RequestID [16]byte
 
 // NewRequestID makes an id from the cluster's time. If the client does not know that time yet, it asks a node. A
@@ -157,8 +160,8 @@ func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
 	return RequestID(id), nil
 }
 
-// requestID returns the message for a caller's id. Without one the message is empty, and the first attempt fills it
-// in.
+// requestID converts the caller's id to its protobuf message. If the id is zero, the message is empty, and the first
+// attempt fills it in.
 func requestID(given RequestID) *vipkvpb.RequestId {
 	if given == (RequestID{}) {
 		return &vipkvpb.RequestId{}

@@ -9,16 +9,16 @@ import (
 	"github.com/vipkv/vipkv/proto/reqid"
 )
 
-// clusterClock estimates the cluster's time for request ids: the time in the newest answer that had one, plus the
-// time since then by the machine's clock. So it does not matter how the machine's clock is set. If the estimate is
-// wrong by minutes, for instance after the machine has slept, the cluster refuses an attempt, and the error has the
-// correct time.
+// clusterClock estimates the cluster's time for use in request ids. It takes the time that a node last reported, and
+// adds the time that has elapsed on this machine since then. So the machine's clock need not be set correctly. If the
+// estimate is wrong by minutes, for instance after the machine has slept, the cluster refuses an attempt, and the error
+// reports the correct time.
 type clusterClock struct {
 	machine func() time.Time // immutable
 
 	mu struct {
 		sync.Mutex
-		// answered is the cluster's time in the newest answer that had one, in milliseconds since 1970; 0: none yet.
+		// answered is the cluster's time as a node last reported it, in milliseconds since 1970; 0: none yet.
 		answered int64
 		at       time.Time // when that answer came, on the machine's clock
 	}
@@ -34,8 +34,8 @@ func (c *clusterClock) answer(nowMs int64) {
 	c.mu.answered, c.mu.at = nowMs, c.machine()
 }
 
-// newID makes a request id with the estimated time. Until an answer has had the cluster's time, known is false and the
-// id has the machine's time.
+// newID makes a request id with the estimated time. If no node has yet reported the cluster's time, known is false and
+// the id has the machine's time.
 func (c *clusterClock) newID() (id reqid.ID, known bool) {
 	_, _ = rand.Read(id[:]) // never fails
 	c.mu.Lock()

@@ -9,12 +9,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// DeleteRangeOptions of a DeleteRange.
+// DeleteRangeOptions holds the options for DeleteRange.
 type DeleteRangeOptions struct {
-	At uint64 // keys that were written after this timestamp stay; 0: the beginning of the call
+	At uint64 // keys written after this timestamp are kept; 0: the start of the call
 }
 
-// Deleted says how far a DeleteRange has got.
+// Deleted reports the progress of a DeleteRange.
 type Deleted struct {
 	Keys uint64 // number of deleted keys; too small if an answer was lost
 	// Next is the key at which the deletion continues, and At is its timestamp. To delete the rest after an error, call
@@ -58,8 +58,9 @@ const (
 	txnDeleteBytes = 4 << 20
 )
 
-// DeleteRange deletes the keys in [start, end) that the transaction sees; an empty end is the end of all keys. It scans
-// the span, with the effects of a Scan, and each key counts as a mutation.
+// DeleteRange deletes the keys in [start, end) that the transaction sees; an empty end is the end of all keys. It reads
+// the span with Tx.Scan, so a concurrent write to the span conflicts with the transaction as it would after any scan.
+// Each deleted key counts as one mutation.
 func (tx *Tx) DeleteRange(ctx context.Context, start, end []byte) error {
 	var found [][]byte
 	size := 0

@@ -8,36 +8,41 @@
 //	_, err = c.Put(ctx, []byte("colour"), []byte("blue"), client.PutOptions{})
 //	item, err := c.Get(ctx, []byte("colour"))
 //
-// The client keeps no data and no transaction state. If the outcome of a write is unknown, the call returns an
-// *rpcerr.AmbiguousError.
+// The client caches no data. If the outcome of a write is unknown, the call returns an *rpcerr.AmbiguousError.
+//
+// A call consists of one or more attempts, each sent to one endpoint (a node's address). A route names a range's
+// bounds, leader and replicas. A request id identifies a write, so that the cluster executes it only once however often
+// it is retried.
 //
 // The life of one call:
 //
-//  1. A method makes the request and the routing key, and calls Client.do.
+//  1. A method builds the request, chooses the key to route it by, and calls Client.do.
 //  2. While the cluster is overloaded, the call waits in the gate, which limits the attempts in flight.
 //  3. Client.preferred looks the key up in the route cache, or asks KV.Locate on a miss. pool.pick chooses the leader's
 //     endpoint, or another one if the leader is unknown or does not answer.
 //  4. The first attempt at a write makes its request id from the cluster's time.
-//  5. Client.attempt sends the request, with a deadline of its own while there are other endpoints to try.
+//  5. Client.attempt sends the request. If there are other endpoints to try, the attempt has its own, shorter deadline.
 //     Calls to one node share a stream (package pipe), unless the node is of an earlier version.
-//  6. Client.judge decides by the error: give up, try another endpoint, or wait and retry. NotLeader and StaleEpoch
-//     also correct the route cache.
-//  7. Client.finish makes the caller's error.
+//  6. After an error, Client.judge decides whether to give up, try another endpoint, or wait and retry. NotLeader and
+//     StaleEpoch also correct the route cache.
+//  7. Client.finish builds the error that is returned to the caller.
 //
 // The machine's clock may be wrong. The cluster refuses a write with a request id that is ten minutes old or a second
-// in the future, so the client makes ids from the cluster's time. The answers of Locate and to writes carry that time,
+// in the future, so the client makes ids from the cluster's time. Responses to Locate and to writes carry that time,
 // and so does the error RequestOutsideWindow. After this error, the client retries with a new id if that is safe (I1).
 //
-// Errors are those of package rpcerr, wrapped: use errors.As. Not retried: ConditionFailed, StreamConflict, TooLarge,
-// Integrity, RequestReused, InvalidArgument, BelowFloor, BelowSafePoint, DiskFull, TenantState,
-// RequestOutsideWindow for a request id or a client id that the caller gave, and the status codes Unauthenticated,
-// PermissionDenied, NotFound and AlreadyExists. After an unanswered attempt, most of these errors leave the outcome of
-// a write unknown, and the call returns an AmbiguousError. rpcerr.Settles decides which errors prove that no attempt
-// took effect.
+// Calls return wrapped errors of package rpcerr; use errors.As to inspect them. The client does not retry:
+//   - ConditionFailed, StreamConflict, TooLarge, Integrity, RequestReused, InvalidArgument, BelowFloor, BelowSafePoint,
+//     DiskFull and TenantState,
+//   - RequestOutsideWindow, if the caller supplied the id,
+//   - the status codes Unauthenticated, PermissionDenied, NotFound and AlreadyExists.
+//
+// If such an error follows an unanswered attempt at a write, that attempt may still have taken effect. The call then
+// returns an AmbiguousError, unless the error proves otherwise (see rpcerr.Settles).
 //
 // Invariants.
-//   - I1. All attempts of one write that may have been executed carry the same request id. The client replaces an id
-//     only if it made the id itself, the cluster refused the id's time, and no attempt may have been executed.
+//   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Before
+//     that, the client may replace an id that it generated itself, if the cluster rejects it as too old or too new.
 //   - I2. After an attempt that may have been executed, the call returns success, an error that proves that no attempt
 //     took effect, or an AmbiguousError; never a plain failure.
 //   - I3. The credential is sent only over TLS, to a server with a certificate that is valid for the dialled host and

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	endpointsMax  = 256              // connections; the least recently used one is evicted
-	messageMax    = 32 << 20         // bytes; a Commit of 16 MiB and its framing fit
+	endpointsMax  = 256              // open connections; evicted in LRU order
+	messageMax    = 32 << 20         // bytes; enough for a 16 MiB Commit with its framing
 	avoidFor      = time.Second      // how long an endpoint that did not answer is tried last
 	keepaliveTime = 10 * time.Second // also sets TCP_USER_TIMEOUT, which ends dead connections
 )
@@ -47,9 +47,9 @@ type pool struct {
 type endpoint struct {
 	conn  grpc.ClientConnInterface
 	used  time.Time // time of the last use, for eviction
-	avoid time.Time // tried last until then
+	avoid time.Time // until this time, other endpoints are preferred
 	heard time.Time // time of the last answer
-	// untrusted, if set, is the reason why the newest TLS handshake did not trust the server.
+	// untrusted, if set, is the reason why the latest TLS handshake rejected the server.
 	untrusted error
 }
 
@@ -64,7 +64,7 @@ func newPool(o Options) (*pool, error) {
 		}
 		if !p.allowed(s) {
 			return nil, rpcerr.Invalid("endpoints",
-				s+" is not a loopback address: plaintext does not leave the machine")
+				s+" is not a loopback address: plaintext is allowed only on this machine")
 		}
 	}
 	var err error
@@ -130,7 +130,7 @@ type dialer = func(context.Context, string) (net.Conn, error)
 
 // dial returns a new connection that uses net or, if net is nil, TCP.
 func (p *pool) dial(addr string, net dialer) (*pipe.Conn, error) {
-	transport, err := p.trust.transport(addr, func(err error) { p.judged(addr, err) })
+	transport, err := p.trust.transport(addr, func(err error) { p.onHandshake(addr, err) })
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (p *pool) dial(addr string, net dialer) (*pipe.Conn, error) {
 			MinConnectTimeout: time.Second,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
-		// With windows of a fixed size, gRPC does not follow each answer with a ping that measures the bandwidth.
+		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.
 		grpc.WithStaticStreamWindowSize(messageMax), grpc.WithStaticConnWindowSize(messageMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
 	}
@@ -158,8 +158,8 @@ func (p *pool) dial(addr string, net dialer) (*pipe.Conn, error) {
 	return pipe.New(conn), nil
 }
 
-// judged stores the result of a TLS handshake with addr. nil: the server is trusted.
-func (p *pool) judged(addr string, err error) {
+// onHandshake stores the result of a TLS handshake with addr. nil: the server is trusted.
+func (p *pool) onHandshake(addr string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.mu.endpoints[addr]; e != nil {
@@ -198,9 +198,13 @@ func (p *pool) evictLocked() {
 	delete(p.mu.endpoints, oldest)
 }
 
-// pick chooses the endpoint of the next attempt from first and the seeds. It prefers the endpoints that this call has
-// tried least often, and among them those that have not failed recently. In a tie, the earliest in first wins, and the
-// seeds come last. others reports whether there was a choice.
+// pick chooses the endpoint for the next attempt. The candidates are the addresses in first, followed by the seeds. It
+// prefers, in this order:
+//  1. the endpoint that this call has tried least often,
+//  2. an endpoint that has not failed recently,
+//  3. the earlier candidate.
+//
+// others reports whether there was more than one candidate.
 func (p *pool) pick(first []string, tried map[string]int) (addr string, others bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,19 +12,20 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// FollowerOptions say how old the state may be that a FollowerReader shows.
+// FollowerOptions limits how stale the reads of a FollowerReader may be.
 type FollowerOptions struct {
-	// MaxStaleness: a read includes every write that was answered this long before the call. A follower contacts its
-	// leader about once in this time; with 0, for each read. It does not apply to reads at a given timestamp.
+	// MaxStaleness guarantees that a read sees every write that was acknowledged at least this long before the call. A
+	// follower contacts its leader about once per MaxStaleness, or for every read if it is 0. It does not apply to
+	// reads at a given timestamp.
 	MaxStaleness time.Duration
-	// MinAt is a token for reading your writes: reads are at this timestamp or later. Pass the Written.Version of a
-	// write, which may come from another process, or the timestamp of an earlier read.
+	// MinAt is the lowest timestamp to read at. Use it to read your own writes. Pass the Written.Version of a write,
+	// which may come from another process, or the timestamp of an earlier read.
 	MinAt uint64
 }
 
 // FollowerReader sends reads to replicas that do not lead their ranges, which takes load off the leaders. Each read
-// shows one moment, with all of a transaction or none of it. A later read may show an earlier moment, unless
-// FollowerOptions.MinAt forbids it. Safe for concurrent use.
+// sees a consistent snapshot. A later read may see an older snapshot, unless FollowerOptions.MinAt forbids it. Safe for
+// concurrent use.
 type FollowerReader struct{ c Client }
 
 // Followers returns a reader that uses c's connections. It is cheap enough to make one for each read.
@@ -35,8 +36,8 @@ func (c *Client) Followers(o FollowerOptions) *FollowerReader {
 	return r
 }
 
-// Get returns the value of key at a timestamp, or ErrNotFound. If at is 0, the follower chooses the timestamp. Get
-// returns it in both cases, and also with ErrNotFound.
+// Get returns the value of key at a timestamp, or ErrNotFound. If at is 0, the follower chooses the timestamp. The
+// second result is the timestamp that was used. It is also valid with ErrNotFound.
 func (r *FollowerReader) Get(ctx context.Context, key []byte, at uint64) (Item, uint64, error) {
 	var res *vipkvpb.GetResponse
 	req := &vipkvpb.GetRequest{Key: key, At: at, Follower: r.c.follower}

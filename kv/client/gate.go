@@ -15,7 +15,7 @@ const (
 	gatePause = 250 * time.Millisecond // the shortest time between two halvings of the limit
 )
 
-// errNotSent is the error of a call that waited in the gate until its time was over.
+// errNotSent is the error of a call that timed out while waiting at the gate.
 var errNotSent = errors.New("not sent: the cluster does not keep up with the calls of this client")
 
 // gate bounds the attempts that a client has in progress. An overloaded cluster would otherwise spend its time on
@@ -31,7 +31,8 @@ type gate struct {
 	cut   time.Time // when the limit was last halved
 }
 
-// user is the key by which wait.Turns counts. It has a single value, so all attempts share one limit.
+// user is the key type for wait.Turns, which keeps a separate limit for each key. The type has only one value, so all
+// attempts share one limit.
 type user struct{}
 
 func newGate(w wait.Scheduler) *gate {

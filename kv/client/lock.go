@@ -15,7 +15,7 @@ import (
 
 const (
 	locksMax = 100
-	// After a conflict, Txn locks the keys that it has read and written, if they are at most conflictLocksMax.
+	// conflictLocksMax is the largest number of keys that Txn locks automatically after a conflict.
 	conflictLocksMax = 8
 	// releaseTime bounds the release of locks. After this time the locks have expired anyway.
 	releaseTime = time.Second
@@ -25,18 +25,20 @@ const (
 type locks struct {
 	c     *Client
 	owner RequestID // the same in all attempts, because the oldest owner gets a lock first
-	// keys are locked before each attempt. They are sorted, so that these waits form no cycle.
+	// keys are locked before each attempt. They are sorted, because transactions that lock keys in the same order
+	// cannot deadlock.
 	keys  [][]byte
-	held  [][]byte // the locks that this attempt has got
-	asked [][]byte // the locks that this attempt has requested, and may have got
+	held  [][]byte // the locks that this attempt has acquired
+	asked [][]byte // the locks that this attempt has requested, acquired or not
 }
 
-// Lock waits for the advisory lock on a key, like TxnOptions.Lock. Call it before the first read if possible: all reads
-// show the moment of the first one, so after a wait the transaction probably has to run again.
+// Lock waits for the advisory lock on a key, like TxnOptions.Lock. Call it before the first read if possible. The first
+// read fixes the transaction's snapshot. If Lock has to wait after that, the lock's holder will probably change the
+// key, and the transaction will have to run again.
 //
-// If transactions wait for each other in a cycle, the youngest one gets a *rpcerr.DeadlockError, which names
-// the cycle. If the function of Txn returns that error, Txn runs it again. Before each further run, Txn takes the locks
-// of the earlier runs, in the order of their keys.
+// If transactions wait for each other in a cycle, the youngest one gets a *rpcerr.DeadlockError, which names the cycle.
+// If the function passed to Txn returns that error, Txn runs the function again. Before each further run, Txn takes the
+// locks of the earlier runs, in the order of their keys.
 func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 	if err := tx.locks.add(key); err != nil {
 		return err
@@ -44,8 +46,8 @@ func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 	return tx.locks.take(ctx, bytes.Clone(key))
 }
 
-// lockAfterConflict makes the next attempts lock the keys that this one has read and written. Without locks, new
-// transactions could overtake this one again and again while it backs off.
+// lockAfterConflict makes the next attempts lock the keys that this attempt has both read and written. Without locks,
+// new transactions could overtake this transaction again and again while it backs off.
 func (tx *Tx) lockAfterConflict() {
 	var keys [][]byte
 	for _, m := range tx.Mutations {
@@ -54,7 +56,7 @@ func (tx *Tx) lockAfterConflict() {
 		}
 	}
 	if len(tx.locks.keys)+len(keys) <= conflictLocksMax {
-		_ = tx.locks.add(keys...) // fewer than locksMax
+		_ = tx.locks.add(keys...) // cannot fail: conflictLocksMax < locksMax
 	}
 }
 
@@ -90,7 +92,7 @@ func (l *locks) take(ctx context.Context, keys ...[]byte) (err error) {
 		req := &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Holds: l.held}
 		for held := false; !held; {
 			if l.c.opts.World.Now().Sub(began) >= l.c.opts.Timeout {
-				return fmt.Errorf("lock: %w", rpcerr.Throttled("other transactions have the key", releaseTime))
+				return fmt.Errorf("lock: %w", rpcerr.Throttled("other transactions hold the key", releaseTime))
 			}
 			if held, err = waiting.lock(ctx, req); err != nil {
 				return err

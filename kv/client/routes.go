@@ -13,13 +13,14 @@ import (
 
 const (
 	routesMax   = 100_000                // a full cache is emptied
-	locateEvery = 500 * time.Millisecond // pause after a failed Locate, or one without a leader
-	// routeAge is how long a route is used without asking again. A former leader forwards calls to the new one, so
-	// answers do not show that the range moved, or was split.
+	locateEvery = 500 * time.Millisecond // pause after a Locate that failed or found no leader
+	// routeAge is how long a cached route is used before it is refreshed. Errors alone would not reveal a stale route,
+	// because a former leader silently forwards calls to the new leader.
 	routeAge = 10 * time.Second
 )
 
-// routeOfKey returns the routing key of a plain key: the form in which routes give their bounds.
+// routeOfKey returns the routing key of a plain key. Routing keys can be compared with the bounds of routes (see
+// package keys).
 func routeOfKey(key []byte) []byte { return append([]byte{byte(keys.SpacePlain)}, key...) }
 
 // routeOfStream returns the routing key for the calls on a stream, which go to the range with the stream's tail.
@@ -148,7 +149,7 @@ func (c *routeCache) startLocate(now time.Time) bool {
 	return true
 }
 
-// endLocate ends a Locate. The next one may begin after the time pause.
+// endLocate ends a Locate. pause is the earliest time at which the next Locate may begin.
 func (c *routeCache) endLocate(pause time.Time) {
 	c.mu.Lock()
 	c.mu.pause = pause

@@ -41,8 +41,8 @@ func (c *Client) Redact(
 	return res.GetVersion(), err
 }
 
-// Retain sets how long a stream keeps its records: at least a minute, or 0 for ever. Older records are truncated
-// within an hour. The call fails with the status code NotFound if the stream does not exist.
+// Retain sets how long a stream keeps its records. keep must be at least a minute, or 0 to keep records forever. Older
+// records are truncated within an hour. The call fails with the status code NotFound if the stream does not exist.
 func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) error {
 	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: wholeMs(keep),
 		RequestId: requestID(RequestID{})}

@@ -24,7 +24,7 @@ type trust struct {
 	roots     *x509.CertPool // from Options; nil: authority is used
 }
 
-// trustOf returns nil if connections are not encrypted.
+// trustOf returns the rules for verifying servers under the given options, or nil if connections are not encrypted.
 func trustOf(o Options) (*trust, error) {
 	if o.Plaintext || o.World.Connect != nil {
 		return nil, nil
@@ -38,8 +38,8 @@ func trustOf(o Options) (*trust, error) {
 	return t, err
 }
 
-// authorityOf returns the authority's fingerprint in a credential. Its error has the code with which a server would
-// refuse the credential.
+// authorityOf returns the authority's fingerprint in a credential. For a malformed credential it returns the code
+// Unauthenticated, as a server would.
 func authorityOf(text string) (string, error) {
 	p, err := credential.Parse(text)
 	if err != nil {
@@ -56,7 +56,7 @@ func (t *trust) admits(text string) error {
 	authority, err := authorityOf(text)
 	if err == nil && authority != t.authority {
 		err = status.Error(codes.Unauthenticated,
-			"the credential is for another cluster than the client's connections")
+			"the credential is for another cluster, not the one that this client connects to")
 	}
 	return err
 }
@@ -76,11 +76,11 @@ func (t *trust) config(host string) *tls.Config {
 	return &tls.Config{
 		ServerName: host, MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"},
 		DynamicRecordSizingDisabled: true,
-		// Each address has its own cache. Nodes on one host do not share sessions, but a cache distinguishes hosts
-		// only.
+		// Each address needs its own session cache. A cache is keyed by host name alone, so nodes on the same host
+		// would overwrite each other's sessions.
 		ClientSessionCache: tls.NewLRUClientSessionCache(1),
-		// verify replaces the usual check, which does not know fingerprints. It also runs for connections that resume
-		// a session.
+		// The standard verification cannot select a root by its fingerprint, so verify replaces it. VerifyConnection is
+		// also called when a session is resumed.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return t.verify(s.PeerCertificates, host)
@@ -98,7 +98,7 @@ func (t *trust) verify(chain []*x509.Certificate, host string) error {
 	if t.roots == nil {
 		root := t.find(chain)
 		if root == nil {
-			return &untrustedError{codes.Unauthenticated, errors.New("the server is not of the cluster " +
+			return &untrustedError{codes.Unauthenticated, errors.New("the server is not in the cluster " +
 				"that the credential is for: check that endpoints and credential belong together")}
 		}
 		o.Roots = x509.NewCertPool()
@@ -126,44 +126,44 @@ func (t *trust) find(chain []*x509.Certificate) *x509.Certificate {
 	return chain[i]
 }
 
-// judging wraps TLS credentials and reports after each handshake whether the server is trusted.
-type judging struct {
+// reportingTLS wraps TLS credentials and reports after each handshake whether the server is trusted.
+type reportingTLS struct {
 	credentials.TransportCredentials
-	judged func(error)
+	onHandshake func(error)
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (j judging) ClientHandshake(
+func (j reportingTLS) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := j.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	err = explain(err)
 	var untrusted *untrustedError
 	if err == nil || errors.As(err, &untrusted) {
-		j.judged(err)
+		j.onHandshake(err)
 	}
 	return conn, info, err
 }
 
 // Clone implements credentials.TransportCredentials.
-func (j judging) Clone() credentials.TransportCredentials {
-	return judging{j.TransportCredentials.Clone(), j.judged}
+func (j reportingTLS) Clone() credentials.TransportCredentials {
+	return reportingTLS{j.TransportCredentials.Clone(), j.onHandshake}
 }
 
-// explain replaces the error for a server without TLS by one that names the likely causes.
+// explain returns a more helpful error if err shows that the server does not speak TLS. Otherwise it returns err.
 func explain(err error) error {
 	var other tls.RecordHeaderError
 	if !errors.As(err, &other) {
 		return err
 	}
-	return &untrustedError{codes.Unavailable, errors.New("the server does not talk TLS: " +
-		"it was started with --plaintext, which clients must then ask for too, " +
-		"or this is not its port for clients")}
+	return &untrustedError{codes.Unavailable, errors.New("the server does not speak TLS: " +
+		"it was started with --plaintext, so the client must use plaintext too, " +
+		"or this is not its client port")}
 }
 
 // transport returns gRPC's credentials for connections to addr.
 func (t *trust) transport(
-	addr string, judged func(error),
+	addr string, onHandshake func(error),
 ) (credentials.TransportCredentials, error) {
 	if t == nil {
 		return insecure.NewCredentials(), nil
@@ -172,16 +172,16 @@ func (t *trust) transport(
 	if err != nil {
 		return nil, err
 	}
-	return judging{credentials.NewTLS(t.config(host)), judged}, nil
+	return reportingTLS{credentials.NewTLS(t.config(host)), onHandshake}, nil
 }
 
-// Authority returns the certificate of the cluster's authority. Clients in other languages can check the cluster's
-// nodes with it as their only root. It comes from the first endpoint that answers, and its fingerprint is the one in
-// the credential. Authority needs TLS, and a Client that was opened without Roots.
+// Authority returns the certificate of the cluster's authority. Clients in other languages can use it as their root
+// certificate to verify the cluster's nodes. Authority fetches it from the first endpoint that answers, and checks it
+// against the fingerprint in the credential. Authority needs TLS, and a Client that was opened without Roots.
 func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 	t := c.pool.trust
 	if t == nil || t.roots != nil {
-		return nil, errors.New("the client does not know the cluster by its authority")
+		return nil, errors.New("cannot fetch the authority with plaintext or custom root certificates")
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()

@@ -27,7 +27,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	}{
 		{"good", nil, nil, ""},
 		{"other cluster", nil, func(o *client.Options, _ *clienttest.Cluster) { o.Credential = other.Tenant("t") },
-			"not of the cluster"},
+			"not in the cluster"},
 		{"other host", func(t *x509.Certificate) { t.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 2)} }, nil, "--names"},
 		{"expired", func(t *x509.Certificate) { t.NotAfter = time.Now().Add(-time.Minute) }, nil, "expired"},
 		{"a member, no server", func(t *x509.Certificate) {

@@ -26,9 +26,9 @@ const (
 	batchGetMax = 1000
 )
 
-// Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its
-// writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
-// that got it has returned. Changes that the caller adds to Numbers are committed too, but reads do not show them.
+// Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its writes
+// only when it commits. It must not be used by several goroutines at the same time, nor after the function passed to
+// Txn has returned. Changes that the caller adds to Numbers are committed too, but reads do not show them.
 type Tx struct {
 	c       *Client
 	at      uint64            // timestamp of the reads; 0: nothing was read yet
@@ -39,8 +39,8 @@ type Tx struct {
 	locks  *locks
 }
 
-// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
-// even if they run at the same time or in several processes. Txn does not need it.
+// Begin returns a timestamp that is later than every write acknowledged before the call. All reads at this timestamp
+// see the same snapshot, even if they come from different processes. There is no need to call Begin before Txn.
 func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 	err = c.do(ctx, call{name: "begin",
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
@@ -56,14 +56,15 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // result is as if transactions ran one after the other. f may run several times, so it should have no effects except
 // through tx. If f returns an error, Txn writes nothing and returns that error.
 //
-// After a conflict, a transaction that reads and writes up to eight keys takes their locks (see TxnOptions.Lock).
+// After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
+// (see TxnOptions.Lock).
 //
 // After an AmbiguousError, the transaction may have been committed.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
 	return c.TxnWith(ctx, TxnOptions{}, f)
 }
 
-// TxnOptions of a transaction.
+// TxnOptions holds the options for TxnWith.
 type TxnOptions struct {
 	// Snapshot chooses snapshot isolation: the transaction runs again only if another client has changed a key that it
 	// writes. Keys that it only reads may have changed when it commits, so write skew is possible.
@@ -150,7 +151,7 @@ func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
 		watch(m.Key)
 	}
 	for _, n := range tx.Numbers {
-		if tx.hasRead(n.Key) { // otherwise the change does not depend on the number
+		if tx.hasRead(n.Key) { // a blind update of a number needs no conflict check
 			watch(n.Key)
 		}
 	}
@@ -201,7 +202,7 @@ func (tx *Tx) Get(ctx context.Context, key []byte) (Item, error) {
 	return found[0], nil
 }
 
-// item returns what a later read of the same transaction shows. It has no version yet.
+// item returns the Item that the transaction sees when it reads its own write. The item has no version yet.
 func (m *Mutation) item() Item { return Item{Key: m.Key, Value: m.Value} }
 
 // Put sets a key to a value.
@@ -210,7 +211,7 @@ func (tx *Tx) Put(key, value []byte) { tx.Write(Mutation{Key: key, Value: value}
 // Delete removes a key. The key need not exist.
 func (tx *Tx) Delete(key []byte) { tx.Write(Mutation{Key: key, Delete: true}) }
 
-// Write makes a mutation. It replaces an earlier one of the same key.
+// Write adds a mutation to the transaction. It replaces an earlier mutation of the same key.
 func (tx *Tx) Write(m Mutation) {
 	if i, ok := tx.writes[string(m.Key)]; ok {
 		tx.Mutations[i] = m
@@ -232,9 +233,8 @@ func (tx *Tx) Append(stream string, records ...Record) {
 	}
 }
 
-// Scan reads the keys in [start, end) in order; an empty end is the end of all keys. Only the part of the span that
-// the caller has seen must stay unchanged until the transaction commits. The transaction must not write during a
-// Scan.
+// Scan reads the keys in [start, end) in order; an empty end is the end of all keys. If the caller stops early, only
+// the part of the span that it has seen is checked for conflicts. The transaction must not write during a Scan.
 func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error] {
 	return tx.scan(ctx, ScanOptions{Start: start, End: end})
 }
@@ -270,7 +270,8 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 			}
 		}
 		slices.Sort(own)
-		// yieldOwn yields the transaction's own items before a key, or all if it is nil.
+		// yieldOwn yields the transaction's own writes with keys below before. If before is nil, it yields all the
+		// rest.
 		yieldOwn := func(before []byte) bool {
 			for ; len(own) > 0 && (before == nil || own[0] < string(before)); own = own[1:] {
 				if m := tx.Mutations[tx.writes[own[0]]]; !m.Delete && !yield(m.item(), nil) {
