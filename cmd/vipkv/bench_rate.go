@@ -11,8 +11,8 @@ import (
 
 const (
 	benchRateMax = 1_000_000
-	// benchWaiting is the largest number of operations in progress at a fixed rate. Each further one is an error: the
-	// cluster is too slow.
+	// benchWaiting bounds the operations in progress with --rate. An operation that is due while this many are in
+	// progress fails with errBenchBehind.
 	benchWaiting = 10_000
 )
 

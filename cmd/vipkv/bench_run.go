@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	benchHopeless = 100 // a caller stops after so many errors without a success
+	benchHopeless = 100 // a caller that has never succeeded stops after this many errors
 	benchLoaders  = 32  // concurrent commits of benchLoad
 	benchLoadSize = 200 // maximum number of keys in one of those commits
 )
@@ -31,9 +31,9 @@ type benchCaller struct {
 	noise   []byte                  // random bytes from which values are copied
 	latency *hdrhistogram.Histogram // microseconds
 	begun   int64                   // operations started; all three counts include the warm-up
-	refused int64                   // throttled, or the stream's tail was full
+	refused int64                   // failed with ThrottledError or TailFullError
 	errors  int64                   // all other errors
-	busy    time.Duration           // the time of all operations
+	busy    time.Duration           // total time spent in operations
 	first   error                   // the first error or refusal
 }
 
@@ -163,7 +163,7 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Tim
 		default:
 			succeeded = true
 			if !begin.Before(from) {
-				// The histogram's maximum is an hour; the SDK gives up earlier.
+				// This fails only for a latency above one hour, and the client times out long before.
 				_ = c.latency.RecordValue(max(1, end.Sub(begin).Microseconds()))
 			}
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/nemesis"
 )
 
-// defaultJournal is the journal of a run without --journal. It lists the faults to undo. All runs from one directory
-// share it.
+// defaultJournal is the default for --journal. The journal is the file in which a chaos run lists the faults that it
+// has yet to undo. All runs started from the same directory share it.
 const defaultJournal = "vipkv-chaos.journal"
 
 func newChaos(a *app) *cobra.Command {
@@ -48,7 +48,8 @@ func newChaosHeal(a *app) *cobra.Command {
 	return c
 }
 
-// newChaosGuard makes the command of the guard process, which a run starts beside itself.
+// newChaosGuard returns the hidden command for the guard process. Each run starts a guard, which undoes the faults if
+// the run is killed.
 func newChaosGuard(a *app) *cobra.Command {
 	var journal string
 	c := &cobra.Command{
@@ -91,7 +92,7 @@ func newChaosFaults(a *app) *cobra.Command {
 		Use: "faults", Short: "List the faults and the drivers that inject them", Args: argsBetween(0, 0),
 		Long: "Lists the faults for the plans of vipkv chaos run. DRIVER is the driver that can inject\n" +
 			"the fault without further configuration. The drivers exec and ssh can inject every fault\n" +
-			"for which the plan has commands. The target of a fault of nodes is one of: one,\n" +
+			"for which the plan has commands. A fault aimed at nodes takes a target: one,\n" +
 			"minority, leader, leader:KEY, placement, all, node:ID.",
 		RunE: func(*cobra.Command, []string) error {
 			rows := [][]string{{"FAULT", "DRIVER", "AIMED AT", "QUORUM", "WHAT HAPPENS"}}
@@ -119,7 +120,7 @@ func newChaosFaults(a *app) *cobra.Command {
 	}
 }
 
-// aimedAt shortens the list of targets that most faults have to "nodes".
+// aimedAt formats a fault's targets for the table. Most faults have a long list of targets, which is shown as "nodes".
 func aimedAt(targets []string) string {
 	if len(targets) > 2 {
 		return "nodes"

@@ -20,7 +20,7 @@ cluster. HISTORY is a file history.ndjson from vipkv chaos run --report, or - fo
 input.
 
 The command chooses the checkers that fit the operations, and prints one line for each. If a
-checker finds broken promises, they follow, each with the operations that show it. The result
+checker finds violations, they are listed below it with the operations involved. The result
 "void" means that the history has too few operations, and "undecided" that the search took too
 long.
 
@@ -48,7 +48,7 @@ func newChaosCheck(a *app) *cobra.Command {
 		"file with the injected faults, one on each line; each must have had an effect")
 	f.StringVar(&k.dump, "dump", "",
 		"file with the final state of the store, to find lost writes and resolve unknown outcomes")
-	f.StringVar(&k.html, "html", "", "directory for HTML pages about registers that fail")
+	f.StringVar(&k.html, "html", "", "directory for HTML reports on non-linearizable keys")
 	f.StringVar(&k.level, "level", string(cycle.StrictSerializable),
 		"required isolation of transactions: strict-serializable, serializable, snapshot-isolation")
 	f.IntVar(&k.minOK, "min-ok", 1,

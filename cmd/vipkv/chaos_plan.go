@@ -2,7 +2,7 @@ package main
 
 // examplePlan is the output of vipkv chaos plan init. It is a complete plan: a test reads it.
 const examplePlan = `# A plan of vipkv chaos run. Only the driver is required.
-# Durations are like 1m30s, shares like 1%.
+# Durations are written like 1m30s, and percentages like 1%.
 
 # The defaults for all other keys: smoke (2 minutes), failover (each fault three times at a leader),
 # soak (an hour), all (all workloads, each fault at each of its targets).
@@ -11,14 +11,14 @@ suite: smoke
 # How nodes are reached. A fault is injected by the first driver that supports it. Some faults
 # need no driver: transfer-leader, ping-pong, split, disconnect, hot-key. See vipkv chaos faults.
 driver:
-  # Signals to processes of nodes on this host, found by the addresses that the cluster names: kill,
-  # restart, pause.
+  # Sends signals to node processes on this host, which it finds by their addresses. It supports
+  # the faults kill, restart and pause.
   processes: {}
   # If no supervisor restarts a node that has ended (vipkv demo and systemd with Restart=always do),
   # give the command that starts it:
   #   start: {default: "systemctl start vipkv@{{.ID}}"}
 
-  # Your own commands, by the shell on this host; undo must be harmless when there is nothing to
+  # Your own commands, run by the local shell. "undo" must be harmless if there is nothing to
   # undo. Where this machine may be cut off from the nodes, "do" should also end the fault:
   # (sleep {{.Seconds}}; ...) &
   # exec:
@@ -31,7 +31,7 @@ driver:
   #       undo: docker network connect vipkv vipkv-{{.ID}} || true
   #       check: "! docker network inspect vipkv | grep -q vipkv-{{.ID}}"
 
-  # The same commands, by ssh on the nodes' hosts.
+  # The same commands, run over ssh on the nodes' hosts.
   # ssh:
   #   command: [ssh, -oBatchMode=yes, "root@{{.Host}}"]
   #   faults:
@@ -39,7 +39,7 @@ driver:
   #       do: pkill -STOP -x vipkv
   #       undo: pkill -CONT -x vipkv || true
 
-# Variables of single nodes, for commands: {{.Vars.unit}}.
+# Per-node variables, which commands can use as {{.Vars.unit}}.
 # nodes: {1: {unit: vipkv-a}, 2: {unit: vipkv-b}}
 
 # The clients' workloads, and the operations per second of all clients together. The run also makes
@@ -66,16 +66,16 @@ faults:
   # script:
   #   - {at: 10s, fault: kill, target: leader, hold: 5s}
 
-# Limits that the run must keep, besides the promises that no write is lost and no read is stale.
+# Limits for the cluster. The run always checks that no write is lost and no read is stale.
 budgets:
   gap.max: 10s            # longest time without an acknowledged write, on the worst range
   # gap.kill.max: 3s      # the same, during or soon after a kill
   errors.max: 5%          # of the probes' writes
   recovery.max: 60s       # from an undo until the cluster says that it is healthy
 
-# Stop early when this part of the probes' writes was not acknowledged for this long.
+# Stop early when this share of the probes' writes was not acknowledged for this long.
 stop-if: {errors: 90%, for: 30s}
 
-# Faults that would take the majority of any range away are skipped, unless:
+# Faults that would cost any range its quorum are skipped, unless this is true.
 allow-quorum-loss: false
 `

@@ -28,8 +28,9 @@ heal.
   vipkv chaos run --plan plan.yaml --dry-run
   vipkv chaos run --plan plan.yaml --i-understand --report ./report
 
-The exit code is 0 if the cluster kept all promises and budgets, 11 if it broke one or if the
-run did too little to prove anything, and 1 if the run was interrupted.`
+The exit code is 0 if the cluster kept its guarantees and stayed within the plan's budgets.
+It is 11 if the cluster did not, or if the run did too little to prove anything. It is 1 if the
+run was interrupted.`
 
 type chaosRun struct {
 	a       *app

@@ -40,7 +40,7 @@ func newAuthority(a *app) *cobra.Command {
 			(*client.Admin).Authority),
 		command("replace", "Create a new authority, and keep the old one for now",
 			(*client.Admin).ReplaceAuthority),
-		command("end", "Remove the old authority; clients with old credentials can then not connect",
+		command("end", "Remove the old authority; clients with old credentials can no longer connect",
 			(*client.Admin).EndAuthority))
 }
 

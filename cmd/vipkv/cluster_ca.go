@@ -50,7 +50,7 @@ func newClusterCA(a *app) *cobra.Command {
 	}
 }
 
-// authorityPEM returns the certificate of the cluster's authority, which a node sends.
+// authorityPEM fetches the certificate of the cluster's authority from a node, and encodes it as PEM.
 func authorityPEM(ctx context.Context, cl *client.Client) ([]byte, error) {
 	cert, err := cl.Authority(ctx)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 const clusterRestoreHelp = `Creates a cluster from copies of data directories. The copies must
-have been made while all nodes of the old cluster were stopped. Give for each copy the address
+have been made while all nodes of the old cluster were stopped. For each copy, give the address
 at which the other nodes will reach its node (--listen-peer or --advertise-peer):
 
   vipkv cluster restore --keyfile ./keyfile \

@@ -45,7 +45,7 @@ func (c *credentials) set(tenant, credential string) error {
 	return writeJSONFile(c.file, c.keys)
 }
 
-// writeJSONFile replaces a file atomically by v as JSON. Only its owner can read it.
+// writeJSONFile atomically replaces a file with the JSON encoding of v. Only its owner can read it.
 func writeJSONFile(file string, v any) (err error) {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 
 const debugMVCCHelp = `Shows the stored versions of a key, the newest first, and its lock if it has
 one. It waits for no transaction, and shows no values. Garbage collection removes a version some
-time after the next one has become 15 minutes old (the setting history).
+time after it has been superseded for 15 minutes (the "history" setting).
 
 TRANSACTION is the start timestamp of a transaction over several ranges. BYTES is the size on
 the disk. The command needs a credential of the tenant.`
 
 const debugLocksHelp = `Shows the keys and streams that transactions over several ranges have
 locked. A lock normally lasts for milliseconds. If it is still there after UNTIL, the node that
-committed the transaction has failed. Then the next read or write of the key or stream finishes
+was committing the transaction has failed. Then the next read or write of the key or stream finishes
 or aborts the transaction. PRIMARY is the key or stream that records whether the transaction has
 committed. The command needs a credential of the tenant.
 It does not show locks taken by the step "lock" of vipkv txn, which block no read or write.`

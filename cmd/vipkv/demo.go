@@ -161,7 +161,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	first := 2
 	if _, err := os.Stat(d.dir.adminCredential()); err == nil {
 		for node := 2; node <= len(d.plan.Nodes); node++ {
-			start(node) // the cluster exists already; it may need a majority to answer
+			start(node) // an existing cluster may not answer until a majority is running
 		}
 		first = len(d.plan.Nodes) + 1
 	}
@@ -177,7 +177,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	}
 	defer cl.Close()
 	for node := first; node <= len(d.plan.Nodes); node++ {
-		// The nodes join one after the other, so that their ids in the cluster are their numbers here.
+		// The nodes join one after the other, so that the demo's node n gets node id n.
 		if err := d.wait(ctx, cl, readyBy, func(s *vipkvpb.StatusResponse) string {
 			return notLive(s, node-1)
 		}); err != nil {
@@ -233,7 +233,7 @@ func (d *demo) adminCredential(ctx context.Context, until time.Time) (string, er
 	}
 }
 
-// wait polls the cluster's status until missingIn returns "".
+// wait polls the cluster's status until missingIn, which describes what is still missing, returns "".
 func (d *demo) wait(
 	ctx context.Context, cl *client.Client, until time.Time, missingIn func(*vipkvpb.StatusResponse) string,
 ) error {

@@ -34,8 +34,8 @@ type demoChild struct {
 	report  func(demoEvent)
 }
 
-// run starts the process, and restarts it when it ends, until ctx ends; then it stops the process and waits for its
-// end. A node that cannot run at all, because of its arguments or its data directory, is not restarted.
+// run starts the process, and restarts it when it ends. When ctx ends, run stops the process and waits for it to exit.
+// A node that cannot run at all, because of its arguments or its data directory, is not restarted.
 func (c *demoChild) run(ctx context.Context) error {
 	// The kernel ties the child's life to the thread that started it (procattr_linux.go).
 	runtime.LockOSThread()

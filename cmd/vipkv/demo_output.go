@@ -95,7 +95,7 @@ func (d *demo) say(format string, args ...any) {
 	fmt.Fprintf(d.a.err, "demo: "+format, args...)
 }
 
-// progress shows the missing condition, if standard error is a terminal.
+// progress shows what the demo is waiting for, if standard error is a terminal.
 func (d *demo) progress(missing string) {
 	if f, ok := d.a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		fmt.Fprintf(f, "\r\x1b[Kwaiting: %s", missing)

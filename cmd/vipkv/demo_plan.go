@@ -15,7 +15,8 @@ import (
 )
 
 // The nodes of a demo share one machine. demoCacheBytes is the size of all their block caches together, but each node
-// gets at least demoCacheMin. When a node uses more memory than in demoMemory, the garbage collector runs more often.
+// gets at least demoCacheMin. demoMemory sets each node's soft memory limit, near which Go's garbage collector runs
+// more often.
 const (
 	demoCacheBytes = 48 << 20
 	demoCacheMin   = 8 << 20
@@ -95,7 +96,8 @@ func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
 	return args
 }
 
-// invite prepares node guest to join the cluster through the nodes with lower numbers, unless it is a member already.
+// invite orders the node with the number guest to join the cluster through the nodes with lower numbers, unless it is a
+// member already.
 func (p demoPlan) invite(dir demoDir, guest int) error {
 	if guest == 1 {
 		return nil
@@ -114,8 +116,8 @@ func (p demoPlan) endpoints() (client, http []string) {
 	return client, http
 }
 
-// The ports of a demo are below the range from which the system takes ports itself, so that they are still free when
-// the demo starts its nodes again.
+// The ports of a demo are below the system's ephemeral port range, so that they are still free when the demo starts its
+// nodes again.
 const demoPortsFrom, demoPortsTo, demoPortDraws = 12000, 30000, 1000
 
 // freeAddresses returns n free addresses on loopback. Other processes may take them before they are used.

@@ -75,13 +75,13 @@ func newImport(a *app) *cobra.Command {
 	f.StringVar(&out, "credentials", "",
 		"file for the tenants' credentials (JSON, created with mode 0600)")
 	f.IntVar(&im.batch, "batch", 64,
-		"maximum number of records in one append, which also has at most 256 KiB")
+		"maximum number of records in one append; an append is also limited to 256 KiB")
 	f.IntVar(&im.parallel, "parallel", 16,
 		"number of conversations that are imported at the same time")
 	return c
 }
 
-// importFailed adds the number of appended messages to an error. Its exit code and hint stay.
+// importFailed adds the number of appended messages to an error. It keeps the error's exit code and hint.
 func importFailed(s importSummary, err error) error {
 	code, hint := explain(err)
 	if hint == "" && code != exitUsage { // running the import again would not fix a usage error

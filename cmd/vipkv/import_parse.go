@@ -96,7 +96,7 @@ func readMessages(r io.Reader, f func(importMessage) error) error {
 		if err != nil {
 			return err
 		}
-		defer z.Close() // errors are impossible; the checksum is verified by reading to the end
+		defer z.Close() // reading to the end verifies the checksum, so the error can be ignored
 		in = bufio.NewReaderSize(z, 64<<10)
 	}
 	s := bufio.NewScanner(in)

@@ -166,7 +166,8 @@ func (s *importStream) readClientID(ctx context.Context, seq uint64) error {
 	return nil
 }
 
-// check compares a client id of the file with that of the stream, if it is known.
+// check verifies that the file's message at a position has the same client id as the stream's record there. It checks
+// only positions that are in s.clientIDs.
 func (s *importStream) check(position uint64, clientID string) error {
 	if want := s.clientIDs[position]; want != "" && want != clientID {
 		return s.mismatch(position, fmt.Sprintf("the file has client id %q, the stream %q", clientID, want))

@@ -38,7 +38,7 @@ func newKeyfileCreate(a *app) *cobra.Command {
 
 func newKeyfileShow(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "show FILE", Short: "List the root keys in a keyfile, without their bytes",
+		Use: "show FILE", Short: "List the root keys in a keyfile, without their secrets",
 		Args: argsBetween(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			k, err := encryption.LoadKeyfile(args[0])

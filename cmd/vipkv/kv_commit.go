@@ -205,7 +205,7 @@ func strictJSON(b []byte, v any) error {
 		return err
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return fmt.Errorf("something follows the JSON document")
+		return fmt.Errorf("unexpected data follows the JSON document")
 	}
 	return nil
 }

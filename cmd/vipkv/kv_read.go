@@ -18,7 +18,7 @@ func (r *readFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.Uint64Var(&r.at, "at", 0, "read at this timestamp (default: now)")
 	f.DurationVar(&r.MaxStaleness, "stale", 0,
-		"read from a follower, which may miss the writes of this last period, such as 5s")
+		"read from a follower, whose data may be out of date by up to this long, such as 5s")
 	f.Uint64Var(&r.MinAt, "min-at", 0,
 		"read from a follower, at this timestamp or later: pass the version of a write to see it")
 }

@@ -29,8 +29,8 @@ other nodes. For longer maintenance, give the expected time with --down-for.
 const (
 	// drainPoll is the interval at which the progress of a drain is read.
 	drainPoll = 500 * time.Millisecond
-	// drainSilent is the silence after which a node counts as stopped. A shorter one may only mean that a few
-	// heartbeats are late.
+	// drainSilent is how long a node must have been silent to count as stopped. A shorter silence may only mean that a
+	// few heartbeats are late.
 	drainSilent = 5 * time.Second
 )
 

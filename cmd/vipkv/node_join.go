@@ -61,7 +61,7 @@ func newNodeJoin(a *app) *cobra.Command {
 	}
 	at.flags(c)
 	f := c.Flags()
-	f.StringVar(&token, "token", "", "join token, or @FILE that has it")
+	f.StringVar(&token, "token", "", "join token, or @FILE to read it from")
 	f.StringSliceVar(&join, "join", nil,
 		"address of at least one node of the cluster (its --listen-peer)")
 	f.DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait for the node")

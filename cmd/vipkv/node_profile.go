@@ -49,7 +49,7 @@ func newNodeProfile(a *app) *cobra.Command {
 	return c
 }
 
-// profile connects to the node itself, at the address that the cluster has for it.
+// profile fetches a profile from one node. It looks up the node's client address and connects to it directly.
 func (a *app) profile(c *cobra.Command, id uint64, kind string, seconds int) ([]byte, error) {
 	cl, err := a.open(c.Context())
 	if err != nil {

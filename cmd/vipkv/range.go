@@ -92,8 +92,8 @@ func rangeJSON(r *vipkvpb.RangeInfo) object {
 	}.bytes("start", r.Start).bytes("end", r.End)
 }
 
-// bound formats the start or end of a range as the tenant and the tenant's key or stream. open is the text for an
-// empty key.
+// bound formats the start or end of a range as the tenant and the tenant's key or stream. An empty key means that the
+// range is unbounded on that side, and is shown as the word in open.
 func bound(key []byte, open string, names map[proto.TenantID]string) string {
 	if len(key) == 0 {
 		return "(" + open + ")"

@@ -83,7 +83,7 @@ func newRoot(a *app) *cobra.Command {
 	f.StringSliceVarP(&a.endpoints, "endpoints", "e", nil,
 		"address of at least one node, host:port (env VIPKV_ENDPOINTS; default "+defaultListen+")")
 	f.StringVar(&a.credential, "credential", "",
-		"credential of a tenant or administrator, or @FILE that has it (env VIPKV_CREDENTIAL)")
+		"credential of a tenant or administrator, or @FILE to read it from (env VIPKV_CREDENTIAL)")
 	f.BoolVar(&a.json, "json", false, "print results and errors as JSON")
 	f.DurationVar(&a.timeout, "timeout", 10*time.Second,
 		"maximum duration of a call, with its retries")

@@ -24,15 +24,15 @@ type nodeConfig struct {
 	ListenPeer string `yaml:"listen-peer"` // for nodes
 	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz
 
-	// Addresses under which others reach the node. Default: those above, with the machine's name in place of "all
-	// interfaces".
+	// Addresses at which others reach the node. Default: the listen addresses. For a listener on all interfaces, the
+	// machine's host name is used.
 	Advertise     string `yaml:"advertise"`
 	AdvertisePeer string `yaml:"advertise-peer"`
 	AdvertiseHTTP string `yaml:"advertise-http"`
 
 	// The next fields say how a new node becomes part of a cluster. If neither Init nor Join is set, the node waits for
 	// vipkv cluster init or vipkv node join.
-	Init      bool     `yaml:"-"`          // make a cluster; only a flag, because it is for one start
+	Init      bool     `yaml:"-"`          // create a cluster; available only as a flag
 	Join      []string `yaml:"join"`       // join a cluster: peer addresses of some of its nodes
 	JoinToken string   `yaml:"join-token"` // with join; @FILE reads a file
 
@@ -55,8 +55,8 @@ const startHelp = `Runs a node until it gets SIGINT or SIGTERM. A second signal 
 If the node already belongs to a cluster, it continues with its data. A new node must either
 create a cluster or join one. Give --init to create one, or --join and --join-token to join one.
 Without these flags, the node waits until you run vipkv cluster init or vipkv node join on its
-machine. --init has no effect on a node that has already belonged to a cluster, not even if its
-data disk is not mounted.
+machine. --init has no effect on a node that has ever belonged to a cluster. So a node whose
+data disk is not mounted does not create a second cluster by accident.
 
 All flags but --init can also be given in a YAML file (--config), with their names as keys. There,
 --join is a list, and --locality and --set are maps. A flag on the command line overrides the
@@ -118,7 +118,7 @@ func newStart(a *app) *cobra.Command {
 	f.StringSliceVar(&flags.Join, "join", nil,
 		"address of at least one node of the cluster to join (its --listen-peer)")
 	f.StringVar(&flags.JoinToken, "join-token", "",
-		"token from vipkv node join-token create, or @FILE that has it")
+		"token from vipkv node join-token create, or @FILE to read it from")
 	f.StringSliceVar(&flags.Names, "names", nil,
 		"other host names and IP addresses at which clients reach the node, for its certificate")
 	f.StringToStringVar(&flags.Locality, "locality", nil,

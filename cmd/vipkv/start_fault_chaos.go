@@ -28,7 +28,7 @@ import (
 //	                   path=PART                                       only on files with this part in their path
 //	                   skip=N, count=N                                 the first N succeed, the next N fail (0: all)
 //	                   arm=FILE
-//	VIPKV_FAULT_POINT  the process dies as by SIGKILL
+//	VIPKV_FAULT_POINT  the process kills itself with SIGKILL
 //	                   name=POINT                                      the point (package fault/point); required
 //	                   hit=N                                           at its N-th hit; default 1
 //	                   arm=FILE

@@ -12,7 +12,7 @@ import (
 	"github.com/vipkv/vipkv/kv/node"
 )
 
-// runNode runs a node until ctx ends, and then returns nil, or until the node fails.
+// runNode runs a node. It returns nil when ctx ends, or an error if the node fails.
 func runNode(ctx context.Context, c nodeConfig) error {
 	// Make a panic end the process by SIGABRT, so that systemd restarts the node. Go's default, exit code 2, would look
 	// like a usage error.

@@ -33,7 +33,7 @@ func newHead(a *app) *cobra.Command {
 				return a.printJSON(headJSON(h))
 			}
 			if !h.Exists {
-				return a.printf("stream %s does not exist; its first record makes it\n", quote([]byte(args[0])))
+				return a.printf("stream %s does not exist; an append creates it\n", quote([]byte(args[0])))
 			}
 			return a.table([][]string{
 				{"FIRST", "LAST", "EPOCH", "LAST VERSION"},

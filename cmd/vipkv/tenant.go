@@ -113,8 +113,8 @@ func (a *app) printTenants(tenants []*vipkvpb.Tenant) error {
 	return a.table(rows)
 }
 
-// ensureTenant returns a credential of a tenant, and creates the tenant if it does not exist. known is a credential
-// from earlier, or "". ensureTenant returns it if the tenant exists.
+// ensureTenant returns a credential of a tenant, and creates the tenant if it does not exist. known is a previously
+// saved credential, or "". If the tenant already exists and known is set, no new credential is created.
 func ensureTenant(ctx context.Context, admin *client.Admin, name, known string) (credential string, err error) {
 	_, err = admin.GetTenant(ctx, name)
 	if err == nil && known != "" {
