@@ -25,7 +25,7 @@ func Calls(t *Tree) []Offence {
 				continue
 			}
 			if f.Name.Name == "init" && f.Recv == nil {
-				what := "init: do it in New, or in a function that the caller calls"
+				what := "init: move this work to New, or to another function that is called explicitly"
 				out = append(out, Offence{t.at(s, f.Pos()), what})
 			}
 			_, allowed := panicsAllowed()[s.path+":"+functionName(f)]
@@ -112,7 +112,7 @@ func asserts(call *ast.CallExpr) bool {
 	return ok && strings.HasPrefix(strings.Trim(lit.Value, "\"`"), "invariant")
 }
 
-// State checks that packages have no variables that can change.
+// State checks that there are no mutable package-level variables.
 func State(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {
@@ -148,8 +148,8 @@ func variables(t *Tree, s *source, v *ast.ValueSpec) []Offence {
 	return out
 }
 
-// constant reports whether a variable's initial value is never changed: an error sentinel, or the result of a
-// function with a name that begins with Must or must.
+// constant reports whether e initialises a variable that is constant by convention: an error sentinel, or the result of
+// a function whose name begins with Must or must.
 func constant(e ast.Expr) bool {
 	call, ok := e.(*ast.CallExpr)
 	if !ok {
@@ -179,7 +179,7 @@ func embedded(g *ast.GenDecl, v *ast.ValueSpec) bool {
 	return false
 }
 
-// Tests checks that tests do not sleep, and that they name the missing capability when they skip.
+// Tests checks that tests do not sleep, and that a skipped test says what it lacks, as in t.Skip("needs root").
 func Tests(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {
@@ -202,8 +202,8 @@ func Tests(t *Tree) []Offence {
 	return out
 }
 
-// testCall returns what is wrong with a call in a test, or "". names is the result of importNames, and discards that of
-// rapidFunctions.
+// testCall returns what is wrong with a call in a test, or "". names maps the file's import names to paths. discards
+// lists the functions in which Skip only discards a generated input (see rapidFunctions).
 func testCall(s *source, names map[string]string, discards []ast.Node, call *ast.CallExpr) string {
 	sel, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {

@@ -54,7 +54,7 @@ func questionsOf(folder, comment string, inDocGo bool) []Offence {
 	return out
 }
 
-// packageComments returns the package comments of the files in an ordinary build.
+// packageComments returns the package comments in a folder, ignoring files that need a build tag.
 func packageComments(t *Tree, folder string) (comments []string, inDocGo bool, name string) {
 	for _, s := range t.sources {
 		if s.folder != folder || s.generated || strings.HasSuffix(s.path, "_test.go") || !ordinary(s) {

@@ -5,7 +5,7 @@
 // It does not check style: gofmt, vet and staticcheck do. It only parses the sources and builds nothing.
 //
 // How to test it: `go test ./cmd/internal/tidy`. Each check reports all offences at once. ratchet.tsv lists the sizes
-// that exceeded their limit when the rule was introduced. They may only shrink; afterwards `go test
+// that exceeded their limit when the rule was introduced. These sizes may only shrink. When one has shrunk, `go test
 // ./cmd/internal/tidy -update` rewrites the file. The tables in policy.go are changed through an ADR, never to make a
 // build pass.
 package tidy

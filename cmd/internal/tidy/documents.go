@@ -38,7 +38,7 @@ func Documents(t *Tree) []Offence {
 	return out
 }
 
-// adrNumbers reports ADRs with a number that an earlier one has.
+// adrNumbers reports ADRs that share a number.
 func adrNumbers(t *Tree) []Offence {
 	var out []Offence
 	taken := map[string]string{}

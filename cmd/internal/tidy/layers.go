@@ -46,7 +46,7 @@ func checkImport(s *source, target string) []string {
 		}
 	}
 	if !s.test && slices.Contains(pure(), s.folder) && slices.Contains(impure(), target) {
-		const instead = "take ticks, a seeded source, or hand back an effect"
+		const instead = "let the caller supply time and randomness, and perform I/O"
 		out = append(out, fmt.Sprintf("is PURE and imports %s: %s", target, instead))
 	}
 	folder, own := ours(target)

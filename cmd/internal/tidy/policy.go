@@ -54,7 +54,7 @@ func importRules() []importRule {
 	}
 }
 
-// restricted is an import that only some folders may use, including their tests.
+// restricted is an import that only some folders may use. The restriction also applies to tests.
 type restricted struct {
 	target string // import path or its prefix
 	only   []string
@@ -72,8 +72,8 @@ func restrictions() []restricted {
 	}
 }
 
-// pure lists the state machines. They get time as ticks and randomness from a seeded source, and return disk and
-// network operations as effects.
+// pure lists the PURE packages, which must be deterministic. The caller supplies time and randomness, and performs any
+// disk or network operations that they ask for.
 func pure() []string {
 	return []string{
 		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage",

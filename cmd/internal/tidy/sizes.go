@@ -16,7 +16,7 @@ type Size struct {
 	Where string // a name that stays valid when lines move: file, file:function or folder
 	Now   int    // the measured size
 	Limit int
-	Hard  int // limit that not even a row in ratchet.tsv lifts; 0: none
+	Hard  int // limit that applies even with a row in ratchet.tsv; 0: none
 }
 
 func (s Size) key() string { return s.Kind + "\t" + s.Where }
