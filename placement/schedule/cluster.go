@@ -116,10 +116,12 @@ func (r *Range) progress(id uint64) *internalpb.ReplicaProgress {
 	return nil
 }
 
-// caughtUp reports whether a replica is active and at most lag entries behind the leader (I2).
+// caughtUp reports whether a replica is active and at most lag entries behind the leader (I2). A replica that has
+// acknowledged nothing never is: raft counts a new learner as active before its first answer, and the whole log of a
+// young range is shorter than lag.
 func (r *Range) caughtUp(id uint64, lag uint64) bool {
 	p := r.progress(id)
-	return p.GetRecentlyActive() && !p.GetInSnapshot() && p.GetMatch()+lag >= r.Applied
+	return p.GetRecentlyActive() && p.GetMatch() > 0 && !r.lags(id, lag)
 }
 
 // lags reports whether a replica is known to be more than lag entries behind the leader. Unlike caughtUp, it ignores

@@ -29,8 +29,8 @@
 // Invariants:
 //
 //	I1. A joint configuration is entered only while live voters are a majority of the old half and of the new half.
-//	I2. A learner is promoted only when it is active, receives no range snapshot, and is close to the leader's applied
-//	    index.
+//	I2. A learner is promoted only when it is active, has acknowledged the range's data, receives no range
+//	    snapshot, and is close to the leader's applied index.
 //	I3. A dead voter leaves in the same joint step in which its replacement becomes a voter, never before.
 //	I4. Every step carries the epoch of the descriptor that the decision was based on.
 //	I5. A range has at most one operator. It is cancelled when the range is split or merged, or when another request

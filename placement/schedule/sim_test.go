@@ -150,7 +150,8 @@ func (s *sim) raft(r *simRange) {
 			}
 		}
 		r.Progress = append(r.Progress, &internalpb.ReplicaProgress{
-			ReplicaId: id, Match: r.match[id], RecentlyActive: s.alive(rep.StoreId), InSnapshot: r.snap[id] > 0,
+			ReplicaId: id, Match: r.match[id], InSnapshot: r.snap[id] > 0 && s.alive(rep.StoreId),
+			RecentlyActive: s.alive(rep.StoreId) || r.match[id] == 0, // raft counts a new replica as active
 		})
 	}
 }

@@ -14,8 +14,9 @@ import (
 
 // TestStories runs testdata/*.txt on a simulated cluster without delays. Commands:
 //
-//	cluster stores=N [locality=(z1,z1,..)]   then a line per range: ID leader=S 1v 2v 3l 4in 5out [behind=S] [unreported]
+//	cluster stores=N [locality=(z1,z1,..)]   then a line per range: ID leader=S 1v 2v 3l 4in 5out [behind=S] [empty=S] [unreported]
 //	kill store=S [lost]        silences a store: it is unreachable at once, and lost after a while (with lost: at once)
+//	kill store=S unnoticed     the same, but the store counts as live for three more rounds
 //	revive|drain store=S, join, space store=S percent=P
 //	tick                       delivers reports and runs the planner; prints events, ranges and steps
 //	round [n=N]                runs N ticks and carries out the steps; prints events and ranges
@@ -41,6 +42,8 @@ func runStory(t *testing.T, s *sim, d *datadriven.TestData) string {
 		s.stores[store-1] = simStore{silent: 3}
 		if d.HasArg("lost") {
 			s.stores[store-1].silent = s.lostFor
+		} else if d.HasArg("unnoticed") {
+			s.stores[store-1].silent = 0
 		}
 	case "revive":
 		s.stores[store-1] = simStore{alive: true}
@@ -105,6 +108,9 @@ func parseWord(t *testing.T, r *simRange, word string) {
 		return
 	case "behind":
 		r.snap[r.replicaOn(proto.StoreID(store)).ReplicaId] = 1000
+		return
+	case "empty":
+		r.match[r.replicaOn(proto.StoreID(store)).ReplicaId] = 0
 		return
 	case "unreported":
 		r.Reported = false
