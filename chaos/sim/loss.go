@@ -46,11 +46,16 @@ func (c *cluster) mayLose(s *store) (why string) {
 }
 
 // survives tells whether the old and the new voters of d each keep a majority without s and the stores lost before.
+// Learners count too: the driver may promote one before it notices the loss, so d may lose only one replica.
 func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 	var all, left [2]int
+	lost := 0
 	for _, p := range d.Replicas {
 		o := c.stores[p.StoreId-1]
 		whole := o != s && !o.lost
+		if !whole {
+			lost++
+		}
 		for half, other := range []internalpb.ReplicaRole{
 			internalpb.ReplicaRole_VOTER_INCOMING, internalpb.ReplicaRole_VOTER_OUTGOING} {
 			if p.Role != internalpb.ReplicaRole_VOTER && p.Role != other {
@@ -62,7 +67,7 @@ func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 			}
 		}
 	}
-	return left[0] > all[0]/2 && left[1] > all[1]/2
+	return lost <= 1 && left[0] > all[0]/2 && left[1] > all[1]/2
 }
 
 // lose removes a store for good: its id never comes back. A new store replaces it.

@@ -225,6 +225,7 @@ func (h *operator) caughtUp(l leaderStatus, id uint64) bool {
 		return false
 	}
 	return slices.ContainsFunc(l.store.coreOf(l.Range).Progress(l.Range), func(p *internalpb.ReplicaProgress) bool {
-		return p.ReplicaId == id && p.RecentlyActive && !p.InSnapshot && p.Match+20 >= st.Commit
+		return p.ReplicaId == id && p.RecentlyActive && !p.InSnapshot &&
+			p.Match > 0 && p.Match+20 >= st.Commit
 	})
 }
