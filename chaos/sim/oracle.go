@@ -268,6 +268,10 @@ func (o *oracle) converged() (ok bool, why string) {
 		if !s.up {
 			return false, fmt.Sprintf("store %d is not at rest", s.id)
 		}
+		// The right-hand side of a split is in the engine before its replica starts and has a status.
+		if ids, err := replica.Ranges(s.engine); err != nil || len(ids) > len(s.status) {
+			return false, fmt.Sprintf("store %d has not started all of the ranges %v: %v", s.id, ids, err)
+		}
 	}
 	if replicas != 0 {
 		return false, fmt.Sprintf("stores hold %d replicas too many", -replicas)
