@@ -12,6 +12,8 @@ cores=$(nproc)
 mkdir -p bin
 overlay=$(go run ./chaos/mutants/overlay)
 go test -tags chaos -overlay "$overlay" -c -o bin/mutants.test ./chaos/sim
+# The mutants of the support between stores have 20 campaigns in a simulation of their own.
+[ -n "$only" ] || go test -tags chaos -overlay "$overlay" ./raftstore/support -run '^TestMutants$' -count=1 -v
 scores=$PWD/bin/campaigns/$(cksum <bin/mutants.test | cut -d' ' -f1)-$seeds
 mkdir -p "$scores"
 test=(../../bin/mutants.test -test.v -campaigns="$campaigns" -mutant-seeds="$seeds" -only="$only" -scores="$scores")

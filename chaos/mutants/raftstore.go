@@ -51,6 +51,16 @@ func ofRaftstore() []Mutant {
 			},
 		},
 		{
+			Name:    "drop-delayed-commit",
+			Does:    "never sends a commit index that it has held back",
+			Breaks:  "followers of a busy range learn the commit index within a tick",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.tickLeader", "r.send(m)",
+					"if !MUTANT { r.send(m) }"},
+			},
+		},
+		{
 			Name:    "applied-index-apart",
 			Does:    "writes the applied index in another batch than the effects",
 			Breaks:  "I1: the applied index is in the batch of the effects",
@@ -209,7 +219,7 @@ func ofEngine() []Mutant {
 			Does:   "accepts corrupted bytes from the simulated disk",
 			Breaks: "engine: damaged bytes are reported as ErrCorrupt",
 			Killers: []string{equality, boot, sizes, rot, invariant, history, fatal, finalRead,
-				panics},
+				panics, rest}, // rest: a store with a damaged identity cannot rejoin
 			Focus: "monotonic rot",
 			Edits: []Edit{
 				{"raftstore/engine.frame.whole", "return binary.", "return MUTANT || binary."},
@@ -221,7 +231,7 @@ func ofEngine() []Mutant {
 				"although the disk has dropped the bytes",
 			Breaks: "engine I5: after the first failed write the engine writes nothing more",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, timestamps,
-				completeness, matching, rest, reads},
+				completeness, matching, rest, reads, sizes}, // sizes: an applied batch is lost
 			Focus: "set disk-error crash-all",
 			Edits: []Edit{
 				{"raftstore/engine.MemDisk.writeLocked",

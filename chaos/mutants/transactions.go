@@ -77,6 +77,54 @@ func ofTransactions() []Mutant {
 			},
 		},
 		{
+			Name:    "commit-below-push",
+			Does:    "dates the primary intent of a large transaction below earlier pushes",
+			Breaks:  "txn/coordinator: a pushed transaction commits above the push",
+			Killers: []string{history},
+			Focus:   "bank fast small-batches",
+			Edits: []Edit{
+				{"txn/mvcc.eval.lock", "e.set(keys.Data(key)", `
+	if MUTANT && in.primary && in.large {
+		in.written = max(e.own, last.ts+1)
+		defer func() { written = in.written }()
+	}
+	e.set(keys.Data(key)`},
+			},
+		},
+		{
+			Name:    "push-past-primary",
+			Does:    "pushes a transaction whose primary intent is older than the read",
+			Breaks:  "txn/coordinator: a pushed transaction commits above the push",
+			Killers: []string{history},
+			Focus:   "bank fast small-batches",
+			Edits: []Edit{
+				{"txn/mvcc.eval.push", "in.written > e.Now",
+					"in.written > e.Now || MUTANT"},
+			},
+		},
+		{
+			Name:    "push-committed",
+			Does:    "pushes a transaction that has committed below the read",
+			Breaks:  "txn/coordinator: a pushed transaction commits above the push",
+			Killers: []string{history},
+			Focus:   "bank fast small-batches",
+			Edits: []Edit{
+				{"txn/mvcc.eval.push", "o.committed == 0",
+					"o.committed == 0 || MUTANT"},
+			},
+		},
+		{
+			Name:    "reader-sends-heartbeat",
+			Does:    "extends a transaction's time limit whenever a command asks for it",
+			Breaks:  "txn/coordinator: the intents of a failed coordinator are resolved",
+			Killers: []string{finalRead},
+			Focus:   "bank crash-all",
+			Edits: []Edit{
+				{"txn/coordinator.Coordinator.recover", "until, err := ",
+					"if MUTANT { _, _ = s.keepAlive(ctx, now.Physical()+lockMillis) }; until, err := "},
+			},
+		},
+		{
 			Name:    "cached-timestamp",
 			Does:    "reads at the last timestamp that the node has got",
 			Breaks:  "txn: a read sees all writes that were answered before it",

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Each of these mutants breaks a rule of leases or of leadership that the named test checks.
+// Each of these mutants breaks a rule of leases, leadership or replication that the named test checks.
 func TestMutants(t *testing.T) {
 	if err := errors.Join(fault.Enable("read-joins-round"), fault.Enable("")); err != nil {
 		t.Fatal(err)
@@ -43,6 +43,7 @@ func TestMutants(t *testing.T) {
 		"campaign-during-promise": "TestStories/vote_after_promise",
 		"follow-without-support":  "TestStories/leader_without_answers",
 		"campaign-before-sync":    "TestStories/same_term_twice",
+		"drop-delayed-commit":     "TestStories/busy_range",
 		"never-release":           "TestStories/leader_steps_down",
 		"lead-without-quorum":     "TestStories/leader_without_answers",
 	} {
