@@ -106,12 +106,12 @@ type subkeyID struct {
 }
 
 type subkey struct {
-	id     subkeyID
-	aead   cipher.AEAD
-	header [headerLength]byte // header for uncompressed envelopes; zero if it only opens
-	born   time.Time          // when it began to seal; zero for a subkey that only opens
-	seals  atomic.Int64       // how many values it has sealed
-	used   uint64             // guarded by Domain.mu: the tick of the last use
+	id           subkeyID
+	aead         cipher.AEAD
+	header       [headerLength]byte // header for uncompressed envelopes; zero if it only opens
+	sealingSince time.Time          // when it began to seal; zero for a subkey that only opens
+	seals        atomic.Int64       // how many values it has sealed
+	used         uint64             // guarded by Domain.mu: the tick of the last use
 }
 
 // NewDomain makes a domain from unwrapped keys, which it copies. At least one of them must be active.
@@ -195,7 +195,8 @@ func (d *Domain) sealingKey() (*subkey, error) {
 	now := d.opts.Now()
 	for {
 		k := d.sealing.Load()
-		if k != nil && now.Sub(k.born) < d.opts.SubkeyAge && k.seals.Add(1) <= d.opts.SealsPerSubkey {
+		if k != nil && now.Sub(k.sealingSince) < d.opts.SubkeyAge &&
+			k.seals.Add(1) <= d.opts.SealsPerSubkey {
 			return k, nil
 		}
 		if err := d.redraw(k, now); err != nil {
@@ -220,7 +221,7 @@ func (d *Domain) redraw(old *subkey, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	k.born = now
+	k.sealingSince = now
 	h := header{suite: id.suite, flags: flagStart, dek: id.dek, prefix: id.prefix}
 	h.encode(&k.header)
 	d.keepLocked(k)

@@ -358,10 +358,10 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 	return res.Response, nil
 }
 
-// withView calls f with a fresh view. Unless the command is Short, it first waits for one of the tenant's evaluation
-// slots. It closes the view even if f panics.
+// withView calls f with a fresh view. Unless the command is a PointRead, it first waits for one of the tenant's
+// evaluation slots. It closes the view even if f panics.
 func (c *command) withView(ctx context.Context, f func(view storage.View) error) (err error) {
-	if !c.Short {
+	if !c.PointRead {
 		u := turnUser{c.Tenant, c.Kind == mvcc.KindWrite}
 		if err := c.e.turns.Take(ctx, u); err != nil {
 			return fmt.Errorf("wait for other commands of the tenant: %w", err)
@@ -468,7 +468,7 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 // readTimestamp returns the timestamp to read at.
 func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
 	at := c.ReadAt
-	if c.Dated || at != 0 && at <= c.e.seen.Load() {
+	if c.HasTimestamp || at != 0 && at <= c.e.seen.Load() {
 		return proto.Timestamp(at), nil
 	}
 	fresh, err := c.timestamps(ctx, 1)

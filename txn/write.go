@@ -27,7 +27,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	// Writes of the system tenant are never grouped. The oracle persists its own state with such a write, which would
 	// deadlock if it were queued behind a group that is waiting for a timestamp.
 	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{}),
-		alone: c.At != 0 || c.Term != 0 || c.Alone || c.Tenant == proto.SystemTenant}
+		alone: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -109,8 +109,8 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		return nil, err
 	}
 	ts := c.At
-	undated := func(w *write) bool { return !w.c.Dated }
-	if ts == 0 && slices.ContainsFunc(g.writes, undated) {
+	needsTimestamp := func(w *write) bool { return !w.c.HasTimestamp }
+	if ts == 0 && slices.ContainsFunc(g.writes, needsTimestamp) {
 		if ts, err = c.timestamps(ctx, len(g.writes)); err != nil {
 			return nil, err
 		}

@@ -32,8 +32,8 @@ func ofPast() []Mutant {
 			Killers: []string{script},
 			Focus:   "followers bank",
 			Edits: []Edit{
-				{"txn/mvcc.Command.closeTimestamp", "c.Short,",
-					"if MUTANT { c.Spans = nil }; c.Short,"},
+				{"txn/mvcc.Command.closeTimestamp", "c.PointRead,",
+					"if MUTANT { c.Spans = nil }; c.PointRead,"},
 			},
 		},
 		{

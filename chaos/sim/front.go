@@ -90,9 +90,10 @@ func (f *front) memberConfig() member.Config {
 			return s.c.connect(f.proc, int(s.id), to.Addr)
 		},
 		NowMs: s.wallMs, Attempt: time.Duration(o.AttemptNS),
-		EvenMs: func() int64 { return s.c.k.now / ms },
-		Jitter: func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
-		Draw:   f.draw, SealerFor: f.sealer, HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
+		MonotonicMs: func() int64 { return s.c.k.now / ms },
+		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
+		Draw:        f.draw, SealerFor: f.sealer,
+		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, Fetch: s.c.truth.fetch, History: time.Duration(o.HistoryNS),
 	}
 	for _, other := range s.c.stores {

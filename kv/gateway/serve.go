@@ -94,8 +94,8 @@ func (r *Registrar) stream(method string, handle grpc.StreamHandler) grpc.Stream
 	}
 }
 
-// errNotListened means that the server does not use the listener of Control.Listen, which is a bug.
-var errNotListened = errors.New("the connection does not come from admission's listener")
+// errForeignListener means that the server does not use the listener of Control.Listen, which is a bug.
+var errForeignListener = errors.New("the connection does not come from admission's listener")
 
 func (r *Registrar) do(
 	ss grpc.ServerStream, method string, stream bool, work func(context.Context, *wire) error,
@@ -124,7 +124,7 @@ func callOf(ctx context.Context, method string) (admission.Call, error) {
 		call.From, ok = admission.ConnectionOf(from.Addr)
 	}
 	if !ok {
-		return call, errNotListened
+		return call, errForeignListener
 	}
 	return call, nil
 }

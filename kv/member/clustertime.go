@@ -13,12 +13,12 @@ import (
 // clusterTime estimates the cluster's time: the time in the timestamp oracle's last answer plus the time since then
 // by a monotonic clock.
 type clusterTime struct {
-	// wallMs reads the wall clock and evenMs a monotonic clock, both in milliseconds.
-	wallMs, evenMs func() int64
+	// wallMs reads the wall clock and monotonicMs a monotonic clock, both in milliseconds.
+	wallMs, monotonicMs func() int64
 
 	mu struct {
 		sync.Mutex
-		ms, at  int64 // the time in the answer, and evenMs at its arrival; 0: no answer yet
+		ms, at  int64 // the time in the answer, and monotonicMs at its arrival; 0: no answer yet
 		certain bool  // false if the answer was provisional
 	}
 }
@@ -32,7 +32,7 @@ func (t *clusterTime) heard(resp *internalpb.HeartbeatResponse) {
 	if resp.ClusterMs == 0 || resp.ClusterMsProvisional && t.mu.certain {
 		return
 	}
-	t.mu.ms, t.mu.at, t.mu.certain = resp.ClusterMs, t.evenMs(), !resp.ClusterMsProvisional
+	t.mu.ms, t.mu.at, t.mu.certain = resp.ClusterMs, t.monotonicMs(), !resp.ClusterMsProvisional
 }
 
 // nowMs returns the cluster's time in milliseconds since 1970, or the wall clock's before the first answer.
@@ -46,7 +46,7 @@ func (t *clusterTime) nowMs() int64 {
 }
 
 // estimateLocked returns the time in the last answer plus the time since then.
-func (t *clusterTime) estimateLocked() int64 { return t.mu.ms + t.evenMs() - t.mu.at }
+func (t *clusterTime) estimateLocked() int64 { return t.mu.ms + t.monotonicMs() - t.mu.at }
 
 // reading returns this node's clocks for the oracle. ClusterMs is 0 unless the estimate is certain.
 func (t *clusterTime) reading(node proto.NodeID) tso.Reading {

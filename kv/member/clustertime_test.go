@@ -9,11 +9,11 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// A node knows the cluster's time from the first answer on, even if its wall clock jumps. It reports that time to the
+// A node knows the cluster's time from the first answer on, monotonic if its wall clock jumps. It reports that time to the
 // oracle only if the answer was not provisional.
 func TestClusterTimeIsRemembered(t *testing.T) {
-	wall, even := int64(5_000_000), int64(100)
-	m := &Member{time: &clusterTime{wallMs: func() int64 { return wall }, evenMs: func() int64 { return even }}}
+	wall, monotonic := int64(5_000_000), int64(100)
+	m := &Member{time: &clusterTime{wallMs: func() int64 { return wall }, monotonicMs: func() int64 { return monotonic }}}
 	registry := prometheus.NewRegistry()
 	m.registerClock(registry)
 	for _, step := range []struct {
@@ -35,7 +35,7 @@ func TestClusterTimeIsRemembered(t *testing.T) {
 			t.Errorf("%s: %d, reading %+v", step.what, now, r)
 		}
 	}
-	wall, even = wall+3600_000, even+50
+	wall, monotonic = wall+3600_000, monotonic+50
 	if now := m.ClusterMs(); now != 9650 {
 		t.Errorf("after 50 ms, in which the clock jumped by an hour: %d", now)
 	}

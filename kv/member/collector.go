@@ -36,16 +36,16 @@ const (
 
 // collector removes garbage from the ranges that this node leads, one range at a time.
 type collector struct {
-	executor *txn.Executor
-	ranges   *rangesServer
-	system   SystemKV
-	store    *raftstore.Calls
-	engine   engine.Engine
-	oracle   txn.Oracle
-	history  time.Duration // how long old versions stay readable (txn.Config.History)
-	wait     wait.Scheduler
-	evenMs   func() int64 // a monotonic clock, in milliseconds
-	log      *slog.Logger
+	executor    *txn.Executor
+	ranges      *rangesServer
+	system      SystemKV
+	store       *raftstore.Calls
+	engine      engine.Engine
+	oracle      txn.Oracle
+	history     time.Duration // how long old versions stay readable (txn.Config.History)
+	wait        wait.Scheduler
+	monotonicMs func() int64 // a monotonic clock, in milliseconds
+	log         *slog.Logger
 
 	largest map[proto.RangeID]peak // each replica's peak size; see shrunk
 	removed atomic.Int64           // total bytes of removed keys and values
@@ -93,7 +93,7 @@ func (c *collector) shrunk() (shrunk []*replica.Status) {
 // the engine starts compactions only when new data arrives, and a node with a full disk accepts no new data.
 func (c *collector) reclaim(ctx context.Context) error {
 	for _, st := range c.shrunk() {
-		begun := c.evenMs()
+		begun := c.monotonicMs()
 		if c.fits(st.Bytes) {
 			lower, upper := keys.DataSpan(st.Descriptor.Start, st.Descriptor.End)
 			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
@@ -107,7 +107,7 @@ func (c *collector) reclaim(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := c.wait.Sleep(ctx, min(c.rest(c.evenMs()-begun), roundMax)); err != nil {
+		if err := c.wait.Sleep(ctx, min(c.rest(c.monotonicMs()-begun), roundMax)); err != nil {
 			return err
 		}
 	}
@@ -182,12 +182,12 @@ func (c *collector) warn(ctx context.Context, message string, id proto.RangeID, 
 func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Timestamp) (err error) {
 	w := mvcc.NewWalk(safe)
 	for done := false; !done; {
-		begun, before := c.evenMs(), w.Removed()
+		begun, before := c.monotonicMs(), w.Removed()
 		if done, err = c.executor.Collect(ctx, id, w); err != nil {
 			return err
 		}
 		c.removed.Add(w.Removed() - before)
-		took := c.evenMs() - begun
+		took := c.monotonicMs() - begun
 		c.truncate(ctx, id, w) // not counted in took, because it mostly waits for other ranges
 		if done && took == 0 {
 			break // the range was idle, so there is no need to rest

@@ -147,7 +147,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 // slowDisk reports whether this store's disk was slow recently, and logs changes.
 func (r *reporter) slowDisk() bool {
 	before := r.slow.is
-	if r.slow.lately(r.store.SlowDisk(), r.nowMs()) == before {
+	if r.slow.recentlySlow(r.store.SlowDisk(), r.nowMs()) == before {
 		return before
 	}
 	if before {
@@ -165,14 +165,14 @@ const slowDiskFor = 30 * time.Second
 
 // slowDisk remembers when the disk was last found to be slow.
 type slowDisk struct {
-	count uint64 // the argument of the last call of lately
+	count uint64 // the argument of the last call of recentlySlow
 	at    int64  // when count last changed, in milliseconds of the monotonic clock
-	is    bool   // the result of the last call of lately
+	is    bool   // the result of the last call of recentlySlow
 }
 
-// lately reports whether the disk was slow within the last slowDiskFor. count is the total number of Raft ticks in
+// recentlySlow reports whether the disk was slow within the last slowDiskFor. count is the total number of Raft ticks in
 // which the store has found its disk slow.
-func (s *slowDisk) lately(count uint64, nowMs int64) bool {
+func (s *slowDisk) recentlySlow(count uint64, nowMs int64) bool {
 	if count != s.count {
 		s.count, s.at = count, nowMs
 	}

@@ -13,7 +13,7 @@ func TestSlowDiskIsRemembered(t *testing.T) {
 		{0, 5, false}, {1, 10, true}, {1, 9 + hold, true}, {1, 10 + hold, false},
 		{3, 20 + hold, true}, {4, 30 + hold, true}, {4, 29 + 2*hold, true}, {4, 30 + 2*hold, false},
 	} {
-		if got := s.lately(step.count, step.now); got != step.want {
+		if got := s.recentlySlow(step.count, step.now); got != step.want {
 			t.Fatalf("after %d times, at %d ms: %v", step.count, step.now, got)
 		}
 	}

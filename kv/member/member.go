@@ -38,8 +38,8 @@ type Config struct {
 	// Removed, if set, is called when the membership of another node has ended.
 	Removed func(proto.NodeID)
 	Wait    wait.Scheduler
-	// NowMs is the wall clock, EvenMs a monotonic clock, both in milliseconds.
-	NowMs, EvenMs func() int64
+	// NowMs is the wall clock, MonotonicMs a monotonic clock, both in milliseconds.
+	NowMs, MonotonicMs func() int64
 	// Attempt bounds one attempt of the router. 0: the router's default.
 	Attempt time.Duration
 	// Jitter randomises the router's pauses.
@@ -136,7 +136,7 @@ func Open(cfg Config) (*Member, error) {
 	cfg.Wait = wait.Or(cfg.Wait)
 	l := &links{peers: p, dial: cfg.Connect, self: cfg.Address, wait: cfg.Wait, log: cfg.Logger}
 	return &Member{cfg: cfg, peers: p, links: l, time: &clusterTime{wallMs: cfg.NowMs,
-		evenMs: cfg.EvenMs}, client: &placementClient{peers: p, links: l, addr: cfg.Address,
+		monotonicMs: cfg.MonotonicMs}, client: &placementClient{peers: p, links: l, addr: cfg.Address,
 		seeds: cfg.Seeds, wait: cfg.Wait}}, nil
 }
 
@@ -206,14 +206,14 @@ func (m *Member) Assemble(
 	m.rangeClient = &rangeClient{self: id.StoreID, executor: m.executor, ranges: m.ranges,
 		links: m.links, placement: m.client}
 	rc.Ranges, rc.Self = m.rangeClient, id.StoreID
-	rc.Wait, rc.Jitter, rc.EvenMs = m.cfg.Wait, m.cfg.Jitter, m.cfg.EvenMs
+	rc.Wait, rc.Jitter, rc.MonotonicMs = m.cfg.Wait, m.cfg.Jitter, m.cfg.MonotonicMs
 	if m.cfg.Attempt > 0 {
 		rc.Attempt = m.cfg.Attempt
 	}
 	m.router = route.New(rc)
 	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine, oracle: ec.Oracle,
 		ranges: m.ranges, system: m.SystemKV(),
-		history: ec.History, wait: m.cfg.Wait, evenMs: m.cfg.EvenMs, log: m.cfg.Logger}
+		history: ec.History, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
 	calls.OnLeader(m.heard)
 	cc := coordinator.DefaultConfig()
 	cc.Ranges, cc.Oracle, cc.Wait, cc.Jitter = m.router, ec.Oracle, m.cfg.Wait, m.cfg.Jitter
@@ -221,7 +221,7 @@ func (m *Member) Assemble(
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
 		peers: m.peers, links: m.links, self: self,
 		interval: m.cfg.HeartbeatInterval, orphan: m.cfg.OrphanTicks,
-		log: m.cfg.Logger, wait: m.cfg.Wait, nowMs: m.cfg.EvenMs, time: m.time,
+		log: m.cfg.Logger, wait: m.cfg.Wait, nowMs: m.cfg.MonotonicMs, time: m.time,
 		running: map[proto.RangeID]bool{},
 		ended:   make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		announced: make(chan struct{}, 1), info: store}
@@ -247,7 +247,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	m.server = &placementServer{cfg: &m.cfg, store: calls, system: system, peers: m.peers,
 		links: m.links}
 	oc := m.cfg.Oracle
-	oc.EvenMs, oc.Logger, oc.Wait = m.cfg.EvenMs, m.cfg.Logger, m.cfg.Wait
+	oc.MonotonicMs, oc.Logger, oc.Wait = m.cfg.MonotonicMs, m.cfg.Logger, m.cfg.Wait
 	oc.Confirm = calls.Confirm
 	oc.Self = func() tso.Reading { return m.time.reading(id.NodeID) }
 	oc.Members = func() []proto.NodeID { return m.server.driver.Members() }
@@ -258,7 +258,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	m.stamps.own = m.cfg.Fetch(m.server.oracle.Timestamps)
 	pc := m.cfg.Placement
 	pc.NodeID, pc.ClusterID, pc.Logger, pc.Wait = id.NodeID, id.ClusterID[:], m.cfg.Logger, m.cfg.Wait
-	pc.NowMs, pc.ClockOffsets = m.cfg.EvenMs, m.server.oracle.Offsets
+	pc.NowMs, pc.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
 	if m.server.driver, err = placement.New(pc, driverState{system}); err != nil {
 		return err
 	}

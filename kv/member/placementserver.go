@@ -95,10 +95,10 @@ func (s *placementServer) runDriver(ctx context.Context) error {
 
 // runWhileLeading starts a task in each term in which it should be active, and stops it afterwards.
 func (s *placementServer) runWhileLeading(ctx context.Context, t *leaderTask) error {
-	active, retry := uint64(0), s.cfg.EvenMs()
+	active, retry := uint64(0), s.cfg.MonotonicMs()
 	for s.pause(ctx, active) == nil {
 		term := t.term()
-		if term == active || s.cfg.EvenMs() < retry {
+		if term == active || s.cfg.MonotonicMs() < retry {
 			continue
 		}
 		if active != 0 {
@@ -115,7 +115,7 @@ func (s *placementServer) runWhileLeading(ctx context.Context, t *leaderTask) er
 			s.cfg.Logger.Warn(t.name+" not started", "term", term, "error", err)
 		}
 		if err != nil {
-			retry = s.cfg.EvenMs() + activationRetry.Milliseconds()
+			retry = s.cfg.MonotonicMs() + activationRetry.Milliseconds()
 			t.stop(term)
 			continue
 		}

@@ -24,8 +24,8 @@ func runMember(t *testing.T, c *raftstoretest.Cluster) *Member {
 	began := time.Now()
 	m, err := Open(Config{
 		Engine: c.Node(1).Engine(), Address: "node1", Draw: draw,
-		NowMs:  func() int64 { return time.Now().UnixMilli() },
-		EvenMs: func() int64 { return time.Since(began).Milliseconds() },
+		NowMs:       func() int64 { return time.Now().UnixMilli() },
+		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
 		SealerFor: func(context.Context, proto.TenantID) (mvcc.Sealer, error) {
 			return nullSealer{}, nil
 		},

@@ -63,7 +63,7 @@ func encodeResponse(resp *mvcc.Response) (*internalpb.ExecuteResponse, error) {
 		return nil, errLost(err)
 	}
 	return &internalpb.ExecuteResponse{
-		Type: name, Message: message, ResumeKey: resp.ResumeKey, Tired: resp.Tired}, nil
+		Type: name, Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached}, nil
 }
 
 func decodeResponse(resp *internalpb.ExecuteResponse) (*mvcc.Response, error) {
@@ -71,7 +71,8 @@ func decodeResponse(resp *internalpb.ExecuteResponse) (*mvcc.Response, error) {
 	if err != nil {
 		return nil, errLost(err)
 	}
-	return &mvcc.Response{Message: message, ResumeKey: resp.ResumeKey, Tired: resp.Tired}, nil
+	return &mvcc.Response{
+		Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached}, nil
 }
 
 // errLost is the error of a command whose response cannot be encoded or decoded. As after a lost connection, the

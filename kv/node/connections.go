@@ -27,8 +27,8 @@ const peerMessageBytesMax = 64 << 20
 // connections has the connections to the other nodes, one to each. The two frequent calls, commands and requests for
 // timestamps, travel on a pipe.
 type connections struct {
-	net    Network // nil: TCP
-	shaker *peering.Handshaker
+	net        Network // nil: TCP
+	handshaker *peering.Handshaker
 
 	mu     sync.Mutex
 	open   map[member.Place]*pipe.Conn
@@ -54,7 +54,7 @@ func (c *connections) dial(to member.Place) (grpc.ClientConnInterface, error) {
 		return nil, errClosed
 	}
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(c.shaker.Client(to.Node)),
+		grpc.WithTransportCredentials(c.handshaker.Client(to.Node)),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: time.Second, Backoff: backoff.Config{
 			BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
@@ -106,7 +106,7 @@ func (c *connections) ask(
 		return peering.Peer{}, err
 	}
 	defer func() { _ = raw.Close() }() // the result of the handshake is already known
-	_, other, err := c.shaker.Call(ctx, raw, to.Node, purpose)
+	_, other, err := c.handshaker.Call(ctx, raw, to.Node, purpose)
 	return other, err
 }
 

@@ -13,7 +13,7 @@ import (
 // A handler that outlived its server connected to another node, and the connection leaked.
 func TestNoConnectionIsMadeAfterTheEnd(t *testing.T) {
 	c := newConnections(nil)
-	c.shaker = peering.New(peering.Config{})
+	c.handshaker = peering.New(peering.Config{})
 	if _, err := c.dial(member.Place{Addr: "127.0.0.1:1"}); err != nil {
 		t.Fatal(err)
 	}

@@ -74,8 +74,8 @@ func (d *door) run() {
 			}
 			return
 		}
-		var passing interface{ Temporary() bool }
-		if err != nil && (!errors.As(err, &passing) || !passing.Temporary()) {
+		var temporary interface{ Temporary() bool }
+		if err != nil && (!errors.As(err, &temporary) || !temporary.Temporary()) {
 			return
 		}
 	}

@@ -227,9 +227,9 @@ func (n *Node) identify(ctx context.Context) (err error) {
 		return err
 	}
 	n.gate = newGate(n.id.Member, n.boot, n.member.Peers(), n.conns)
-	n.conns.shaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
+	n.conns.handshaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
 		Self: n.process, Gate: n.gate, Join: n.admit, StrangersMax: strangersMax})
-	n.peerDoor.answer(n.conns.shaker.Greet)
+	n.peerDoor.answer(n.conns.handshaker.Greet)
 	if err := n.checkIn(ctx); err != nil {
 		return err
 	}
@@ -295,7 +295,7 @@ func (n *Node) memberConfig() member.Config {
 		Connect: n.conns.dial, Removed: n.conns.forget,
 		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
 		NewestBytes: min(newestBytesMax, n.cfg.cacheBytes()/4),
-		EvenMs:      func() int64 { return time.Since(began).Milliseconds() },
+		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
 		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.keys.forTenant,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: 100, Logger: n.log,

@@ -75,7 +75,7 @@ func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 	}{n.services, clientS})
 	peerS = grpc.NewServer(serverOptions(
 		grpc.MaxRecvMsgSize(peerMessageBytesMax), grpc.MaxSendMsgSize(peerMessageBytesMax),
-		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.shaker.Server()),
+		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.handshaker.Server()),
 		grpc.ChainUnaryInterceptor(n.gate.unary, recoverCommands(n.log)),
 		grpc.StreamInterceptor(n.gate.stream))...)
 	internalpb.RegisterRaftServer(peerS, &raftServer{store: n.store})

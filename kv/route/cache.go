@@ -22,7 +22,7 @@ import (
 type location struct {
 	desc    *internalpb.Descriptor
 	leader  proto.StoreID // 0: not known
-	heardMs int64         // when the leader last answered, by EvenMs
+	heardMs int64         // when the leader last answered, by MonotonicMs
 	next    int           // index of the replica to try while no leader is known; wraps around
 }
 
@@ -209,7 +209,7 @@ func newer(a, b *internalpb.Descriptor) bool {
 func (r *Router) learn(loc *location, store proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	loc.leader, loc.heardMs = store, r.cfg.EvenMs()
+	loc.leader, loc.heardMs = store, r.cfg.MonotonicMs()
 }
 
 // Heard records that this node's replica of a range has a new leader. It cancels the range's attempts in flight on

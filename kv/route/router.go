@@ -50,8 +50,8 @@ type Config struct {
 	CacheMax int
 	// Wait provides the pauses and the time limits. Default wait.Real.
 	Wait wait.Scheduler
-	// EvenMs returns the time of a monotonic clock in milliseconds. Default: that of this process.
-	EvenMs func() int64
+	// MonotonicMs returns the time of a monotonic clock in milliseconds. Default: that of this process.
+	MonotonicMs func() int64
 	// Jitter returns a duration in [0, d). Default: a random one.
 	Jitter func(d time.Duration) time.Duration
 }
@@ -85,9 +85,9 @@ type attemptOn struct {
 // New returns a router with an empty cache.
 func New(cfg Config) *Router {
 	cfg.Wait = wait.Or(cfg.Wait)
-	if cfg.EvenMs == nil {
+	if cfg.MonotonicMs == nil {
 		began := time.Now()
-		cfg.EvenMs = func() int64 { return time.Since(began).Milliseconds() }
+		cfg.MonotonicMs = func() int64 { return time.Since(began).Milliseconds() }
 	}
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
@@ -98,7 +98,7 @@ func New(cfg Config) *Router {
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
 //
-// Send returns mvcc.ErrApart if the command has to be divided: either cmd.Oversized is set, or cmd.Together is set and
+// Send returns mvcc.ErrApart if the command has to be divided: either cmd.Oversized is set, or cmd.OneRange is set and
 // some of the keys lie outside the range. A split can cause this between two attempts. If an earlier attempt may have
 // been executed, ErrApart is joined with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
@@ -139,7 +139,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			start, end := loc.desc.Start, loc.desc.End
 			return !keys.Within(s.Start, start, end) || len(end) > 0 && bytes.Compare(s.End, end) > 0
 		}
-		if cmd.Oversized || cmd.Together && slices.ContainsFunc(cmd.Spans, apart) {
+		if cmd.Oversized || cmd.OneRange && slices.ContainsFunc(cmd.Spans, apart) {
 			if unknown {
 				return nil, errors.Join(mvcc.ErrApart, ambiguous(last))
 			}
@@ -276,7 +276,7 @@ func (r *Router) judge(
 func (r *Router) busy(loc *location, store proto.StoreID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return loc.leader == store && r.cfg.EvenMs()-loc.heardMs < r.cfg.Attempt.Milliseconds()/2
+	return loc.leader == store && r.cfg.MonotonicMs()-loc.heardMs < r.cfg.Attempt.Milliseconds()/2
 }
 
 // giveUp returns the error for a command whose deadline has passed. If a write may have taken effect, that is an

@@ -50,7 +50,7 @@ func to(key string, req *mvcc.Request, others ...string) *mvcc.Command {
 	cmd := valid(req)
 	cmd.Route = mvcc.Route{Key: []byte(key)}
 	for _, k := range others {
-		cmd.Together = true
+		cmd.OneRange = true
 		cmd.Spans = append(cmd.Spans, mvcc.Span{Start: []byte(k)})
 	}
 	return cmd

@@ -56,8 +56,8 @@ type Config struct {
 	WaitersMax int
 	// HeardWithin is how long a node's reading remains valid: 10 s by default. It must span several heartbeats.
 	HeardWithin time.Duration
-	// EvenMs returns the reading of a monotonic clock in milliseconds, from any starting point.
-	EvenMs func() int64
+	// MonotonicMs returns the reading of a monotonic clock in milliseconds, from any starting point.
+	MonotonicMs func() int64
 	// Self returns the reading of this node's own clocks.
 	Self func() Reading
 	// Members returns the nodes whose clocks determine the cluster's time, or nil while they are unknown. It may block
@@ -72,7 +72,7 @@ type Config struct {
 	Wait wait.Scheduler
 }
 
-// DefaultConfig sets every field but EvenMs, Self, Members and Confirm.
+// DefaultConfig sets every field but MonotonicMs, Self, Members and Confirm.
 func DefaultConfig() Config {
 	return Config{
 		WindowMs:    DefaultWindowMs,
@@ -92,8 +92,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("tso: ExtendEvery must be positive and at most a quarter of WindowMs")
 	case c.SaveTimeout <= 0 || c.WaitersMax <= 0 || c.HeardWithin <= 0:
 		return fmt.Errorf("tso: SaveTimeout, WaitersMax and HeardWithin must be positive")
-	case c.EvenMs == nil || c.Self == nil || c.Members == nil || c.Confirm == nil:
-		return fmt.Errorf("tso: EvenMs, Self, Members and Confirm are required")
+	case c.MonotonicMs == nil || c.Self == nil || c.Members == nil || c.Confirm == nil:
+		return fmt.Errorf("tso: MonotonicMs, Self, Members and Confirm are required")
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ type Oracle struct {
 	saver Saver
 	wake  chan struct{} // capacity 1; makes Run check the bound at once
 
-	mu struct { // never held across calls of Saver or of Config's functions, except EvenMs
+	mu struct { // never held across calls of Saver or of Config's functions, except MonotonicMs
 		sync.Mutex
 		core    *Core
 		time    timekeeper

@@ -63,7 +63,7 @@ func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.T
 // testConfig configures the only node of a cluster. Its clock is correct.
 func testConfig(leading func(uint64) bool) Config {
 	cfg := DefaultConfig()
-	cfg.EvenMs = func() int64 { return time.Now().UnixMilli() }
+	cfg.MonotonicMs = func() int64 { return time.Now().UnixMilli() }
 	cfg.Self = func() Reading { return Reading{Node: 1, WallMs: time.Now().UnixMilli()} }
 	cfg.Members = func() []proto.NodeID { return []proto.NodeID{1} }
 	cfg.Confirm = func(_ context.Context, _ proto.RangeID, term uint64) error {
@@ -219,7 +219,7 @@ func TestWaitersAreBoundedAndFailWhenStopped(t *testing.T) {
 		saver := &memSaver{}
 		cfg := testConfig(always)
 		cfg.WindowMs, cfg.ExtendEvery, cfg.WaitersMax = 10, time.Millisecond, 3
-		cfg.EvenMs = func() int64 { return 1000 }
+		cfg.MonotonicMs = func() int64 { return 1000 }
 		o, err := New(cfg, saver)
 		if err != nil {
 			t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 )
 
 // mono returns the monotonic clock in microseconds.
-func (o *Oracle) mono() int64 { return o.cfg.EvenMs() * usPerMs }
+func (o *Oracle) mono() int64 { return o.cfg.MonotonicMs() * usPerMs }
 
 // nowLocked returns the cluster's time in milliseconds at the monotonic reading mono.
 func (o *Oracle) nowLocked(mono int64) int64 { return o.mu.time.clock.At(mono) / usPerMs }

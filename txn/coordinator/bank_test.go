@@ -115,7 +115,7 @@ func (b *bank) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, err
 		time.Sleep(rand.N(3 * time.Millisecond))
 		d := b.engine.Holder(cmd.Route.Key)
 		for _, s := range cmd.Spans {
-			if cmd.Together && b.engine.Holder(s.Start) != d {
+			if cmd.OneRange && b.engine.Holder(s.Start) != d {
 				return nil, mvcc.ErrApart
 			}
 		}

@@ -100,7 +100,7 @@ func (w *world) Range(_ context.Context, key []byte) (*internalpb.Descriptor, er
 func (w *world) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	d := w.engine.Holder(cmd.Route.Key)
 	for _, s := range cmd.Spans {
-		if cmd.Together && w.engine.Holder(s.Start) != d {
+		if cmd.OneRange && w.engine.Holder(s.Start) != d {
 			return nil, mvcc.ErrApart
 		}
 	}

@@ -25,7 +25,7 @@ func (c *Command) batchAppend(r *vipkvpb.BatchAppendRequest) error {
 	if c.Price = priceAppends(r.Appends); c.Price > maxBatchBytes {
 		return rpcerr.TooLarge("stored size of the appends", c.Price, maxBatchBytes)
 	}
-	c.Kind, c.Together, c.Written, c.RequestID = KindWrite, true, r, &r.RequestId
+	c.Kind, c.OneRange, c.Written, c.RequestID = KindWrite, true, r, &r.RequestId
 	c.appendsTo(r.Appends)
 	c.run = func(e *eval) (gproto.Message, error) { return e.batchAppend(r) }
 	return cmp.Or(validWithoutIDs(r.Appends), validRequestID(r.RequestId))

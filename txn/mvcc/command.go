@@ -37,9 +37,9 @@ type Response struct {
 	// first unread key, and for a reverse Scan the exclusive end of the unread span, both without the tenant prefix.
 	// For an EraseTenant it is a replicated key.
 	ResumeKey []byte
-	// Tired is true if a Scan stopped early because it reached maxScanVisits or maxScanBytes. The page then ends even
-	// if it is not full.
-	Tired bool
+	// LimitReached is true if a Scan stopped early because it reached maxScanVisits or maxScanBytes. The page then ends
+	// even if it is not full.
+	LimitReached bool
 }
 
 // AnswerOf returns the message in a response, or nil if the response is nil or has a message of another type.
@@ -65,19 +65,19 @@ type Command struct {
 	// AddsData is true if the command stores new values or records. It is refused while the range has no disk space for
 	// new data. Deletions and truncations write too, but they free space.
 	AddsData bool
-	// Alone is true if no other write to the same keys may be in the same log entry. The command deletes spans of keys,
+	// OwnEntry is true if no other write to the same keys may be in the same log entry. The command deletes spans of keys,
 	// and a storage.Overlay cannot show such a deletion to the other write.
-	Alone bool
+	OwnEntry bool
 	// Keyless is true if the command neither encrypts nor decrypts values. It also works after the tenant's encryption
 	// keys were destroyed.
 	Keyless bool
-	// Dated is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one from
-	// the oracle.
-	Dated bool
+	// HasTimestamp is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one
+	// from the oracle.
+	HasTimestamp bool
 	// Settles is true if the command removes the intents of a transaction.
 	Settles bool
-	// Short is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
-	Short bool
+	// PointRead is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
+	PointRead bool
 	// Spans are the spans that the command latches: the written spans in key order, then the read spans in key order.
 	// They are never changed, since earlier attempts may still use them. All writes to one stream latch the key of its
 	// head, wherever the changed records lie.
@@ -85,8 +85,8 @@ type Command struct {
 	// Route selects the range that evaluates the command. By default this is the range of the first span. Replace and
 	// Redact go to the range of their record, and plans set their own routes.
 	Route Route
-	// Together is true if the range must hold all spans.
-	Together bool
+	// OneRange is true if the range must hold all spans.
+	OneRange bool
 	// Oversized is true for a Commit that is too large for one log entry. A coordinator must carry it out, as if its keys
 	// lay in several ranges.
 	Oversized bool

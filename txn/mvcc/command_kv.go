@@ -45,7 +45,7 @@ func (c *Command) get(r *vipkvpb.GetRequest) error {
 		return err
 	}
 	c.reads(KindLatest, keys.Plain(c.Tenant, r.Key))
-	c.Short, c.Newest = true, c.Spans[0].Start
+	c.PointRead, c.Newest = true, c.Spans[0].Start
 	if r.At != 0 || r.Follower != nil {
 		c.Kind, c.ReadAt, c.Follower, c.Newest = KindSnapshot, r.At, r.Follower, nil
 	}
@@ -57,7 +57,7 @@ func (c *Command) batchGet(r *vipkvpb.BatchGetRequest) error {
 	if err := validBatchGet(r); err != nil {
 		return err
 	}
-	c.Kind, c.ReadAt, c.Follower, c.Together = KindSnapshot, r.At, r.Follower, true
+	c.Kind, c.ReadAt, c.Follower, c.OneRange = KindSnapshot, r.At, r.Follower, true
 	for _, k := range r.Keys {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, k), false))
 	}
@@ -154,7 +154,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 
 // changes sets the spans and the price of a command that makes the mutations and appends of r under its conditions.
 func (c *Command) changes(r *vipkvpb.CommitRequest) {
-	c.Kind, c.Together, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
+	c.Kind, c.OneRange, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
 	c.Spans = make([]Span, 0, len(r.Mutations)+len(r.Conditions)+len(r.Unchanged))
 	for _, m := range r.Mutations {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, m.Key), true))

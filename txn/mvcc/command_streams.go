@@ -70,7 +70,7 @@ func (c *Command) truncate(r *vipkvpb.TruncateRequest) error {
 		return err
 	}
 	c.writes(r, nil, c.tail(r.Stream))
-	c.Alone = true
+	c.OwnEntry = true
 	if !c.Continued {
 		c.Window = keys.StreamPrefix(c.Tenant, r.Stream)
 	}
@@ -86,7 +86,7 @@ func (c *Command) head(r *vipkvpb.HeadRequest) error {
 		return err
 	}
 	c.reads(KindLatest, c.tail(r.Stream))
-	c.Short = true
+	c.PointRead = true
 	c.run = func(e *eval) (gproto.Message, error) { return e.head(r) }
 	return nil
 }
@@ -95,7 +95,7 @@ func (c *Command) batchHead(r *vipkvpb.BatchHeadRequest) error {
 	if err := validBatchHead(r); err != nil {
 		return err
 	}
-	c.Together = true
+	c.OneRange = true
 	for _, name := range r.Streams {
 		c.Spans = append(c.Spans, pointSpan(c.tail(name), false))
 	}

@@ -87,7 +87,7 @@ func (c *Command) check(r *internalpb.CheckRequest) error {
 		return err
 	}
 	c.changes(part)
-	c.Kind, c.ReadAt, c.Dated = KindSnapshot, r.At, true
+	c.Kind, c.ReadAt, c.HasTimestamp = KindSnapshot, r.At, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		e.own = proto.Timestamp(r.Start)
 		w := commitOf(part)
@@ -102,7 +102,7 @@ func (c *Command) push(r *internalpb.PushRequest) error {
 	}
 	primary := keys.FromRouting(c.Tenant, r.Primary)
 	c.reads(KindSnapshot, primary)
-	c.ReadAt, c.Dated = r.At, true
+	c.ReadAt, c.HasTimestamp = r.At, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		e.own = proto.Timestamp(r.Start)
 		pushed, err := e.push(primary)
@@ -119,7 +119,7 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	if commits != (r.Version != 0) {
 		return rpcerr.Invalid("settle.version", "must be set for a commit, and only then")
 	}
-	c.Kind, c.Dated, c.Together = KindWrite, true, true
+	c.Kind, c.HasTimestamp, c.OneRange = KindWrite, true, true
 	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)
 	c.Settles = commits || r.Step == internalpb.SettleRequest_STEP_ABORT
 	if commits && r.Bytes == 0 {
@@ -129,7 +129,7 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 		key := keys.FromRouting(c.Tenant, k)
 		c.Spans = append(c.Spans, pointSpan(key, true))
 		if prefix, _, ok := streamPart(key); ok && commits {
-			c.Streams, c.Dated = append(c.Streams, string(prefix)), false // see commitStream
+			c.Streams, c.HasTimestamp = append(c.Streams, string(prefix)), false // see commitStream
 		}
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.settle(r) }

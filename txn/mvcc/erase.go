@@ -38,7 +38,7 @@ func (c *Command) eraseTenant(r *internalpb.EraseTenantRequest) error {
 	if c.Tenant == proto.SystemTenant || !bytes.HasPrefix(r.From, keys.TenantPrefix(c.Tenant)) {
 		return rpcerr.Invalid("erase_tenant", "must begin at a key of its tenant, not of tenant 0")
 	}
-	c.Kind, c.Alone, c.Keyless = KindWrite, true, true
+	c.Kind, c.OwnEntry, c.Keyless = KindWrite, true, true
 	c.Spans = []Span{{Start: r.From, End: tenantLimit(c.Tenant), Write: true}}
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.eraseTenant(r)
@@ -55,7 +55,7 @@ func (c *Command) eraseHistory(r *internalpb.EraseHistoryRequest) error {
 		return err
 	}
 	c.writes(nil, nil, keys.Plain(c.Tenant, r.Key))
-	c.Alone, c.Keyless = true, true
+	c.OwnEntry, c.Keyless = true, true
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.eraseHistory(r)
 		return a, err

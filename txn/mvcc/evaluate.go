@@ -96,7 +96,7 @@ type Result struct {
 // Evaluate carries out one command against Env.Reader. It writes nothing itself: the caller applies the batch in the
 // result.
 func Evaluate(env *Env, c *Command) (*Result, error) {
-	if env.Now == 0 && c.Kind != KindLatest && !c.Dated {
+	if env.Now == 0 && c.Kind != KindLatest && !c.HasTimestamp {
 		return nil, ErrNeedTimestamp
 	}
 	if err := env.checkPast(c); err != nil {
@@ -110,24 +110,24 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp := &Response{Message: answer, ResumeKey: e.resume, Tired: e.tired}
+	resp := &Response{Message: answer, ResumeKey: e.resume, LimitReached: e.limitReached}
 	return &Result{Response: resp, Newest: e.Newest, Batch: &e.batch, DeltaBytes: e.delta}, nil
 }
 
 // eval is the state of one evaluation.
 type eval struct {
 	*Env
-	batch   storage.Batch       // Result.Batch
-	delta   int64               // Result.DeltaBytes
-	own     proto.Timestamp     // start timestamp of the transaction that the command belongs to; 0: none
-	expires int64               // earliest expiry of the values that the command needs; 0: none
-	block   []byte              // memory for alloc; its length is the part that is in use
-	dropped map[string]struct{} // engine keys that the batch deletes
-	checked int                 // keys visited in spans that must be unchanged
-	wasted  int                 // bytes of decrypted bodies that differed from the request
-	it      storage.Iter        // over the range's span, made on first use
-	resume  []byte              // Response.ResumeKey
-	tired   bool                // Response.Tired
+	batch        storage.Batch       // Result.Batch
+	delta        int64               // Result.DeltaBytes
+	own          proto.Timestamp     // start timestamp of the command's transaction; 0: none
+	expires      int64               // earliest expiry of the values that the command needs; 0: none
+	block        []byte              // memory for alloc; its length is the part that is in use
+	dropped      map[string]struct{} // engine keys that the batch deletes
+	checked      int                 // keys visited in spans that must be unchanged
+	wasted       int                 // bytes of decrypted bodies that differed from the request
+	it           storage.Iter        // over the range's span, made on first use
+	resume       []byte              // Response.ResumeKey
+	limitReached bool                // Response.LimitReached
 }
 
 func errStale() error { return &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}} }

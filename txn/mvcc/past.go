@@ -23,7 +23,7 @@ func (c *Command) ofPast() error {
 func (c *Command) closeTimestamp() error {
 	start, end := plainSpan(c.Tenant, nil, nil)
 	c.Kind, c.Spans = KindSnapshot, []Span{{Start: start, End: end}}
-	c.Short, c.Keyless = true, true
+	c.PointRead, c.Keyless = true, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		return &internalpb.ClosedTimestamp{
 			At: uint64(e.Now), Index: e.Applied, Start: e.Start, End: e.End}, nil

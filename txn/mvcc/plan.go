@@ -29,7 +29,7 @@ type Step struct {
 var errAnswer = errors.New("the range's response is for another kind of command")
 
 // ErrApart is returned for a command whose keys lie in several ranges although one range must have them all
-// (Command.Together). It says nothing about earlier attempts, which may have been carried out before a split.
+// (Command.OneRange). It says nothing about earlier attempts, which may have been carried out before a split.
 var ErrApart = errors.New("the keys lie in several ranges")
 
 // tokenFormat is the first byte of a resume token. Then come a byte that is 1 for a reverse scan, the read timestamp (8
@@ -154,7 +154,7 @@ func (p *ScanPlan) Answer(resp *Response) error {
 	} else {
 		p.start = resp.ResumeKey
 	}
-	if len(p.resp.Items) >= p.limit || p.bytesLeft <= 0 || resp.Tired {
+	if len(p.resp.Items) >= p.limit || p.bytesLeft <= 0 || resp.LimitReached {
 		p.finish(true)
 	}
 	return nil

@@ -25,24 +25,24 @@ func (e *eval) clip(lo, hi []byte) span {
 
 // scanner visits the keys of a span in one direction and stops on each visible version.
 type scanner struct {
-	e       *eval
-	it      storage.Iter
-	at      proto.Timestamp
-	reverse bool
-	ok      bool   // the iterator is on an item
-	visits  int    // number of keys visited
-	read    int    // bytes of the values visited
-	tired   bool   // the command has reached maxScanVisits or maxScanBytes
-	key     []byte // replicated key visited last
-	reseek  bool   // reverse: advance must seek to the next smaller key
-	buf     []byte // reverse: a copy of the bytes of the version found
+	e            *eval
+	it           storage.Iter
+	at           proto.Timestamp
+	reverse      bool
+	ok           bool   // the iterator is on an item
+	visits       int    // number of keys visited
+	read         int    // bytes of the values visited
+	limitReached bool   // the command has reached maxScanVisits or maxScanBytes
+	key          []byte // replicated key visited last
+	reseek       bool   // reverse: advance must seek to the next smaller key
+	buf          []byte // reverse: a copy of the bytes of the version found
 }
 
 // next finds the next visible version. done is true at the end of the span. If done is false and f.ts is 0, the command
 // has reached its limits.
 func (s *scanner) next() (f found, done bool, err error) {
 	for ; s.ok; s.visits++ {
-		if s.tired = s.visits >= maxScanVisits || s.read >= maxScanBytes; s.tired {
+		if s.limitReached = s.visits >= maxScanVisits || s.read >= maxScanBytes; s.limitReached {
 			return found{}, false, nil
 		}
 		k, v := s.it.Item()
@@ -220,7 +220,7 @@ func (e *eval) scan(r *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.resume, e.tired = e.scanResume(s, r, part, done), s.tired
+	e.resume, e.limitReached = e.scanResume(s, r, part, done), s.limitReached
 	return resp, nil
 }
 

@@ -206,7 +206,7 @@ func (c *Connection) Read(b []byte) (int, error) {
 //     the refusal, so reading more calls would pile up data.
 //   - The connection is unauthenticated and has used up its allowance: strangerBytes, plus strangerRate per second.
 func (c *Connection) mayRead() bool {
-	if began := c.writing.Load(); began != 0 && time.Since(time.Unix(0, began)) > writeHangs {
+	if began := c.writing.Load(); began != 0 && time.Since(time.Unix(0, began)) > slowWrite {
 		return false
 	}
 	if c.owner.Load() != nil {

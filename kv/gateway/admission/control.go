@@ -64,8 +64,8 @@ const (
 	// publicBytesMax is the size of the largest request without a credential.
 	publicBytesMax = 4 << 10
 
-	readPause  = 20 * time.Millisecond  // interval at which a paused reader checks again
-	writeHangs = 200 * time.Millisecond // a write blocked for this long pauses reading
+	readPause = 20 * time.Millisecond  // interval at which a paused reader checks again
+	slowWrite = 200 * time.Millisecond // a write blocked for this long pauses reading
 )
 
 // Authenticator turns credentials into principals. Its errors carry the gRPC code Unauthenticated, or say that a

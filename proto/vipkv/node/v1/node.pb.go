@@ -224,7 +224,7 @@ type ExecuteResponse struct {
 	Type          string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"` // as in ExecuteRequest
 	Message       []byte                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	ResumeKey     []byte                 `protobuf:"bytes,3,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`
-	Tired         bool                   `protobuf:"varint,4,opt,name=tired,proto3" json:"tired,omitempty"`
+	LimitReached  bool                   `protobuf:"varint,4,opt,name=limit_reached,json=limitReached,proto3" json:"limit_reached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,9 +280,9 @@ func (x *ExecuteResponse) GetResumeKey() []byte {
 	return nil
 }
 
-func (x *ExecuteResponse) GetTired() bool {
+func (x *ExecuteResponse) GetLimitReached() bool {
 	if x != nil {
-		return x.Tired
+		return x.LimitReached
 	}
 	return false
 }
@@ -3565,13 +3565,13 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\repoch_version\x18\x05 \x01(\x04R\fepochVersion\x12\x1c\n" +
 	"\tcontinued\x18\x06 \x01(\bR\tcontinued\x12\x17\n" +
 	"\ano_wait\x18\a \x01(\bR\x06noWait\x12\x17\n" +
-	"\akept_ms\x18\b \x01(\x03R\x06keptMs\"t\n" +
+	"\akept_ms\x18\b \x01(\x03R\x06keptMs\"\x83\x01\n" +
 	"\x0fExecuteResponse\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x1d\n" +
 	"\n" +
-	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12\x14\n" +
-	"\x05tired\x18\x04 \x01(\bR\x05tired\"\b\n" +
+	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12#\n" +
+	"\rlimit_reached\x18\x04 \x01(\bR\flimitReached\"\b\n" +
 	"\x06Locked\"\xce\x02\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
