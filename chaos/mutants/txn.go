@@ -216,7 +216,7 @@ func ofTxn() []Mutant {
 			Killers: []string{history},
 			Focus:   "bank short-history",
 			Edits: []Edit{
-				{"txn/mvcc.Env.checkPast", "if c.Kind", "if MUTANT || c.Kind"},
+				{"txn/mvcc.Env.checkPast", "if at >=", "if MUTANT || at >="},
 			},
 		},
 		{

@@ -99,8 +99,10 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 	if env.Now == 0 && c.Kind != KindLatest && !c.HasTimestamp {
 		return nil, ErrNeedTimestamp
 	}
-	if err := env.checkPast(c); err != nil {
-		return nil, err
+	if c.Kind == KindSnapshot {
+		if err := env.checkPast(c); err != nil {
+			return nil, err
+		}
 	}
 	e := &eval{Env: env}
 	answer, err := c.run(e)

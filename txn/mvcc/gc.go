@@ -32,7 +32,7 @@ func (e *Env) checkPast(c *Command) error {
 	if c.Follower != nil && uint64(at) < c.Follower.MinAt {
 		return rpcerr.Invalid("follower.min_at", "lies in the future, or above the read's timestamp")
 	}
-	if c.Kind != KindSnapshot || at >= e.SafePoint {
+	if at >= e.SafePoint {
 		return nil
 	}
 	return belowSafePoint(at, e.SafePoint)

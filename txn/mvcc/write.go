@@ -26,6 +26,11 @@ type change struct {
 	appends    []*vipkvpb.AppendRequest // only for the digest
 	id         *vipkvpb.RequestId
 	op         byte // distinguishes the three commands, and a Commit with appends, in the digest
+
+	// newest is the newest version of the first mutation's key, if lookedUp is true. recordedChange sets both, which saves
+	// mutate a second seek. newest.rest must not be used: the iterator may have moved.
+	newest   found
+	lookedUp bool
 }
 
 // commit checks the conditions and writes the mutations at Env.Now. If an earlier attempt of the request wrote them,
@@ -46,7 +51,7 @@ func (e *eval) commit(c *change) (ts proto.Timestamp, duplicate bool, err error)
 		if i > 0 {
 			id = nil // only the first mutation's version holds the request id
 		}
-		if err := e.mutate(m, id, digest); err != nil {
+		if err := e.mutate(c, m, id, digest); err != nil {
 			return 0, false, err
 		}
 	}
@@ -66,9 +71,24 @@ func (e *eval) recordedChange(c *change, digest []byte) (proto.Timestamp, error)
 	if c.id == nil || len(c.mutations) == 0 {
 		return 0, nil
 	}
-	ts, err := e.recorded(keys.Plain(e.Tenant, c.mutations[0].Key), c.id, digest)
-	fault.Sometimes("request-recorded", ts != 0)
-	return ts, err
+	key := keys.Plain(e.Tenant, c.mutations[0].Key)
+	f, err := e.lookup(key, 0)
+	c.newest, c.lookedUp = f, true
+	if err == nil && f.ts != 0 {
+		f, err = e.versionOf(key, reqid.ID(c.id.Id), f)
+	}
+	if err != nil || f.ts == 0 {
+		return 0, err
+	}
+	was, _, err := e.open(&f.header, key, f.rest)
+	if err != nil {
+		return 0, err
+	}
+	if !bytes.Equal(was, digest) {
+		return 0, errReused()
+	}
+	fault.Reached("request-recorded")
+	return f.ts, nil
 }
 
 func (e *eval) checkConditions(c *change) error {
@@ -159,11 +179,14 @@ func (e *eval) needsValue(expiry int64) {
 	}
 }
 
-func (e *eval) mutate(m *vipkvpb.Mutation, id *vipkvpb.RequestId, digest []byte) error {
-	key := keys.Plain(e.Tenant, m.Key)
-	last, err := e.lookup(key, 0)
-	if err != nil {
-		return err
+func (e *eval) mutate(
+	c *change, m *vipkvpb.Mutation, id *vipkvpb.RequestId, digest []byte,
+) (err error) {
+	key, last := keys.Plain(e.Tenant, m.Key), c.newest
+	if !c.lookedUp || m != c.mutations[0] || m.Number != nil { // a number needs the old value
+		if last, err = e.lookup(key, 0); err != nil {
+			return err
+		}
 	}
 	h, value := e.header(m, id, e.Now), m.Value
 	if m.Number != nil {
@@ -249,25 +272,6 @@ func (e *eval) checkIssued(id *vipkvpb.RequestId) error {
 		w.AgeMillis = min(w.AgeMillis, e.Now.Physical()-e.SafePoint.Physical()-w.AheadMillis-1)
 	}
 	return w.Check(reqid.ID(id.Id).Millis(), e.Now.Physical())
-}
-
-// recorded returns the timestamp of the version of key that the request wrote, or 0 if there is none.
-func (e *eval) recorded(key []byte, id *vipkvpb.RequestId, digest []byte) (proto.Timestamp, error) {
-	f, err := e.lookup(key, 0)
-	if err != nil || f.ts == 0 {
-		return 0, err
-	}
-	if f, err = e.versionOf(key, reqid.ID(id.Id), f); err != nil || f.ts == 0 {
-		return 0, err
-	}
-	was, _, err := e.open(&f.header, key, f.rest)
-	if err != nil {
-		return 0, err
-	}
-	if !bytes.Equal(was, digest) {
-		return 0, errReused()
-	}
-	return f.ts, nil
 }
 
 // versionOf finds the version that a request wrote. f is the key's newest version, and the iterator must be on it.
