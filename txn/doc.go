@@ -22,7 +22,7 @@
 //
 //  1. command.execute checks that this store leads the range (Engine.Begin) and that the caller knows the range's
 //     current epoch. It fetches the tenant's sealer, which encrypts values.
-//  2. lane.enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
+//  2. Latches.Enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
 //     latches is ready. If a caller times out and resends the request, the retry waits for the outcome of the write
 //     that is already in flight (attempts.go).
 //  3. lane.take forms a group from the ready writes, and adds any writes that are blocked only by members of that

@@ -75,15 +75,6 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 	return l
 }
 
-// enter queues the write for its latches. The write becomes ready when it has all of them.
-func (l *lane) enter(w *write) error {
-	w.guard = &Guard{spans: w.c.Spans, turn: func() { l.ready = append(l.ready, w) }}
-	if !w.alone {
-		w.guard.write = w
-	}
-	return l.Enter(w.guard)
-}
-
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
 	writes []*write

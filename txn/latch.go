@@ -273,13 +273,17 @@ func (l *Latches) enterLocked(g *Guard) {
 }
 
 func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
-	p, ok := l.mu.points.Get(&point{key: s.Start})
-	if !ok {
-		p = &point{key: s.Start, readers: make(map[*Guard]struct{})}
+	p := &point{key: s.Start}
+	if latched, ok := l.mu.points.Get(p); ok {
+		p = latched
+		g.after(p.writer)
+	} else {
 		l.mu.points.ReplaceOrInsert(p)
 	}
-	g.after(p.writer)
 	if !s.Write {
+		if p.readers == nil {
+			p.readers = make(map[*Guard]struct{})
+		}
 		if p.writer != g {
 			p.readers[g] = struct{}{}
 		}

@@ -36,8 +36,12 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		c.e.releaseLane(l, 1)
 		return l.outcome(ctx, earlier)
 	}
+	w.guard = &Guard{spans: c.Spans, turn: func() { l.ready = append(l.ready, w) }}
+	if !w.alone {
+		w.guard.write = w
+	}
 	// Once the write has entered, a group may evaluate it and set w.err at any moment.
-	if err := l.enter(w); err != nil {
+	if err := l.Enter(w.guard); err != nil {
 		l.answer(err, w)
 		c.e.releaseLane(l, 1)
 		return nil, err

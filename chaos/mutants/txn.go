@@ -31,7 +31,7 @@ func ofTxn() []Mutant {
 			Killers: []string{sizes, history, invariant, finalRead},
 			Focus:   "counter",
 			Edits: []Edit{
-				{"txn.lane.enter",
+				{"txn.command.write",
 					"if !w.alone", "if MUTANT { w.guard.spans = nil }; if !w.alone"},
 			},
 		},
