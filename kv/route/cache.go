@@ -26,15 +26,6 @@ type location struct {
 	next    int           // index of the replica to try while no leader is known; wraps around
 }
 
-// leadsTo reports whether the range contains at.Key or, if at.Before is set, the keys just before at.Key.
-func leadsTo(d *internalpb.Descriptor, at mvcc.Route) bool {
-	if at.Before {
-		return bytes.Compare(d.Start, at.Key) < 0 &&
-			(len(d.End) == 0 || bytes.Compare(at.Key, d.End) <= 0)
-	}
-	return keys.Within(at.Key, d.Start, d.End)
-}
-
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
 func (l *location) candidate() proto.StoreID {
 	if len(l.desc.Replicas) == 0 {
@@ -144,10 +135,16 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 	var loc *location
 	at := &location{desc: &internalpb.Descriptor{Start: route.Key}}
 	r.cache.DescendLessOrEqual(at, func(l *location) bool {
-		loc = l
-		return route.Before && bytes.Equal(l.desc.Start, route.Key) // go on to the range before it
+		if route.Before && bytes.Equal(l.desc.Start, route.Key) {
+			return true // go on to the range before it
+		}
+		toEnd := bytes.Compare(route.Key, l.desc.End)
+		if len(l.desc.End) == 0 || toEnd < 0 || toEnd == 0 && route.Before {
+			loc = l
+		}
+		return false
 	})
-	if loc == nil || !leadsTo(loc.desc, route) {
+	if loc == nil {
 		return nil, 0
 	}
 	if loc.leader != 0 {
