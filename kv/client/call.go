@@ -100,9 +100,8 @@ func (c *Client) do(ctx context.Context, op call) error {
 
 // attempt sends op once. sent is false if the request certainly did not leave this process.
 func (c *Client) attempt(ctx context.Context, op call, p *progress) (addr string, sent bool, err error) {
-	addr, others := c.pool.pick(c.preferred(ctx, op, p), p.tried)
+	addr, conn, others, err := c.pool.pick(c.preferred(ctx, op, p), p.tried)
 	p.hint = ""
-	conn, err := c.pool.conn(addr)
 	if err != nil {
 		return addr, false, err
 	}
@@ -174,8 +173,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, limit)
 	defer cancel()
-	addr, _ := c.pool.pick(nil, nil)
-	conn, err := c.pool.conn(addr)
+	addr, conn, _, err := c.pool.pick(nil, nil)
 	if err != nil {
 		return
 	}

@@ -79,7 +79,10 @@ func newPool(o Options) (*pool, error) {
 		p.world = &world
 	}
 	for _, s := range seeds {
-		conn, err := p.conn(s)
+		if p.mu.endpoints[s] != nil {
+			continue
+		}
+		conn, err := p.connectLocked(s) // no other goroutine has p yet
 		if err != nil {
 			return nil, errors.Join(err, p.close())
 		}
@@ -103,17 +106,8 @@ func (p *pool) allowed(addr string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// conn returns the connection to addr, a new one if there is none.
-func (p *pool) conn(addr string) (grpc.ClientConnInterface, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.closed {
-		return nil, errClosed
-	}
-	if e := p.mu.endpoints[addr]; e != nil {
-		e.used = p.world.Now()
-		return e.conn, nil
-	}
+// connectLocked adds an endpoint that the pool does not have yet, and returns its connection.
+func (p *pool) connectLocked(addr string) (connection, error) {
 	if len(p.mu.endpoints) >= endpointsMax {
 		p.evictLocked()
 	}
@@ -205,7 +199,9 @@ func (p *pool) evictLocked() {
 //  3. the earlier candidate.
 //
 // others reports whether there was more than one candidate.
-func (p *pool) pick(first []string, tried map[string]int) (addr string, others bool) {
+func (p *pool) pick(first []string, tried map[string]int) (
+	addr string, conn connection, others bool, err error,
+) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.world.Now()
@@ -230,7 +226,15 @@ func (p *pool) pick(first []string, tried map[string]int) (addr string, others b
 	for i := range p.seeds {
 		consider(p.seeds[(p.mu.preferred+i)%len(p.seeds)])
 	}
-	return addr, others
+	switch e := p.mu.endpoints[addr]; {
+	case p.mu.closed:
+		err = errClosed
+	case e == nil:
+		conn, err = p.connectLocked(addr)
+	default:
+		conn, e.used = e.conn, now
+	}
+	return addr, conn, others, err
 }
 
 // answered records whether addr gave an answer.
