@@ -39,7 +39,10 @@ func (s *Share) enter(ctx context.Context) error {
 	if s.Rule.Public {
 		return s.takePlace(c.stranger(s.call.From))
 	}
-	p, err := c.authenticate(ctx, s.call)
+	p, err, known := c.cfg.Authenticator.Known(s.call.Credential)
+	if !known {
+		p, err = c.lookUp(ctx, s.call)
+	}
 	if err != nil {
 		return err
 	}
@@ -72,12 +75,8 @@ func (c *Control) stranger(from *Connection) owner {
 	return owner{c.strangers, party{address: from.address}}
 }
 
-// authenticate returns the caller's principal. While a credential is looked up, the call is charged to the caller's
-// address in the strangers' pool.
-func (c *Control) authenticate(ctx context.Context, call Call) (authz.Principal, error) {
-	if p, err, known := c.cfg.Authenticator.Known(call.Credential); known {
-		return p, err
-	}
+// lookUp authenticates a credential that is not cached. Meanwhile the call holds a place of its address.
+func (c *Control) lookUp(ctx context.Context, call Call) (authz.Principal, error) {
 	waits := Share{control: c, call: call}
 	defer waits.end()
 	if err := waits.takePlace(c.stranger(call.From)); err != nil {
