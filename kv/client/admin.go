@@ -15,52 +15,48 @@ type Admin struct{ c *Client }
 // Admin returns the administrator's calls, made with c's credential.
 func (c *Client) Admin() *Admin { return &Admin{c} }
 
+// callAdmin carries out op by sending req to a method of the service Admin.
+func callAdmin[Request, Answer any](
+	ctx context.Context, a *Admin,
+	method func(vipkvpb.AdminClient, context.Context, Request, ...grpc.CallOption) (Answer, error),
+	req Request, op call,
+) (res Answer, err error) {
+	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+		res, err = method(vipkvpb.NewAdminClient(conn), ctx, req, opts...)
+		return err
+	}
+	err = a.c.do(ctx, op)
+	return res, err
+}
+
 // CreateTenant makes a tenant and returns its first credential, which cannot be shown again. name has 1 to 63 of the
 // characters a-z 0-9 . _ - and begins with a letter or digit. The call fails with the status code AlreadyExists if
 // the name is taken, and with *rpcerr.AmbiguousError if the tenant may have been made. If the tenant exists after that
 // error, get a credential for it with CreateCredential.
 func (a *Admin) CreateTenant(ctx context.Context, name string) (tenant *vipkvpb.Tenant, credential string, err error) {
-	var res *vipkvpb.CreateTenantResponse
 	req := &vipkvpb.CreateTenantRequest{Name: name}
-	err = a.c.do(ctx, call{name: "create tenant", writes: true, once: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).CreateTenant(ctx, req, opts...)
-			return err
-		}})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.CreateTenant, req,
+		call{name: "create tenant", writes: true, once: true})
 	return res.GetTenant(), res.GetCredential(), err
 }
 
 // GetTenant returns a tenant by name, or fails with the status code NotFound.
 func (a *Admin) GetTenant(ctx context.Context, name string) (*vipkvpb.Tenant, error) {
-	var res *vipkvpb.Tenant
 	req := &vipkvpb.GetTenantRequest{Name: name}
-	err := a.c.do(ctx, call{name: "get tenant",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).GetTenant(ctx, req, opts...)
-			return err
-		}})
-	return res, err
+	return callAdmin(ctx, a, vipkvpb.AdminClient.GetTenant, req, call{name: "get tenant"})
 }
 
 // ListTenants returns all tenants.
 func (a *Admin) ListTenants(ctx context.Context) ([]*vipkvpb.Tenant, error) {
-	var res *vipkvpb.ListTenantsResponse
-	err := a.c.do(ctx, call{name: "list tenants",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).ListTenants(ctx, &vipkvpb.ListTenantsRequest{}, opts...)
-			return err
-		}})
+	req := &vipkvpb.ListTenantsRequest{}
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListTenants, req, call{name: "list tenants"})
 	return res.GetTenants(), err
 }
 
 // ListNodes returns all nodes.
 func (a *Admin) ListNodes(ctx context.Context) ([]*vipkvpb.Node, error) {
-	var res *vipkvpb.ListNodesResponse
-	err := a.c.do(ctx, call{name: "list nodes",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).ListNodes(ctx, &vipkvpb.ListNodesRequest{}, opts...)
-			return err
-		}})
+	req := &vipkvpb.ListNodesRequest{}
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListNodes, req, call{name: "list nodes"})
 	return res.GetNodes(), err
 }
 
@@ -69,49 +65,33 @@ func (a *Admin) ListNodes(ctx context.Context) ([]*vipkvpb.Node, error) {
 func (a *Admin) ListRanges(ctx context.Context, after []byte, limit int) (
 	ranges []*vipkvpb.RangeInfo, next []byte, err error,
 ) {
-	var res *vipkvpb.ListRangesResponse
 	req := &vipkvpb.ListRangesRequest{After: after, Limit: uint32(max(limit, 0))}
-	err = a.c.do(ctx, call{name: "list ranges",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).ListRanges(ctx, req, opts...)
-			return err
-		}})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListRanges, req, call{name: "list ranges"})
 	return res.GetRanges(), res.GetNext(), err
 }
 
 // Status returns the state of the cluster as one node sees it.
 func (a *Admin) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
-	var res *vipkvpb.StatusResponse
-	err := a.c.do(ctx, call{name: "status",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).Status(ctx, &vipkvpb.StatusRequest{}, opts...)
-			return err
-		}})
-	return res, err
+	req := &vipkvpb.StatusRequest{}
+	return callAdmin(ctx, a, vipkvpb.AdminClient.Status, req, call{name: "status"})
 }
 
 // TransferLeader moves a range's leadership to its voter on a store. The placement driver may move it again at any
 // time.
 func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error {
 	req := &vipkvpb.TransferLeaderRequest{RangeId: rangeID, StoreId: store}
-	return a.c.do(ctx, call{name: "transfer leader", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
-			_, err := vipkvpb.NewAdminClient(conn).TransferLeader(ctx, req, opts...)
-			return err
-		}})
+	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.TransferLeader, req,
+		call{name: "transfer leader", writes: true})
+	return err
 }
 
 // SplitRange splits the range that holds key. key has the same format as the range bounds from ListRanges. If a split
 // is not allowed exactly at key, the next allowed key is used. SplitRange returns the key that was used. It fails with
 // the status code FailedPrecondition if the range cannot be split there. Calling it again is harmless.
 func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
-	var res *vipkvpb.SplitRangeResponse
 	req := &vipkvpb.SplitRangeRequest{Key: key}
-	err := a.c.do(ctx, call{name: "split range", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).SplitRange(ctx, req, opts...)
-			return err
-		}})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.SplitRange, req,
+		call{name: "split range", writes: true})
 	return res.GetKey(), err
 }
 
@@ -121,41 +101,27 @@ func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 func (a *Admin) CreateJoinToken(
 	ctx context.Context, node uint64, valid time.Duration,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
-	var res *vipkvpb.CreateJoinTokenResponse
 	req := &vipkvpb.CreateJoinTokenRequest{NodeId: node, ValidMs: wholeMs(valid)}
-	err := a.c.do(ctx, call{name: "create a join token",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).CreateJoinToken(ctx, req, opts...)
-			return err
-		}})
-	return res, err
+	return callAdmin(ctx, a, vipkvpb.AdminClient.CreateJoinToken, req,
+		call{name: "create a join token"})
 }
 
 // CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The time never goes back: if
 // it is ahead of them, the answer says how far. The call fails with the status code FailedPrecondition if less than a
 // majority of the nodes has reported its clock recently. Calling it again is harmless.
 func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error) {
-	var res *vipkvpb.CorrectClockResponse
 	req := &vipkvpb.CorrectClockRequest{}
-	err := a.c.do(ctx, call{name: "correct the clock", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).CorrectClock(ctx, req, opts...)
-			return err
-		}})
-	return res, err
+	return callAdmin(ctx, a, vipkvpb.AdminClient.CorrectClock, req,
+		call{name: "correct the clock", writes: true})
 }
 
 // RemoveNode removes a dead node from the cluster for good: its id is never reused, and the other nodes refuse it. It
 // returns the node's last peer address. It fails with the status code FailedPrecondition while the node runs or has
 // replicas that have not been replaced yet. Calling it again is harmless.
 func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string, err error) {
-	var res *vipkvpb.RemoveNodeResponse
 	req := &vipkvpb.RemoveNodeRequest{NodeId: node}
-	err = a.c.do(ctx, call{name: "remove node", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).RemoveNode(ctx, req, opts...)
-			return err
-		}})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.RemoveNode, req,
+		call{name: "remove node", writes: true})
 	return res.GetPeerAddress(), err
 }
 
@@ -172,22 +138,15 @@ func (a *Admin) UndrainNode(ctx context.Context, node uint64) error {
 }
 
 func (a *Admin) drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error {
-	return a.c.do(ctx, call{name: "drain node", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
-			_, err := vipkvpb.NewAdminClient(conn).DrainNode(ctx, req, opts...)
-			return err
-		}})
+	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.DrainNode, req,
+		call{name: "drain node", writes: true})
+	return err
 }
 
 // Profile returns a profile of the process at one endpoint, for go tool pprof. kind is cpu, heap, allocs or goroutine.
 // A cpu profile runs for the given number of seconds (1 to 30), so Options.Timeout must be longer.
 func (a *Admin) Profile(ctx context.Context, kind string, seconds int) ([]byte, error) {
-	var res *vipkvpb.ProfileResponse
 	req := &vipkvpb.ProfileRequest{Kind: kind, Seconds: uint32(seconds)}
-	err := a.c.do(ctx, call{name: "profile",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).Profile(ctx, req, opts...)
-			return err
-		}})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.Profile, req, call{name: "profile"})
 	return res.GetProfile(), err
 }

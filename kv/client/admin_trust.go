@@ -3,20 +3,13 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // ListRootKeys returns the root keys in the nodes' keyfiles, and whether each is still needed.
 func (a *Admin) ListRootKeys(ctx context.Context) ([]*vipkvpb.RootKeyInfo, error) {
-	var res *vipkvpb.ListRootKeysResponse
 	req := &vipkvpb.ListRootKeysRequest{}
-	err := a.c.do(ctx, call{name: "list root keys",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).ListRootKeys(ctx, req, opts...)
-			return err
-		}})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListRootKeys, req, call{name: "list root keys"})
 	return res.GetKeys(), err
 }
 
@@ -25,23 +18,15 @@ func (a *Admin) ListRootKeys(ctx context.Context) ([]*vipkvpb.RootKeyInfo, error
 // a node lacks the new key. Calling it again is harmless.
 func (a *Admin) ActivateRootKey(ctx context.Context, id string) error {
 	req := &vipkvpb.ActivateRootKeyRequest{Id: id}
-	return a.c.do(ctx, call{name: "activate root key", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
-			_, err := vipkvpb.NewAdminClient(conn).ActivateRootKey(ctx, req, opts...)
-			return err
-		}})
+	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.ActivateRootKey, req,
+		call{name: "activate root key", writes: true})
+	return err
 }
 
 // Authority returns the certificate authority by which clients recognise the cluster's nodes.
 func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
-	var res *vipkvpb.Authority
 	req := &vipkvpb.GetAuthorityRequest{}
-	err := a.c.do(ctx, call{name: "get the authority",
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).GetAuthority(ctx, req, opts...)
-			return err
-		}})
-	return res, err
+	return callAdmin(ctx, a, vipkvpb.AdminClient.GetAuthority, req, call{name: "get the authority"})
 }
 
 // ReplaceAuthority makes a new authority that signs the nodes' certificates for clients. Every credential contains the
@@ -49,26 +34,16 @@ func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
 // authority. Older credentials keep working until EndAuthority. The call fails with the status code FailedPrecondition
 // if an earlier replacement was not completed by EndAuthority.
 func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
-	var res *vipkvpb.Authority
 	req := &vipkvpb.ReplaceAuthorityRequest{}
-	err := a.c.do(ctx, call{name: "replace the authority", writes: true, once: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).ReplaceAuthority(ctx, req, opts...)
-			return err
-		}})
-	return res, err
+	return callAdmin(ctx, a, vipkvpb.AdminClient.ReplaceAuthority, req,
+		call{name: "replace the authority", writes: true, once: true})
 }
 
 // EndAuthority retires the authority that ReplaceAuthority has replaced: clients with credentials that name it can no
 // longer connect. It fails with the status code FailedPrecondition if this client's credential is one of them. Calling
 // it again is harmless.
 func (a *Admin) EndAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
-	var res *vipkvpb.Authority
 	req := &vipkvpb.EndAuthorityRequest{}
-	err := a.c.do(ctx, call{name: "end the old authority", writes: true,
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewAdminClient(conn).EndAuthority(ctx, req, opts...)
-			return err
-		}})
-	return res, err
+	return callAdmin(ctx, a, vipkvpb.AdminClient.EndAuthority, req,
+		call{name: "end the old authority", writes: true})
 }
