@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -18,12 +19,7 @@ func newCorrectClock(a *app) *cobra.Command {
 			"prints how long the clocks need to catch up. Keys that expire before the new time are\n" +
 			"removed at once.",
 		Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			r, err := cl.Admin().CorrectClock(c.Context())
 			if err != nil {
 				return err
@@ -34,7 +30,7 @@ func newCorrectClock(a *app) *cobra.Command {
 				})
 			}
 			return a.printCorrection(r)
-		},
+		}),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 )
 
@@ -17,12 +18,7 @@ func newRootKeyList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the root keys in the nodes' keyfiles, and whether they are needed",
 		Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			keys, err := cl.Admin().ListRootKeys(c.Context())
 			if err != nil {
 				return err
@@ -41,7 +37,7 @@ func newRootKeyList(a *app) *cobra.Command {
 				return a.printJSON(object{"keys": list})
 			}
 			return a.table(rows)
-		},
+		}),
 	}
 }
 
@@ -56,12 +52,7 @@ func newRootKeyActivate(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "activate ID", Short: "Use another root key from now on", Long: rootKeyActivateHelp,
 		Args: argsBetween(1, 1),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := cl.Admin().ActivateRootKey(c.Context(), args[0]); err != nil {
 				return err
 			}
@@ -70,6 +61,6 @@ func newRootKeyActivate(a *app) *cobra.Command {
 			}
 			return a.printf("root key %s is active; vipkv cluster root-key list tells when "+
 				"the old one is unused\n", args[0])
-		},
+		}),
 	}
 }

@@ -99,12 +99,7 @@ func newDebugLocks(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "locks", Short: "Show the keys and streams that transactions have locked",
 		Long: debugLocksHelp, Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			rows, list, more := [][]string{{"LOCKED", "TRANSACTION", "UNTIL", "PRIMARY"}}, []object{}, false
 			for l, err := range cl.Locks(c.Context()) {
 				if err != nil {
@@ -125,7 +120,7 @@ func newDebugLocks(a *app) *cobra.Command {
 				defer a.note("more locks follow: --limit N shows more, --limit 0 all")
 			}
 			return a.table(rows)
-		},
+		}),
 	}
 	c.Flags().UintVar(&limit, "limit", 100, "maximum number of locks; 0: no limit")
 	return c

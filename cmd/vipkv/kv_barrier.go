@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
 )
 
 func newBarrier(a *app) *cobra.Command {
@@ -20,12 +22,7 @@ func newBarrierSet(a *app) *cobra.Command {
 		Use: "set OWNER", Short: "Set or renew a barrier", Args: argsBetween(1, 1),
 		Long: "Keeps the tenant's keys readable at a timestamp, and prints that timestamp.\n" +
 			"To renew the barrier, pass the timestamp as --at.",
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			if at == 0 {
 				if at, err = cl.Begin(c.Context()); err != nil {
 					return err
@@ -38,7 +35,7 @@ func newBarrierSet(a *app) *cobra.Command {
 				return a.printJSON(object{"owner": args[0], "at": at})
 			}
 			return a.printf("%d\n", at)
-		},
+		}),
 	}
 	c.Flags().Uint64Var(&at, "at", 0, "timestamp that stays readable (default: now)")
 	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "time after which the barrier expires")
@@ -72,12 +69,7 @@ func newBarrierRelease(a *app) *cobra.Command {
 func newBarrierList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "Show the safe point and the barriers", Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			list, safe, err := cl.Barriers(c.Context())
 			if err != nil {
 				return err
@@ -92,6 +84,6 @@ func newBarrierList(a *app) *cobra.Command {
 				return a.printJSON(object{"safe_point": safe, "barriers": objects})
 			}
 			return errors.Join(a.printf("safe point %d\n", safe), a.table(rows))
-		},
+		}),
 	}
 }

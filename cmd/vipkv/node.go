@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -20,12 +21,7 @@ func newNode(a *app) *cobra.Command {
 		newNodeProfile(a),
 		&cobra.Command{
 			Use: "list", Short: "List all nodes", Args: argsBetween(0, 0),
-			RunE: func(c *cobra.Command, _ []string) error {
-				cl, err := a.open(c.Context())
-				if err != nil {
-					return err
-				}
-				defer cl.Close()
+			RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 				nodes, err := cl.Admin().ListNodes(c.Context())
 				if err != nil {
 					return err
@@ -34,7 +30,7 @@ func newNode(a *app) *cobra.Command {
 					return a.printJSON(object{"nodes": nodesJSON(nodes)})
 				}
 				return a.table(nodeRows(nodes))
-			},
+			}),
 		})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/peering"
 )
@@ -81,12 +82,7 @@ func newJoinToken(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create", Short: "Create a token with which nodes join",
 		Long: joinTokenHelp, Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			t, err := cl.Admin().CreateJoinToken(c.Context(), node, valid)
 			if err != nil {
 				return err
@@ -98,7 +94,7 @@ func newJoinToken(a *app) *cobra.Command {
 				"--token \\\n",
 				strings.Join(t.Join, ","))
 			return a.printf("%s\n", t.Token)
-		},
+		}),
 	}
 	c.Flags().DurationVar(&valid, "valid", time.Hour, "time until the token expires, at most 168h")
 	c.Flags().Uint64Var(&node, "node", 0, "id of a node that has lost its identity directory")

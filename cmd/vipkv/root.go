@@ -129,6 +129,21 @@ func argsBetween(low, high int) cobra.PositionalArgs {
 	}
 }
 
+// withClient returns the RunE of a command that needs a client from its first step. A command that checks its
+// arguments calls open after that, so that it reports a wrong argument also without a credential.
+func (a *app) withClient(
+	run func(c *cobra.Command, cl *client.Client, args []string) error,
+) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		cl, err := a.open(c.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		return run(c, cl, args)
+	}
+}
+
 // open makes a client from the global flags and the environment.
 func (a *app) open(ctx context.Context) (*client.Client, error) {
 	credential, err := a.resolveCredential()

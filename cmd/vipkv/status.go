@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -21,18 +22,13 @@ func newStatus(a *app) *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of the cluster and its problems (needs the admin credential)",
 		Long:  statusHelp, Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			s, err := cl.Admin().Status(c.Context())
 			if err != nil {
 				return err
 			}
 			return a.showStatus(s)
-		},
+		}),
 	}
 }
 

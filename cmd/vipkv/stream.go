@@ -19,12 +19,7 @@ func newStream(a *app) *cobra.Command {
 func newHead(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "head NAME", Short: "Show the first and the last record number of a stream", Args: argsBetween(1, 1),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			h, err := cl.Head(c.Context(), args[0])
 			if err != nil {
 				return streamError(args[0], err)
@@ -39,7 +34,7 @@ func newHead(a *app) *cobra.Command {
 				{"FIRST", "LAST", "EPOCH", "LAST VERSION"},
 				{u64(h.FloorSeq), u64(h.LastSeq), hex.EncodeToString(h.Epoch), u64(h.LastVersion)},
 			})
-		},
+		}),
 	}
 }
 

@@ -26,12 +26,7 @@ func newTenant(a *app) *cobra.Command {
 func newTenantCreate(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "create NAME", Short: "Create a tenant, and print its first credential", Args: argsBetween(1, 1),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			t, credential, err := cl.Admin().CreateTenant(c.Context(), args[0])
 			if err != nil {
 				return fmt.Errorf("tenant %q: %w", args[0], err)
@@ -42,43 +37,33 @@ func newTenantCreate(a *app) *cobra.Command {
 				return a.printJSON(o)
 			}
 			return a.printf("tenant %s created, id %d\ncredential, which cannot be shown again: %s\n", t.Name, t.Id, credential)
-		},
+		}),
 	}
 }
 
 func newTenantList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List all tenants", Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			tenants, err := cl.Admin().ListTenants(c.Context())
 			if err != nil {
 				return err
 			}
 			return a.printTenants(tenants)
-		},
+		}),
 	}
 }
 
 func newTenantShow(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: "Show one tenant", Args: argsBetween(1, 1),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			t, err := cl.Admin().GetTenant(c.Context(), args[0])
 			if err != nil {
 				return fmt.Errorf("tenant %q: %w", args[0], err)
 			}
 			return a.printTenant(t)
-		},
+		}),
 	}
 }
 
