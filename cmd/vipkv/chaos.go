@@ -112,10 +112,7 @@ func newChaosFaults(a *app) *cobra.Command {
 					"fault": f.Name, "driver": driver, "needs": f.Needs, "targets": targets,
 					"can_lose_quorum": f.Away, "loses_data": f.Loses, "text": f.Text})
 			}
-			if a.json {
-				return a.printJSON(object{"faults": out})
-			}
-			return a.table(rows)
+			return a.resultTable(object{"faults": out}, rows)
 		},
 	}
 }

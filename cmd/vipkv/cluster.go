@@ -43,10 +43,8 @@ func newClusterInit(a *app) *cobra.Command {
 			if credential == "" {
 				credential = home.AdminCredential()
 			}
-			if a.json {
-				return a.printJSON(object{"admin_credential": credential})
-			}
-			return a.printf("cluster created; its admin credential is in %s\n", credential)
+			return a.result(object{"admin_credential": credential},
+				"cluster created; its admin credential is in %s\n", credential)
 		},
 	}
 	at.flags(c)

@@ -42,10 +42,7 @@ func newClusterCA(a *app) *cobra.Command {
 			if len(args) == 1 {
 				return writeAuthority(args[0], text)
 			}
-			if a.json {
-				return a.printJSON(map[string]string{"certificate": string(text)})
-			}
-			return a.printf("%s", text)
+			return a.result(map[string]string{"certificate": string(text)}, "%s", text)
 		},
 	}
 }

@@ -33,10 +33,7 @@ func newRootKeyList(a *app) *cobra.Command {
 				list = append(list, object{"id": k.Id, "fingerprint": k.Fingerprint,
 					"state": proto.Word(k.State), "missing_on": append([]uint64{}, k.MissingOn...)})
 			}
-			if a.json {
-				return a.printJSON(object{"keys": list})
-			}
-			return a.table(rows)
+			return a.resultTable(object{"keys": list}, rows)
 		}),
 	}
 }
@@ -56,11 +53,9 @@ func newRootKeyActivate(a *app) *cobra.Command {
 			if err := cl.Admin().ActivateRootKey(c.Context(), args[0]); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"active": args[0]})
-			}
-			return a.printf("root key %s is active; vipkv cluster root-key list tells when "+
-				"the old one is unused\n", args[0])
+			return a.result(object{"active": args[0]},
+				"root key %s is active; vipkv cluster root-key list tells when "+
+					"the old one is unused\n", args[0])
 		}),
 	}
 }

@@ -63,10 +63,8 @@ func newImport(a *app) *cobra.Command {
 			if err != nil {
 				return importFailed(summary, err)
 			}
-			if a.json {
-				return a.printJSON(summary)
-			}
-			return a.printf("messages: %d, conversations: %d, tenants: %d; appended: %d, imported before: %d\n",
+			return a.result(summary,
+				"messages: %d, conversations: %d, tenants: %d; appended: %d, imported before: %d\n",
 				summary.Messages, summary.Conversations, summary.Tenants, summary.Appended, summary.Duplicates)
 		},
 	}

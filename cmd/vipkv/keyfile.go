@@ -28,10 +28,7 @@ func newKeyfileCreate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"keyfile": args[0]})
-			}
-			return a.printf("made %s; keep a copy in a safe place\n", args[0])
+			return a.result(object{"keyfile": args[0]}, "made %s; keep a copy in a safe place\n", args[0])
 		},
 	}
 }
@@ -50,10 +47,7 @@ func newKeyfileShow(a *app) *cobra.Command {
 				rows = append(rows, []string{key.ID, key.Fingerprint})
 				list = append(list, object{"id": key.ID, "fingerprint": key.Fingerprint})
 			}
-			if a.json {
-				return a.printJSON(object{"keys": list})
-			}
-			return a.table(rows)
+			return a.resultTable(object{"keys": list}, rows)
 		},
 	}
 }
@@ -84,10 +78,8 @@ func newKeyfileAdd(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"id": key.ID, "fingerprint": key.Fingerprint})
-			}
-			return a.printf("added root key %s; %s", key.ID, keyfileNext)
+			return a.result(object{"id": key.ID, "fingerprint": key.Fingerprint},
+				"added root key %s; %s", key.ID, keyfileNext)
 		},
 	}
 }
@@ -102,10 +94,7 @@ func newKeyfileRemove(a *app) *cobra.Command {
 			if err := encryption.RemoveRootKey(args[0], args[1]); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"removed": args[1]})
-			}
-			return a.printf("removed root key %s; %s", args[1], keyfileNext)
+			return a.result(object{"removed": args[1]}, "removed root key %s; %s", args[1], keyfileNext)
 		},
 	}
 }

@@ -31,10 +31,7 @@ func newBarrierSet(a *app) *cobra.Command {
 			if err := cl.SetBarrier(c.Context(), args[0], at, ttl); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"owner": args[0], "at": at})
-			}
-			return a.printf("%d\n", at)
+			return a.result(object{"owner": args[0], "at": at}, "%d\n", at)
 		}),
 	}
 	c.Flags().Uint64Var(&at, "at", 0, "timestamp that stays readable (default: now)")
@@ -58,10 +55,7 @@ func newBarrierRelease(a *app) *cobra.Command {
 			if err := cl.ReleaseBarrier(c.Context(), args[0], at); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"owner": args[0], "at": at})
-			}
-			return a.printf("ok\n")
+			return a.result(object{"owner": args[0], "at": at}, "ok\n")
 		},
 	}
 }

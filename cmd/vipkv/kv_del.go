@@ -66,10 +66,7 @@ func newDelRange(a *app, enc *codec) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"deleted": d.Keys})
-			}
-			return a.printf("ok, %d deleted\n", d.Keys)
+			return a.result(object{"deleted": d.Keys}, "ok, %d deleted\n", d.Keys)
 		},
 	}
 	c.Flags().StringVar(&prefix, "prefix", "", "delete keys with this prefix")

@@ -43,10 +43,8 @@ func newPut(a *app, enc *codec) *cobra.Command {
 }
 
 func (a *app) printWritten(w client.Written) error {
-	if a.json {
-		return a.printJSON(object{"version": w.Version, "duplicate": w.Duplicate})
-	}
-	return a.printf("ok, version %d\n", w.Version)
+	return a.result(object{"version": w.Version, "duplicate": w.Duplicate},
+		"ok, version %d\n", w.Version)
 }
 
 // keyError names the key in an error.

@@ -26,10 +26,7 @@ func newNode(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if a.json {
-					return a.printJSON(object{"nodes": nodesJSON(nodes)})
-				}
-				return a.table(nodeRows(nodes))
+				return a.resultTable(object{"nodes": nodesJSON(nodes)}, nodeRows(nodes))
 			}),
 		})
 }

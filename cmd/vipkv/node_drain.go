@@ -79,10 +79,8 @@ func newNodeUndrain(a *app) *cobra.Command {
 			if err := cl.Admin().UndrainNode(c.Context(), id); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"node": id, "drained": false})
-			}
-			return a.printf("node %d leads ranges and takes replicas again\n", id)
+			return a.result(object{"node": id, "drained": false},
+				"node %d leads ranges and takes replicas again\n", id)
 		},
 	}
 }

@@ -54,10 +54,8 @@ func newNodeJoin(a *app) *cobra.Command {
 				return errors.Join(err, fmt.Errorf("the node has joined, but its identity is missing in "+
 					"%s", home))
 			}
-			if a.json {
-				return a.printJSON(object{"node": uint64(member.Member.Node)})
-			}
-			return a.printf("this machine is node %d now\n", member.Member.Node)
+			return a.result(object{"node": uint64(member.Member.Node)},
+				"this machine is node %d now\n", member.Member.Node)
 		},
 	}
 	at.flags(c)

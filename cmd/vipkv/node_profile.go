@@ -38,10 +38,8 @@ func newNodeProfile(a *app) *cobra.Command {
 			if err := os.WriteFile(file, profile, 0o600); err != nil {
 				return fmt.Errorf("write the profile: %w", err)
 			}
-			if a.json {
-				return a.printJSON(object{"node": id, "kind": args[1], "file": file})
-			}
-			return a.printf("%s: see go tool pprof -top %s\n", file, file)
+			return a.result(object{"node": id, "kind": args[1], "file": file},
+				"%s: see go tool pprof -top %s\n", file, file)
 		},
 	}
 	c.Flags().IntVar(&seconds, "seconds", 10, "length of a cpu profile in seconds, 1 to 30")

@@ -37,10 +37,8 @@ func newNodeRemove(a *app) *cobra.Command {
 }
 
 func (a *app) printRemoved(id uint64, address string) error {
-	if a.json {
-		return a.printJSON(object{"removed": id, "peer_address": address})
-	}
-	return a.printf("node %d (%s) has been removed from the cluster\n"+
-		"to use its machine again, empty its data directory and its identity directory, "+
-		"and let it join as a new node\n", id, address)
+	return a.result(object{"removed": id, "peer_address": address},
+		"node %d (%s) has been removed from the cluster\n"+
+			"to use its machine again, empty its data directory and its identity directory, "+
+			"and let it join as a new node\n", id, address)
 }

@@ -20,6 +20,22 @@ func (a *app) printJSON(v any) error {
 	return e.Encode(v)
 }
 
+// result prints the result of a command: document with --json, otherwise the formatted text.
+func (a *app) result(document any, format string, args ...any) error {
+	if a.json {
+		return a.printJSON(document)
+	}
+	return a.printf(format, args...)
+}
+
+// resultTable is like result for a result whose text is a table.
+func (a *app) resultTable(document any, rows [][]string) error {
+	if a.json {
+		return a.printJSON(document)
+	}
+	return a.table(rows)
+}
+
 // object is a JSON object under construction.
 type object map[string]any
 

@@ -35,10 +35,8 @@ func newRangeTransfer(a *app) *cobra.Command {
 			if err := cl.Admin().TransferLeader(c.Context(), id, store); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{"range": id, "leader_store": store})
-			}
-			return a.printf("range %d is led by s%d\n", id, store)
+			return a.result(object{"range": id, "leader_store": store},
+				"range %d is led by s%d\n", id, store)
 		},
 	}
 }
@@ -79,10 +77,7 @@ func newRangeSplit(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(object{}.bytes("key", at))
-			}
-			return a.printf("a range begins at %s\n", quote(at))
+			return a.result(object{}.bytes("key", at), "a range begins at %s\n", quote(at))
 		},
 	}
 	cmd.Flags().StringVar(&tenant, "tenant", "", "name of the tenant that owns the key")

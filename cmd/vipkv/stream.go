@@ -63,10 +63,7 @@ func newTruncate(a *app) *cobra.Command {
 			if err != nil {
 				return streamError(args[0], err)
 			}
-			if a.json {
-				return a.printJSON(object{"floor_seq": floor})
-			}
-			return a.printf("ok, the first record is %d\n", floor)
+			return a.result(object{"floor_seq": floor}, "ok, the first record is %d\n", floor)
 		},
 	}
 	c.Flags().Uint64Var(&before, "before", 0, "delete the records with a smaller number")

@@ -88,10 +88,7 @@ func newRetain(a *app) *cobra.Command {
 			if err := cl.Retain(c.Context(), args[0], keep); err != nil {
 				return streamError(args[0], err)
 			}
-			if a.json {
-				return a.printJSON(object{"keep_ms": keep.Milliseconds()})
-			}
-			return a.printf("ok\n")
+			return a.result(object{"keep_ms": keep.Milliseconds()}, "ok\n")
 		},
 	}
 	c.Flags().DurationVar(&keep, "keep", 0,
@@ -111,10 +108,7 @@ func (a *app) amended(stream, how string, seq, version uint64, err error) error 
 	if err != nil {
 		return streamError(stream, err)
 	}
-	if a.json {
-		return a.printJSON(object{"seq": seq, "version": version})
-	}
-	return a.printf("ok, record %d is %s\n", seq, how)
+	return a.result(object{"seq": seq, "version": version}, "ok, record %d is %s\n", seq, how)
 }
 
 func newStreamList(a *app) *cobra.Command {
@@ -143,10 +137,7 @@ func newStreamList(a *app) *cobra.Command {
 					break
 				}
 			}
-			if a.json {
-				return a.printJSON(object{"streams": list})
-			}
-			return a.table(rows)
+			return a.resultTable(object{"streams": list}, rows)
 		},
 	}
 	c.Flags().StringVar(&prefix, "prefix", "", "list streams with this prefix")

@@ -57,10 +57,7 @@ func newAppend(a *app) *cobra.Command {
 			if err != nil {
 				return streamError(args[0], err)
 			}
-			if a.json {
-				return a.printJSON(appendedJSON(done))
-			}
-			return a.printf("%s\n", appendedText(done))
+			return a.result(appendedJSON(done), "%s\n", appendedText(done))
 		},
 	}
 	c.Flags().StringArrayVar(&clientIDs, "client-id", nil,

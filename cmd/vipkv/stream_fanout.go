@@ -64,8 +64,5 @@ func (a *app) printOutcomes(names []string, outcomes []client.AppendOutcome) err
 		rows = append(rows, []string{quote([]byte(names[i])), line})
 		list = append(list, fields.bytes("stream", []byte(names[i])))
 	}
-	if a.json {
-		return a.printJSON(object{"outcomes": list})
-	}
-	return a.table(rows)
+	return a.resultTable(object{"outcomes": list}, rows)
 }

@@ -131,10 +131,8 @@ func (c credentialCommands) revoke() *cobra.Command {
 			if err := cl.Admin().RevokeCredential(cmd.Context(), of, id); err != nil {
 				return err
 			}
-			if c.json {
-				return c.printJSON(object{"revoked": id})
-			}
-			return c.printf("credential %s is revoked; nodes refuse it within 5 seconds\n", id)
+			return c.result(object{"revoked": id},
+				"credential %s is revoked; nodes refuse it within 5 seconds\n", id)
 		},
 	}
 }

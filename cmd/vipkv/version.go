@@ -11,10 +11,8 @@ func newVersion(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Args: argsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			if a.json {
-				return a.printJSON(object{"version": version(), "go": runtime.Version()})
-			}
-			return a.printf("vipkv %s (%s, %s/%s)\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+			return a.result(object{"version": version(), "go": runtime.Version()},
+				"vipkv %s (%s, %s/%s)\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 		},
 	}
 }
