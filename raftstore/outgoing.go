@@ -9,6 +9,7 @@ import (
 	"time"
 
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
@@ -44,7 +45,7 @@ func (s *Store) runSends(ctx context.Context) {
 			if err != nil {
 				s.metrics.snapshotsFailed.Inc()
 				s.cfg.Logger.Info("range snapshot failed", append(attrs, slog.Any("error", err))...)
-				s.pause(ctx, 200*time.Millisecond)
+				_ = wait.Real{}.Sleep(ctx, 200*time.Millisecond)
 			} else {
 				s.metrics.snapshotsSent.Inc()
 				s.metrics.snapshotBytes.Add(float64(size))
@@ -52,15 +53,6 @@ func (s *Store) runSends(ctx context.Context) {
 			}
 			j.w.post(func(c *replica.Core) { c.SnapshotSent(j.snap.Range, j.snap.ToReplica, err == nil) })
 		}
-	}
-}
-
-func (s *Store) pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
 	}
 }
 
@@ -114,7 +106,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 			}
 			due := time.Duration(float64(total) / float64(s.cfg.SnapshotBytesPerSecond) * float64(time.Second))
 			if ahead := due - time.Since(began); ahead > 0 {
-				s.pause(ctx, ahead)
+				_ = wait.Real{}.Sleep(ctx, ahead)
 			}
 			return ctx.Err()
 		})

@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
+
+	"github.com/vipkv/vipkv/encryption"
 )
 
 // credentials are API keys by tenant, kept in a file that only its owner can read.
@@ -55,23 +56,8 @@ func writeJSONFile(file string, v any) (err error) {
 }
 
 // replaceFile replaces a file atomically and durably. Only its owner can read it.
-func replaceFile(file string, content []byte) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*") // mode 0600
-	if err != nil {
-		return fmt.Errorf("write %s: %w", file, err)
-	}
-	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), file)
-	}
-	if err != nil {
-		return fmt.Errorf("write %s: %w", file, errors.Join(err, os.Remove(f.Name())))
-	}
-	dir, err := os.Open(filepath.Dir(file))
-	if err != nil {
-		return fmt.Errorf("write %s: %w", file, err)
-	}
-	if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
+func replaceFile(file string, content []byte) error {
+	if err := encryption.WritePrivate(file, content); err != nil {
 		return fmt.Errorf("write %s: %w", file, err)
 	}
 	return nil

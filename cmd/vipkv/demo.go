@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -291,12 +292,5 @@ func (d *demo) tick(ctx context.Context, until time.Time, missing string) error 
 			demoReadyWithin, missing)
 	}
 	d.progress(missing)
-	t := time.NewTimer(demoPoll)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wait.Real{}.Sleep(ctx, demoPoll)
 }

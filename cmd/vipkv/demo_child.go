@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -53,11 +55,7 @@ func (c *demoChild) run(ctx context.Context) error {
 			return nil
 		}
 		event = "restarted"
-		t := time.NewTimer(c.restart)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if (wait.Real{}).Sleep(ctx, c.restart) != nil {
 			return nil
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // The bounds of one Append.
@@ -93,7 +94,7 @@ func (s *importStream) flush(ctx context.Context) error {
 		var full *rpcerr.TailFullError
 		switch {
 		case errors.As(err, &full):
-			if err := wait(ctx, time.Duration(full.RetryAfterMs)*time.Millisecond); err != nil {
+			if err := (wait.Real{}).Sleep(ctx, max(rpcerr.PauseOf(full), time.Second)); err != nil {
 				return s.failed(err)
 			}
 			resyncs--
@@ -229,18 +230,6 @@ func (s *importStream) finish(ctx context.Context) error {
 		return err
 	}
 	return s.check(s.position, s.lastID)
-}
-
-// wait waits for d, but at least for a second, or returns the context's error.
-func wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(max(d, time.Second))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 func (s *importStream) mismatch(position uint64, reason string) error {

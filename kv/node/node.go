@@ -435,12 +435,7 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 			return nil
 		}
 		n.log.Info("admin credential not made yet", "error", err)
-		t := time.NewTimer(200 * time.Millisecond)
-		select {
-		case <-ctx.Done():
-		case <-t.C:
-		}
-		t.Stop()
+		_ = wait.Real{}.Sleep(ctx, 200*time.Millisecond) // the next round checks ctx
 	}
 }
 

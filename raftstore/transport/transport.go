@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // Config configures a Transport.
@@ -142,12 +143,7 @@ func (p *peer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.stream(ctx)
 		p.drain()
-		timer := time.NewTimer(p.t.cfg.RetryInterval)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
+		_ = wait.Real{}.Sleep(ctx, p.t.cfg.RetryInterval) // the loop checks ctx
 	}
 }
 
