@@ -34,8 +34,6 @@ type Options struct {
 	Now func() time.Time
 	// Codec is shared by the domains of a process. Default: a new one.
 	Codec *Codec
-	// NoCompression stores values uncompressed. Default: values that become a sixteenth shorter are compressed.
-	NoCompression bool
 	// SealsPerSubkey is how many values a subkey seals. Default and maximum: 2^28, which keeps the probability that two
 	// random nonces collide below 2^-40.
 	SealsPerSubkey int64

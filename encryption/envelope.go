@@ -94,11 +94,9 @@ func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
 	s := d.opts.Codec.get()
 	defer d.opts.Codec.put(s)
 	h := key.header
-	if !d.opts.NoCompression {
-		if compressed, saved := d.opts.Codec.deflate(s, plaintext); saved {
-			plaintext = compressed
-			h[flagsAt] |= flagZstd
-		}
+	if compressed, saved := d.opts.Codec.deflate(s, plaintext); saved {
+		plaintext = compressed
+		h[flagsAt] |= flagZstd
 	}
 	s.aad = appendAAD(s.aad[:0], d.id, m, h[:])
 	dst = slices.Grow(dst, Overhead+len(plaintext))

@@ -51,9 +51,6 @@ type Config struct {
 	Net Network
 	// WallMs is the wall clock in milliseconds since 1970. Default: the operating system's.
 	WallMs func() int64
-	// EraseAfter is how long a tenant's data stays after its deletion has begun. All calls of the tenant must have
-	// ended by then. Default: 2 minutes. Tests shorten it.
-	EraseAfter time.Duration
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
 	// Default: 30 seconds. Tests shorten it.
 	ResealAfter time.Duration

@@ -12,11 +12,7 @@ const eraseAfter = 30*time.Second + requestTimeMax + 30*time.Second
 
 // newEraser returns the worker that erases the data of deleted tenants while this node leads the system range.
 func (n *Node) newEraser() *tenant.Eraser {
-	settle := n.cfg.EraseAfter
-	if settle == 0 {
-		settle = eraseAfter
-	}
 	return tenant.NewEraser(tenant.EraserConfig{KV: n.member.SystemKV(),
-		Data: n.member.SystemKV(), Forget: n.keyring.Forget, Settle: settle,
+		Data: n.member.SystemKV(), Forget: n.keyring.Forget, Settle: eraseAfter,
 		Logger: n.log, Leads: n.member.Leads})
 }

@@ -117,12 +117,6 @@ func (r *Registry) BootstrapAdmin(ctx context.Context) (Credential, error) {
 	return c, err
 }
 
-// HasAdmin reports whether there is an administrator's credential.
-func (r *Registry) HasAdmin(ctx context.Context) (bool, error) {
-	list, err := r.Credentials(ctx, proto.SystemTenant)
-	return len(list) > 0, err
-}
-
 // Credentials returns the credentials of a tenant, or of the administrators if owner is tenant 0, the oldest first.
 func (r *Registry) Credentials(
 	ctx context.Context, owner proto.TenantID,

@@ -276,14 +276,14 @@ func TestCredentials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if has, err := f.registry.HasAdmin(t.Context()); err != nil || has {
+	if has, err := f.registry.Credentials(t.Context(), 0); err != nil || len(has) != 0 {
 		t.Errorf("admin: %v, %v", has, err)
 	}
 	admin, err := f.registry.BootstrapAdmin(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if has, err := f.registry.HasAdmin(t.Context()); err != nil || !has {
+	if has, err := f.registry.Credentials(t.Context(), 0); err != nil || len(has) != 1 {
 		t.Errorf("admin: %v, %v", has, err)
 	}
 	for credential, want := range map[tenant.Credential]authz.Principal{

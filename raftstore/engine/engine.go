@@ -55,29 +55,9 @@ type Ingest struct {
 
 // Metrics are sizes in bytes, and counts since the engine was opened. The in-memory engine fills few of them.
 type Metrics struct {
-	DiskBytes           uint64 // all files of the engine
-	DiskFreeBytes       uint64 // free space of the file system; 0: not reported
-	DiskTotalBytes      uint64 // size of the file system; 0: not reported
-	TableBytes          uint64 // live tables
-	TableCount          uint64
-	WALBytes            uint64 // live part of the write-ahead log
-	MemTableBytes       uint64
-	MemTableCount       int64
-	L0Files             int64
-	L0Sublevels         int64
-	ReadAmplification   int64
-	CompactionDebtBytes uint64
-	CompactionsRunning  int64
-	Compactions         int64
-	Flushes             int64
-	Ingests             uint64
-	CacheBytes          int64
-	CacheHits           int64
-	CacheMisses         int64
-	BytesLogged         uint64 // written to the write-ahead log
-	BytesFlushed        uint64
-	BytesCompacted      uint64
-	BytesIngested       uint64
-	WriteStalls         int64
-	OpenViews           int64
+	DiskBytes      uint64 // all files of the engine
+	DiskFreeBytes  uint64 // free space of the file system; 0: not reported
+	DiskTotalBytes uint64 // size of the file system; 0: not reported
+	TableBytes     uint64 // live tables
+	Ingests        uint64
 }

@@ -94,7 +94,6 @@ func (e *pebbleEngine) NewView() storage.View {
 		return v
 	}
 	v.base = base
-	e.views.Add(1)
 	return v
 }
 
@@ -148,6 +147,5 @@ func (v *pebbleView) Close() error {
 	}
 	base := v.base
 	v.base = nil
-	v.e.views.Add(-1)
 	return classify(base.Close())
 }

@@ -354,7 +354,7 @@ func (e *memEngine) ingest(b *storage.Batch) error {
 func (e *memEngine) Metrics() Metrics {
 	e.disk.mu.RLock()
 	defer e.disk.mu.RUnlock()
-	return Metrics{Ingests: e.disk.ingests, ReadAmplification: 1}
+	return Metrics{Ingests: e.disk.ingests}
 }
 
 func (e *memEngine) Close() error {

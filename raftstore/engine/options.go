@@ -126,7 +126,6 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			e.fail.set(fmt.Errorf("%w: file %s: %w", ErrCorrupt, i.Path, i.Details))
 		},
-		WriteStallBegin: func(pebble.WriteStallBeginInfo) { e.stalls.Add(1) },
 	}
 	return p
 }

@@ -35,8 +35,6 @@ type pebbleEngine struct {
 
 	ballast *ballast      // immutable after open
 	fail    failure       // the first fatal error (I5)
-	stalls  atomic.Int64  // write stalls since open
-	views   atomic.Int64  // open views
 	ingests atomic.Uint64 // the number in the name of the last temporary table
 	running atomic.Int64  // calls of guard in progress; their goroutines may outlive the caller
 	closed  atomic.Bool   // Close was called
@@ -341,29 +339,9 @@ func (e *pebbleEngine) Metrics() Metrics {
 	p := e.db.Metrics()
 	total := p.Total()
 	m := Metrics{
-		DiskBytes:           p.DiskSpaceUsage(),
-		TableBytes:          uint64(total.TablesSize),
-		TableCount:          uint64(total.TablesCount),
-		WALBytes:            p.WAL.Size,
-		MemTableBytes:       p.MemTable.Size,
-		MemTableCount:       p.MemTable.Count,
-		L0Files:             p.Levels[0].TablesCount,
-		L0Sublevels:         int64(p.Levels[0].Sublevels),
-		ReadAmplification:   int64(p.ReadAmp()),
-		CompactionDebtBytes: p.Compact.EstimatedDebt,
-		CompactionsRunning:  p.Compact.NumInProgress,
-		Compactions:         p.Compact.Count,
-		Flushes:             p.Flush.Count,
-		Ingests:             p.Ingest.Count,
-		CacheBytes:          p.BlockCache.Size,
-		CacheHits:           p.BlockCache.Hits,
-		CacheMisses:         p.BlockCache.Misses,
-		BytesLogged:         p.WAL.BytesWritten,
-		BytesFlushed:        total.TableBytesFlushed,
-		BytesCompacted:      total.TableBytesCompacted,
-		BytesIngested:       total.TableBytesIngested,
-		WriteStalls:         e.stalls.Load(),
-		OpenViews:           e.views.Load(),
+		DiskBytes:  p.DiskSpaceUsage(),
+		TableBytes: uint64(total.TablesSize),
+		Ingests:    p.Ingest.Count,
 	}
 	if u, err := e.opts.FS.GetDiskUsage(e.dir); err == nil { // not reported by in-memory file systems
 		m.DiskFreeBytes, m.DiskTotalBytes = u.AvailBytes, u.TotalBytes
