@@ -11,6 +11,8 @@
 // refuses a server certificate.
 //
 // How to test it: go test ./encryption/authority.
+//
+// The design is explained in ADR 0014, ADR 0016 and ADR 0022.
 package authority
 
 import (

@@ -20,6 +20,8 @@
 //	I3. The number in generation is never above that in the data directory, unless the directory is an old copy.
 //
 // How to test it: go test ./kv/identity.
+//
+// The design is explained in ADR 0016.
 package identity
 
 import (

@@ -9,6 +9,8 @@
 //	8 hex digits   CRC-32 of the text before the last "_", which detects typing errors
 //
 // How to test it: go test ./proto/credential.
+//
+// The design is explained in ADR 0014.
 package credential
 
 import (

@@ -3,6 +3,8 @@
 // instead of writing again.
 //
 // The package is PURE: time and randomness come from the caller.
+//
+// The design is explained in ADR 0015.
 package reqid
 
 import (
