@@ -9,8 +9,8 @@ import (
 )
 
 // Settles reports whether err proves that no attempt of a request has taken effect or ever will. err is the answer to
-// the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent. For a
-// request that writes nothing, the result is always true.
+// the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent. It must
+// be a write. A new kind of write needs no case here: by default, its outcome stays unknown.
 //
 // An earlier attempt may still be in flight and be carried out after err was returned. So err settles the request only
 // if the reason for the refusal is permanent:
@@ -42,17 +42,10 @@ func Settles(err error, request any) bool {
 			// Permanent, unless the stream may still grow to the expected last sequence number.
 			return r.ExpectLastSeq == nil || *r.ExpectLastSeq < conflict.LastSeq
 		}
-		return settlesWrite(err, nil)
-	case *vipkvpb.AddRequest, *vipkvpb.SetMaxRequest, *vipkvpb.BatchAppendRequest,
-		*vipkvpb.DeleteRangeRequest, *vipkvpb.SetBarrierRequest, *vipkvpb.ReleaseBarrierRequest:
-		return settlesWrite(err, nil)
-	case *vipkvpb.TruncateRequest, *vipkvpb.ReplaceRequest, *vipkvpb.RedactRequest,
-		*vipkvpb.RetainRequest:
-		// A failed condition settles nothing here: an earlier attempt may have replaced the record, and a later request
-		// may have replaced it again, which removes the trace of that attempt.
-		return settlesWrite(err, nil)
 	}
-	return true
+	// For other writes, a failed condition settles nothing. For example, an earlier attempt may have replaced a record,
+	// and a later request may have replaced it again, which removes the trace of that attempt.
+	return settlesWrite(err, nil)
 }
 
 // settlesWrite implements the part of Settles that all writes share. If a condition has failed, permanent is called

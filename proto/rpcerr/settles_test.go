@@ -28,7 +28,7 @@ func TestSettles(t *testing.T) {
 		"no expected number":                  {conflict, &vipkvpb.AppendRequest{}, true},
 		"too large":                           {rpcerr.TooLarge("value", 2, 1), &vipkvpb.PutRequest{}, true},
 		"an error outside the table":          {errors.New("?"), &vipkvpb.TruncateRequest{}, false},
-		"a read":                              {errors.New("?"), &vipkvpb.GetRequest{}, true},
+		"a kind of write without a case":      {errors.New("?"), struct{}{}, false},
 	} {
 		if got := rpcerr.Settles(c.err, c.request); got != c.want {
 			t.Errorf("%s: %v", name, got)
