@@ -170,7 +170,7 @@ type slowDisk struct {
 	is    bool   // the result of the last call of recentlySlow
 }
 
-// recentlySlow reports whether the disk was slow within the last slowDiskFor. count is the total number of Raft ticks in
+// recentlySlow reports whether the disk was slow within the last slowDiskFor. count is the number of Raft ticks in
 // which the store has found its disk slow.
 func (s *slowDisk) recentlySlow(count uint64, nowMs int64) bool {
 	if count != s.count {
