@@ -4,8 +4,8 @@
 // A member certificate identifies a cluster, node and store. It never expires, so that a cluster can start after being
 // powered off for a year. Instead, nodes check it against their list of removed nodes.
 //
-// A server certificate lists host names and addresses. Clients do not know which nodes were removed, so it expires
-// after ServerLifetime.
+// A server certificate lists host names and addresses. Clients do not know which nodes were removed, so the certificate
+// expires after ServerLifetime.
 //
 // Neither kind is accepted in place of the other: a member certificate is not valid for a TLS server, and MemberOf
 // refuses a server certificate.
@@ -71,10 +71,10 @@ type Authority struct {
 	cert *x509.Certificate
 }
 
-// beginning and forever delimit a validity period that includes any reasonable clock reading. forever is the date that
-// RFC 5280, section 4.1.2.5, reserves for certificates that do not expire.
-func beginning() time.Time { return time.Date(1970, 1, 2, 0, 0, 0, 0, time.UTC) }
-func forever() time.Time   { return time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) }
+// earliestDate and noExpiryDate delimit a validity period that includes any reasonable clock reading. noExpiryDate is
+// the date that RFC 5280, section 4.1.2.5, reserves for certificates that do not expire.
+func earliestDate() time.Time { return time.Date(1970, 1, 2, 0, 0, 0, 0, time.UTC) }
+func noExpiryDate() time.Time { return time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) }
 
 // New makes an authority with a new key.
 func New() (*Authority, error) {
@@ -121,7 +121,7 @@ func template(name string) *x509.Certificate {
 	rand.Read(serial)
 	serial[0] &= 0x7F // positive
 	return &x509.Certificate{SerialNumber: new(big.Int).SetBytes(serial), Subject: subject,
-		NotBefore: beginning(), NotAfter: forever(), BasicConstraintsValid: true,
+		NotBefore: earliestDate(), NotAfter: noExpiryDate(), BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature}
 }
 
@@ -141,24 +141,24 @@ func Open(certificate, key []byte) (*Authority, error) {
 	return &Authority{key: parsed, cert: cert}, nil
 }
 
-// Certificate returns the authority's own certificate, DER.
+// Certificate returns the authority's own certificate in DER form.
 func (a *Authority) Certificate() []byte { return a.cert.Raw }
 
-// Key returns the authority's private key, PKCS #8. Its holder can sign a certificate for any node.
+// Key returns the authority's private key in PKCS #8 form. Its holder can sign a certificate for any node.
 func (a *Authority) Key() ([]byte, error) { return x509.MarshalPKCS8PrivateKey(a.key) }
 
 // SignMember signs the member certificate of a node for its public key (PKIX).
 func (a *Authority) SignMember(publicKey []byte, m Member) (der []byte, err error) {
 	t := template(fmt.Sprintf("node %d", m.Node))
 	t.URIs = []*url.URL{m.url()}
-	// Without ServerAuth, clients that check certificates the usual way never accept a member certificate from a server.
+	// Omit ServerAuth, so that standard TLS clients refuse a server that presents a member certificate.
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	return a.sign(t, publicKey)
 }
 
-// SignServer signs a certificate for a node's client port, for host names and IP addresses. The certificate expires
-// ServerLifetime after now, which is the cluster's time. Its validity starts in 1970, so that clients accept it even if
-// the cluster's time is ahead of their clocks.
+// SignServer signs a certificate for a node's client port. It covers the given host names and IP addresses, and expires
+// at now+ServerLifetime. The caller passes the cluster's time. The validity starts in 1970, so that clients accept it
+// even if the cluster's time is ahead of their clocks.
 func (a *Authority) SignServer(
 	publicKey []byte, names []string, now time.Time,
 ) (der []byte, err error) {
@@ -229,7 +229,7 @@ func SelfSigned(key *ecdsa.PrivateKey) (der []byte, err error) {
 	return der, nil
 }
 
-// NewKey makes a private key for a node, PKCS #8.
+// NewKey makes a private key for a node and returns it in PKCS #8 form.
 func NewKey() ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
