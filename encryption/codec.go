@@ -61,8 +61,8 @@ func (c *Codec) put(s *scratch) {
 	c.scratch.Put(s)
 }
 
-// deflate returns plaintext compressed, in a buffer of s. ok is false unless that saves at least a sixteenth.
-func (c *Codec) deflate(s *scratch, plaintext []byte) ([]byte, bool) {
+// compress returns plaintext compressed, in a buffer of s. ok is false unless that saves at least a sixteenth.
+func (c *Codec) compress(s *scratch, plaintext []byte) ([]byte, bool) {
 	if len(plaintext) < compressMin || len(plaintext) > MaxInflated {
 		return nil, false
 	}
@@ -73,9 +73,9 @@ func (c *Codec) deflate(s *scratch, plaintext []byte) ([]byte, bool) {
 	return s.compressed, len(s.compressed) <= len(plaintext)-len(plaintext)/16
 }
 
-// inflate appends the decompressed data to dst, at most MaxInflated bytes (I5). The decoder's limit includes the
-// bytes already in its buffer, so inflate passes only the free part of dst.
-func (c *Codec) inflate(dst, compressed []byte) ([]byte, error) {
+// decompress appends the decompressed data to dst, at most MaxInflated bytes (I5). The decoder's limit includes the
+// bytes already in its buffer, so decompress passes only the free part of dst.
+func (c *Codec) decompress(dst, compressed []byte) ([]byte, error) {
 	out, err := c.decoder.DecodeAll(compressed, dst[len(dst):])
 	if err != nil {
 		return nil, err

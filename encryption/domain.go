@@ -39,9 +39,9 @@ type Options struct {
 	SealsPerSubkey int64
 	// SubkeyAge is how long a subkey is used for sealing. Default: 1 hour.
 	SubkeyAge time.Duration
-	// OpenSubkeys is how many subkeys are cached for opening, 0.8 KiB each. A miss costs about 2 microseconds. Default:
-	// 32.
-	OpenSubkeys int
+	// CachedSubkeys is how many subkeys are cached for opening, 0.8 KiB each. A miss costs about 2 microseconds.
+	// Default: 32.
+	CachedSubkeys int
 }
 
 const maxSeals = 1 << 28
@@ -56,8 +56,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.SubkeyAge <= 0 {
 		o.SubkeyAge = time.Hour
 	}
-	if o.OpenSubkeys <= 0 {
-		o.OpenSubkeys = 32
+	if o.CachedSubkeys <= 0 {
+		o.CachedSubkeys = 32
 	}
 	if o.Codec == nil {
 		c, err := NewCodec()
@@ -80,10 +80,10 @@ type Domain struct {
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		closed bool
-		keys   *secrets
-		open   map[subkeyID]*subkey // cache, at most Options.OpenSubkeys
-		tick   uint64               // counts uses of the cache, to find the least recently used subkey
+		closed  bool
+		keys    *secrets
+		subkeys map[subkeyID]*subkey // cache, at most Options.CachedSubkeys
+		tick    uint64               // counts uses of the cache, to find the least recently used subkey
 	}
 }
 
@@ -106,10 +106,10 @@ type subkeyID struct {
 type subkey struct {
 	id           subkeyID
 	aead         cipher.AEAD
-	header       [headerLength]byte // header for uncompressed envelopes; zero if it only opens
+	header       [headerLength]byte // header for uncompressed envelopes; zero for a subkey that only opens
 	sealingSince time.Time          // when it began to seal; zero for a subkey that only opens
 	seals        atomic.Int64       // how many values it has sealed
-	used         uint64             // guarded by Domain.mu: the tick of the last use
+	lastUsed     uint64             // guarded by Domain.mu: the tick of the last use
 }
 
 // NewDomain makes a domain from unwrapped keys, which it copies. At least one of them must be active.
@@ -119,7 +119,7 @@ func NewDomain(domainID uint64, deks []DEK, o Options) (*Domain, error) {
 		return nil, err
 	}
 	if domainID == 0 {
-		return nil, errors.New("key domain: id 0")
+		return nil, errors.New("key domain: the id must not be 0")
 	}
 	d := &Domain{id: domainID, opts: o}
 	keys := &secrets{keys: make(map[uint32]*[KeyLength]byte, len(deks))}
@@ -137,14 +137,14 @@ func NewDomain(domainID uint64, deks []DEK, o Options) (*Domain, error) {
 		return nil, fmt.Errorf("key domain %016x: no active data key", domainID)
 	}
 	d.mu.keys = keys
-	d.mu.open = make(map[subkeyID]*subkey)
+	d.mu.subkeys = make(map[subkeyID]*subkey)
 	runtime.AddCleanup(d, (*secrets).wipe, keys)
 	return d, nil
 }
 
 func (s *secrets) add(dek DEK) error {
 	if dek.ID == 0 {
-		return errors.New("data key 0")
+		return errors.New("the id of a data key must not be 0")
 	}
 	if len(dek.Key) != KeyLength {
 		return fmt.Errorf("data key %d has %d bytes, not %d", dek.ID, len(dek.Key), KeyLength)
@@ -184,7 +184,7 @@ func (d *Domain) Close() {
 	defer d.mu.Unlock()
 	d.mu.closed = true
 	d.mu.keys.wipe()
-	d.mu.open = nil
+	d.mu.subkeys = nil
 	d.sealing.Store(nil)
 }
 
@@ -197,14 +197,14 @@ func (d *Domain) sealingKey() (*subkey, error) {
 			k.seals.Add(1) <= d.opts.SealsPerSubkey {
 			return k, nil
 		}
-		if err := d.redraw(k, now); err != nil {
+		if err := d.rotateSubkey(k, now); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// redraw replaces the given sealing subkey with a fresh one, unless another caller has already replaced it.
-func (d *Domain) redraw(old *subkey, now time.Time) error {
+// rotateSubkey replaces the given sealing subkey with a fresh one, unless another caller has already replaced it.
+func (d *Domain) rotateSubkey(old *subkey, now time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed {
@@ -220,9 +220,9 @@ func (d *Domain) redraw(old *subkey, now time.Time) error {
 		return err
 	}
 	k.sealingSince = now
-	h := header{suite: id.suite, flags: flagStart, dek: id.dek, prefix: id.prefix}
+	h := header{suite: id.suite, flags: flagStartTS, dek: id.dek, prefix: id.prefix}
 	h.encode(&k.header)
-	d.keepLocked(k)
+	d.cacheLocked(k)
 	d.sealing.Store(k)
 	return nil
 }
@@ -236,9 +236,9 @@ func (d *Domain) openingKey(id subkeyID) (*subkey, error) {
 	if d.mu.closed {
 		return nil, closedError()
 	}
-	if k := d.mu.open[id]; k != nil {
+	if k := d.mu.subkeys[id]; k != nil {
 		d.mu.tick++
-		k.used = d.mu.tick
+		k.lastUsed = d.mu.tick
 		return k, nil
 	}
 	if d.mu.keys.keys[id.dek] == nil {
@@ -250,7 +250,7 @@ func (d *Domain) openingKey(id subkeyID) (*subkey, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.keepLocked(k)
+	d.cacheLocked(k)
 	return k, nil
 }
 
@@ -273,21 +273,21 @@ func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
 	return &subkey{id: id, aead: aead}, nil
 }
 
-// keepLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small: scanning it
-// costs little compared with deriving a subkey.
-func (d *Domain) keepLocked(k *subkey) {
-	for len(d.mu.open) >= d.opts.OpenSubkeys {
+// cacheLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small: scanning
+// it costs little compared with deriving a subkey.
+func (d *Domain) cacheLocked(k *subkey) {
+	for len(d.mu.subkeys) >= d.opts.CachedSubkeys {
 		var oldest *subkey
-		for _, o := range d.mu.open {
-			if oldest == nil || o.used < oldest.used {
+		for _, o := range d.mu.subkeys {
+			if oldest == nil || o.lastUsed < oldest.lastUsed {
 				oldest = o
 			}
 		}
-		delete(d.mu.open, oldest.id)
+		delete(d.mu.subkeys, oldest.id)
 	}
 	d.mu.tick++
-	k.used = d.mu.tick
-	d.mu.open[k.id] = k
+	k.lastUsed = d.mu.tick
+	d.mu.subkeys[k.id] = k
 }
 
 // deriveAEAD returns AES-256-GCM under the key HKDF-SHA256(secret, salt, info). It puts a random nonce before each

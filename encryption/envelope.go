@@ -12,8 +12,8 @@ const (
 	envelopeV1   = 0xE1
 	suiteGCM     = 0x01
 	flagZstd     = 0x01
-	flagStart    = 0x08
-	flagsAt      = 2 // offset of the flags
+	flagStartTS  = 0x08
+	flagsOffset  = 2
 	aadSchema    = 1
 	headerLength = 20 // without the nonce
 	prefixLength = 12
@@ -38,7 +38,7 @@ type header struct {
 }
 
 func (h *header) encode(b *[headerLength]byte) {
-	b[0], b[1], b[flagsAt], b[3] = envelopeV1, h.suite, h.flags, aadSchema
+	b[0], b[1], b[flagsOffset], b[3] = envelopeV1, h.suite, h.flags, aadSchema
 	binary.BigEndian.PutUint32(b[4:], h.dek)
 	copy(b[8:], h.prefix[:])
 }
@@ -51,18 +51,18 @@ func parseHeader(envelope []byte) (h header, reason string) {
 	if envelope[0] != envelopeV1 {
 		return h, "unknown version"
 	}
-	h.suite, h.flags = envelope[1], envelope[flagsAt]
+	h.suite, h.flags = envelope[1], envelope[flagsOffset]
 	if h.suite != sealSuite && h.suite != suiteGCM {
 		return h, "unknown suite"
 	}
-	if h.flags&^flagZstd != flagStart {
+	if h.flags&^flagZstd != flagStartTS {
 		return h, "unknown flags"
 	}
 	if envelope[3] != aadSchema {
 		return h, "unknown schema of associated data"
 	}
 	if h.dek = binary.BigEndian.Uint32(envelope[4:]); h.dek == 0 {
-		return h, "data key 0"
+		return h, "the data key id is 0"
 	}
 	copy(h.prefix[:], envelope[8:headerLength])
 	return h, ""
@@ -94,9 +94,9 @@ func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
 	s := d.opts.Codec.get()
 	defer d.opts.Codec.put(s)
 	h := key.header
-	if compressed, saved := d.opts.Codec.deflate(s, plaintext); saved {
+	if compressed, ok := d.opts.Codec.compress(s, plaintext); ok {
 		plaintext = compressed
-		h[flagsAt] |= flagZstd
+		h[flagsOffset] |= flagZstd
 	}
 	s.aad = appendAAD(s.aad[:0], d.id, m, h[:])
 	dst = slices.Grow(dst, Overhead+len(plaintext))
@@ -129,7 +129,7 @@ func (d *Domain) Open(dst []byte, m Meta, envelope []byte) ([]byte, error) {
 	if err != nil {
 		return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: "the tag does not match"}
 	}
-	out, err := d.opts.Codec.inflate(dst, s.compressed)
+	out, err := d.opts.Codec.decompress(dst, s.compressed)
 	if err != nil {
 		reason := "the compressed value is not valid or exceeds the size limit"
 		return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: reason}

@@ -224,7 +224,7 @@ func TestIntegrityErrorOnTheWire(t *testing.T) {
 func TestSubkeyRotation(t *testing.T) {
 	now := time.Unix(1000, 0)
 	d := newTestDomain(t, testDomain, Options{
-		Now: func() time.Time { return now }, SealsPerSubkey: 10, SubkeyAge: time.Minute, OpenSubkeys: 3,
+		Now: func() time.Time { return now }, SealsPerSubkey: 10, SubkeyAge: time.Minute, CachedSubkeys: 3,
 	})
 	m := Meta{Key: []byte("k")}
 	var envelopes [][]byte
@@ -256,7 +256,7 @@ func TestSubkeyRotation(t *testing.T) {
 			t.Fatalf("value %d: %v, %v", i, got, err)
 		}
 	}
-	if n := len(d.mu.open); n > 3 {
+	if n := len(d.mu.subkeys); n > 3 {
 		t.Errorf("%d subkeys are kept", n)
 	}
 }
@@ -340,7 +340,7 @@ func sealRaw(t *testing.T, d *Domain, m Meta, content []byte) []byte {
 		t.Fatal(err)
 	}
 	var b [headerLength]byte
-	h := header{suite: sealSuite, flags: flagStart | flagZstd, dek: key.id.dek, prefix: key.id.prefix}
+	h := header{suite: sealSuite, flags: flagStartTS | flagZstd, dek: key.id.dek, prefix: key.id.prefix}
 	h.encode(&b)
 	return key.aead.Seal(b[:], nil, content, appendAAD(nil, d.id, m, b[:]))
 }

@@ -26,7 +26,7 @@ var (
 )
 
 // IntegrityError means that an envelope was changed, or was sealed for another domain or with another Meta. It matches
-// ErrIntegrity and *rpcerr.IntegrityError. It is never retried or hidden, except when UnknownDEK is true.
+// ErrIntegrity and *rpcerr.IntegrityError. Callers must report it and must not retry, unless UnknownDEK is true.
 type IntegrityError struct {
 	Domain uint64
 	DEK    uint32 // the id in the header; 0 without a valid header

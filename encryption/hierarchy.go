@@ -149,7 +149,7 @@ func Unlock(
 		}
 	}()
 	for _, w := range tk.Deks {
-		if err := needKEK(ctx, ks, tk, w.KekId, keks); err != nil {
+		if err := ensureKEK(ctx, ks, tk, w.KekId, keks); err != nil {
 			return nil, fmt.Errorf("unlock domain %016x: %w", tk.DomainId, err)
 		}
 		dek, err := openDEK(tk.DomainId, w, keks[w.KekId])
@@ -165,8 +165,8 @@ func Unlock(
 	return d, nil
 }
 
-// needKEK unwraps the KEK into keks, unless it is there already.
-func needKEK(
+// ensureKEK unwraps the KEK into keks, unless it is there already.
+func ensureKEK(
 	ctx context.Context, ks KeyService, tk *internalpb.TenantKeys, id uint32, keks map[uint32][]byte,
 ) error {
 	if keks[id] != nil {
@@ -190,7 +190,7 @@ func unwrapKEK(
 	ctx context.Context, ks KeyService, domain uint64, w *internalpb.WrappedKek,
 ) ([]byte, error) {
 	if w.Service != ks.Name() {
-		return nil, fmt.Errorf("%w: key-encryption key %d is of the key service %q; this node has %q",
+		return nil, fmt.Errorf("%w: key-encryption key %d needs the key service %q; this node has %q",
 			ErrBadBlob, w.Id, w.Service, ks.Name())
 	}
 	wrapped := Wrapped{Version: w.RootVersion, Blob: w.Wrapped}
@@ -218,7 +218,7 @@ func openDEK(domain uint64, w *internalpb.WrappedDek, kek []byte) (DEK, error) {
 	}
 	if !hmac.Equal(checkValue(key), w.Check) {
 		clear(key)
-		return DEK{}, fmt.Errorf("%w: data key %d does not fit its check value", ErrBadBlob, w.Id)
+		return DEK{}, fmt.Errorf("%w: data key %d does not match its check value", ErrBadBlob, w.Id)
 	}
 	return DEK{ID: w.Id, Key: key, Active: w.State == stateActive}, nil
 }
@@ -249,8 +249,8 @@ func checkValue(key []byte) []byte {
 }
 
 // SystemDomain returns the domain of tenant 0. Each of its DEKs is derived from the root key with the same number: DEK
-// 2 from k2. So the domain needs no key service, and a cluster starts without one. Until UseRootKey it seals with the
-// DEK of the keyfile's active key.
+// 2 from k2. So the domain needs no key service, and a cluster starts without one. Until UseRootKey is called, it seals
+// with the DEK of the keyfile's active key.
 func SystemDomain(k *Keyfile, o Options) (*Domain, error) {
 	deks := make([]DEK, len(k.roots))
 	for i, root := range k.roots {

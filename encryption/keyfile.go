@@ -175,7 +175,7 @@ func editKeyfile(path string, edit func(*keyfileJSON, *Keyfile) error) (*Keyfile
 func LoadKeyfile(path string) (*Keyfile, error) {
 	content, err := ReadPrivate(path)
 	if errors.Is(err, os.ErrNotExist) {
-		err = fmt.Errorf("%w; make one with `vipkv keyfile create`, or copy the one of the cluster's "+
+		err = fmt.Errorf("%w; make one with `vipkv keyfile create`, or copy it from the cluster's "+
 			"other nodes", err)
 	}
 	if err != nil {

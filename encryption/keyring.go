@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// graceFactor multiplies KeyringConfig.Retry after a failed load, as long as the cached keys are still usable.
-	graceFactor = 10
+	// cachedRetryFactor multiplies KeyringConfig.RetryDelay after a failed load, as long as the cached keys are still
+	// usable.
+	cachedRetryFactor = 10
 	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
 )
@@ -35,19 +36,19 @@ type KeyringConfig struct {
 	// Domain holds the options of all domains. If Codec is not set, the domains share a new Codec.
 	Domain Options
 
-	// Refresh, Soft and Hard are age limits for cached keys. Keys older than Refresh are reloaded in the background.
-	// Once they are older than Soft, one caller waits for the reload, and falls back to the cached keys if it fails.
-	// Keys older than Hard are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
-	Refresh, Soft, Hard time.Duration
-	// Retry is the pause between a failed load and the next attempt. Meanwhile callers get the error. If there are old
-	// keys that may still be used, callers get these, and the pause is ten times as long. Default: 2 seconds.
-	Retry time.Duration
+	// RefreshAge, SoftTTL and HardTTL are age limits for cached keys. Keys older than RefreshAge are reloaded in the
+	// background. Once they are older than SoftTTL, one caller waits for the reload, and falls back to the cached keys
+	// if it fails. Keys older than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
+	RefreshAge, SoftTTL, HardTTL time.Duration
+	// RetryDelay is the pause between a failed load and the next attempt. Meanwhile callers get the error. If usable
+	// keys are still cached, callers get those instead, and the pause is ten times as long. Default: 2 seconds.
+	RetryDelay time.Duration
 	// LoadTimeout bounds one load with its unwrapping. Default: 5 seconds.
 	LoadTimeout time.Duration
 	// TenantsMax is how many tenants' keys are cached, up to about 30 KiB each. Default: 8,192.
 	TenantsMax int
-	// RefreshQueue is how many background refreshes may wait. When the queue is full, a later call of the tenant tries
-	// again. Default: 256.
+	// RefreshQueue is how many background refreshes may wait. When the queue is full, the refresh is skipped, and the
+	// tenant's next request queues it again. Default: 256.
 	RefreshQueue int
 }
 
@@ -59,15 +60,15 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 		field *time.Duration
 		value time.Duration
 	}{
-		{&c.Refresh, 10 * time.Minute}, {&c.Soft, time.Hour}, {&c.Hard, 24 * time.Hour},
-		{&c.Retry, 2 * time.Second}, {&c.LoadTimeout, 5 * time.Second},
+		{&c.RefreshAge, 10 * time.Minute}, {&c.SoftTTL, time.Hour}, {&c.HardTTL, 24 * time.Hour},
+		{&c.RetryDelay, 2 * time.Second}, {&c.LoadTimeout, 5 * time.Second},
 	} {
 		if *d.field <= 0 {
 			*d.field = d.value
 		}
 	}
-	if c.Refresh > c.Soft || c.Soft > c.Hard {
-		return c, errors.New("keyring: Refresh <= Soft <= Hard must hold")
+	if c.RefreshAge > c.SoftTTL || c.SoftTTL > c.HardTTL {
+		return c, errors.New("keyring: RefreshAge <= SoftTTL <= HardTTL must hold")
 	}
 	if c.TenantsMax <= 0 {
 		c.TenantsMax = 8192
@@ -84,27 +85,27 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 type Keyring struct {
 	cfg    KeyringConfig
 	flight singleflight.Group
-	// refresh queues tenants for a background load by Run. If the queue is full, the tenant's next call tries again.
+	// refresh queues tenants for a background load by Run. Its capacity is KeyringConfig.RefreshQueue.
 	refresh chan proto.TenantID
 
 	mu struct { // never held across Load or the key service (I6)
 		sync.Mutex
-		closed  bool
-		entries map[proto.TenantID]*keyringEntry
-		tick    uint64 // counts uses, to find the least recently used entry
-		forgets uint64 // counts calls of Forget; a load is not cached if this changes meanwhile
+		closed      bool
+		entries     map[proto.TenantID]*keyringEntry
+		tick        uint64 // counts uses, to find the least recently used entry
+		forgetCount uint64 // counts calls of Forget; a load is not cached if this changes meanwhile
 	}
 }
 
 // keyringEntry holds one tenant's keys. It is guarded by Keyring.mu.
 type keyringEntry struct {
-	domain *Domain                // nil if no load has succeeded or the keys were dropped
-	keys   *internalpb.TenantKeys // the wrapped keys of domain
-	loaded time.Time              // when the load of domain began
-	err    error                  // of the last load, nil if it succeeded
-	retry  time.Time              // no new load before this time
-	queued bool                   // waits for a background refresh
-	used   uint64                 // Keyring.mu.tick at the last use
+	domain   *Domain                // nil if no load has succeeded or the keys were dropped
+	keys     *internalpb.TenantKeys // the wrapped keys from which the domain was made
+	loadedAt time.Time              // when the last successful load began
+	err      error                  // of the last load, nil if it succeeded
+	retryAt  time.Time              // no new load before this time
+	queued   bool                   // waits for a background refresh
+	lastUsed uint64                 // Keyring.mu.tick at the last use
 }
 
 // NewKeyring returns an empty keyring.
@@ -119,7 +120,7 @@ func NewKeyring(cfg KeyringConfig) (*Keyring, error) {
 }
 
 // Run refreshes cached keys in the background until ctx ends. Without Run, keys are reloaded only when they reach
-// KeyringConfig.Soft, and a caller has to wait for the load.
+// KeyringConfig.SoftTTL, and a caller has to wait for the load.
 func (k *Keyring) Run(ctx context.Context) error {
 	for {
 		select {
@@ -138,8 +139,8 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 	if tenant == proto.SystemTenant {
 		return k.cfg.System, nil
 	}
-	d, err, wait := k.cached(tenant)
-	if !wait {
+	d, err, mustLoad := k.cached(tenant)
+	if !mustLoad {
 		return d, err
 	}
 	loaded, err := k.load(ctx, tenant)
@@ -150,11 +151,11 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 }
 
 // Reload loads the tenant's keys even if they are not old: another node may have made a new DEK
-// (IntegrityError.UnknownDEK). Within KeyringConfig.Retry of the last load it returns the cached keys.
+// (IntegrityError.UnknownDEK). Within KeyringConfig.RetryDelay of the last load it returns the cached keys.
 func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	k.mu.Lock()
 	e := k.mu.entries[tenant]
-	recent := e != nil && e.domain != nil && k.cfg.Domain.Now().Sub(e.loaded) < k.cfg.Retry
+	recent := e != nil && e.domain != nil && k.cfg.Domain.Now().Sub(e.loadedAt) < k.cfg.RetryDelay
 	k.mu.Unlock()
 	if recent || tenant == proto.SystemTenant {
 		return k.Domain(ctx, tenant)
@@ -166,7 +167,7 @@ func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, e
 func (k *Keyring) Forget(tenant proto.TenantID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.mu.forgets++
+	k.mu.forgetCount++
 	if e := k.mu.entries[tenant]; e != nil && e.domain != nil {
 		e.domain.Close()
 	}
@@ -186,9 +187,9 @@ func (k *Keyring) Close() {
 	}
 }
 
-// cached returns the tenant's cached domain, or the error of its last load. If wait is true, the caller must load the
-// keys, and d is the domain to use if that fails, or nil.
-func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, wait bool) {
+// cached returns the tenant's cached domain, or the error of its last load. If mustLoad is true, the caller must load
+// the keys, and d is the domain to use if that fails, or nil.
+func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad bool) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -200,19 +201,19 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, wait bool
 		return nil, nil, true
 	}
 	k.mu.tick++
-	e.used = k.mu.tick
-	if e.domain != nil && now.Sub(e.loaded) >= k.cfg.Hard {
+	e.lastUsed = k.mu.tick
+	if e.domain != nil && now.Sub(e.loadedAt) >= k.cfg.HardTTL {
 		e.domain.Close()
 		e.domain, e.keys = nil, nil
 	}
-	switch pausing := now.Before(e.retry); {
+	switch backingOff := now.Before(e.retryAt); {
 	case e.domain == nil:
-		// If e.retry is in the future but e.err is nil, another caller has started a load. Wait for that load.
-		return nil, e.err, !pausing || e.err == nil
-	case now.Sub(e.loaded) >= k.cfg.Soft && !pausing:
-		e.retry = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
+		// If e.retryAt is in the future but e.err is nil, another caller has started a load. Wait for that load.
+		return nil, e.err, !backingOff || e.err == nil
+	case now.Sub(e.loadedAt) >= k.cfg.SoftTTL && !backingOff:
+		e.retryAt = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
 		return e.domain, nil, true
-	case now.Sub(e.loaded) >= k.cfg.Refresh && !pausing && !e.queued:
+	case now.Sub(e.loadedAt) >= k.cfg.RefreshAge && !backingOff && !e.queued:
 		select {
 		case k.refresh <- tenant:
 			e.queued = true
@@ -243,15 +244,15 @@ func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, err
 func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	began := k.cfg.Domain.Now()
 	k.mu.Lock()
-	forgets := k.mu.forgets
+	forgetCount := k.mu.forgetCount
 	k.mu.Unlock()
 	keys, err := k.cfg.Load(ctx, tenant)
 	if err != nil {
-		return nil, k.failed(tenant, loadError(err))
+		return nil, k.recordFailure(tenant, loadError(err))
 	}
 	d, err := Unlock(ctx, k.cfg.Service, keys, k.cfg.Domain)
 	if err != nil {
-		return nil, k.failed(tenant, serviceError(err))
+		return nil, k.recordFailure(tenant, serviceError(err))
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -259,7 +260,7 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 		d.Close()
 		return nil, closedError()
 	}
-	if k.mu.forgets != forgets {
+	if k.mu.forgetCount != forgetCount {
 		if e := k.mu.entries[tenant]; e != nil {
 			e.queued = false
 		}
@@ -271,12 +272,12 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 		d = e.domain // the keys are unchanged, so keep the domain and its cached subkeys
 	}
 	// A replaced domain is not closed, because callers may be using it. The garbage collector clears it afterwards.
-	*e = keyringEntry{domain: d, keys: keys, loaded: began, used: e.used}
+	*e = keyringEntry{domain: d, keys: keys, loadedAt: began, lastUsed: e.lastUsed}
 	return d, nil
 }
 
-// failed records the error of a load and returns it.
-func (k *Keyring) failed(tenant proto.TenantID, err error) error {
+// recordFailure records the error of a load and returns it.
+func (k *Keyring) recordFailure(tenant proto.TenantID, err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.closed {
@@ -287,11 +288,11 @@ func (k *Keyring) failed(tenant proto.TenantID, err error) error {
 		e.domain.Close()
 		e.domain, e.keys = nil, nil
 	}
-	pause := k.cfg.Retry
+	pause := k.cfg.RetryDelay
 	if e.domain != nil {
-		pause *= graceFactor
+		pause *= cachedRetryFactor
 	}
-	e.err, e.retry, e.queued = err, k.cfg.Domain.Now().Add(pause), false
+	e.err, e.retryAt, e.queued = err, k.cfg.Domain.Now().Add(pause), false
 	return err
 }
 
@@ -304,7 +305,7 @@ func (k *Keyring) entryLocked(tenant proto.TenantID) *keyringEntry {
 		k.evictLocked()
 	}
 	k.mu.tick++
-	e := &keyringEntry{used: k.mu.tick}
+	e := &keyringEntry{lastUsed: k.mu.tick}
 	k.mu.entries[tenant] = e
 	return e
 }
@@ -314,7 +315,7 @@ func (k *Keyring) evictLocked() {
 	var oldest proto.TenantID
 	sample := 0
 	for t, e := range k.mu.entries {
-		if oldest == 0 || e.used < k.mu.entries[oldest].used {
+		if oldest == 0 || e.lastUsed < k.mu.entries[oldest].lastUsed {
 			oldest = t
 		}
 		if sample++; sample == evictionSample {

@@ -77,7 +77,7 @@ func (k *Keyfile) Unwrap(
 	aad := contextAAD(ec)
 	roots := slices.Clone(k.roots)
 	slices.SortStableFunc(roots, func(a, b rootKey) int {
-		return rank(a.id == w.Version) - rank(b.id == w.Version)
+		return trueFirst(a.id == w.Version) - trueFirst(b.id == w.Version)
 	})
 	for _, root := range roots {
 		if plain, err := openBox(root.key, wrapInfo, aad, w.Blob); err == nil {
@@ -91,7 +91,7 @@ func (k *Keyfile) Unwrap(
 	return nil, fmt.Errorf("%w with key %q of the keyfile", ErrBadBlob, w.Version)
 }
 
-func rank(first bool) int {
+func trueFirst(first bool) int {
 	if first {
 		return 0
 	}
@@ -108,7 +108,7 @@ func contextAAD(ec map[string]string) []byte {
 	return aad
 }
 
-// sealBox encrypts a key with another one: nonce (12), ciphertext, tag (16).
+// sealBox encrypts one key with another. The result is a 12-byte nonce, the ciphertext and a 16-byte tag.
 func sealBox(secret []byte, info string, aad, plain []byte) ([]byte, error) {
 	aead, err := deriveAEAD(secret, nil, info)
 	if err != nil {

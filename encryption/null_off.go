@@ -14,7 +14,7 @@ const NullCipher = false
 
 const sealSuite = suiteGCM
 
-// otherSuite refuses every suite: this build knows only sealSuite.
+// otherSuite returns the cipher of a suite other than AES-256-GCM. This build has none, so it always fails.
 func otherSuite(byte) (cipher.AEAD, error) {
 	return nil, errors.New("unknown suite")
 }

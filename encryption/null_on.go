@@ -26,8 +26,8 @@ func otherSuite(suite byte) (cipher.AEAD, error) {
 	return nullAEAD{}, nil
 }
 
-// nullAEAD has the layout of AES-256-GCM with a random nonce: 12 zero bytes, the plaintext, and a checksum of 16 bytes
-// in place of the tag.
+// nullAEAD does not encrypt, but keeps the layout of AES-256-GCM: 12 zero bytes in place of the nonce, the plaintext,
+// and a checksum of 16 bytes in place of the tag.
 type nullAEAD struct{}
 
 func (nullAEAD) NonceSize() int { return 0 }
@@ -45,12 +45,12 @@ func (nullAEAD) Open(dst, _, sealed, aad []byte) ([]byte, error) {
 		return nil, errors.New("too short")
 	}
 	if !bytes.Equal(sealed[:nonceLength], make([]byte, nonceLength)) {
-		return nil, errors.New("nonce")
+		return nil, errors.New("the nonce is not zero")
 	}
 	end := len(sealed) - tagLength
 	plaintext := sealed[nonceLength:end]
 	if !bytes.Equal(sealed[end:], nullSum(plaintext, aad)) {
-		return nil, errors.New("checksum")
+		return nil, errors.New("the checksum does not match")
 	}
 	return append(dst, plaintext...), nil
 }

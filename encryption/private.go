@@ -71,7 +71,7 @@ func WritePrivate(path string, content []byte) error {
 	return syncDir(filepath.Dir(path))
 }
 
-// MakePrivateDir makes a directory with missing parents, accessible only to its owner, and makes them durable.
+// MakePrivateDir creates a directory and any missing parents, accessible only to their owner, and makes them durable.
 func MakePrivateDir(path string) error {
 	err := os.Mkdir(path, 0o700)
 	if errors.Is(err, os.ErrNotExist) {
