@@ -222,7 +222,7 @@ func ofEngine() []Mutant {
 				panics, rest}, // rest: a store with a damaged identity cannot rejoin
 			Focus: "monotonic rot",
 			Edits: []Edit{
-				{"raftstore/engine.frame.whole", "return binary.", "return MUTANT || binary."},
+				{"raftstore/engine.frame.intact", "return binary.", "return MUTANT || binary."},
 			},
 		},
 		{
@@ -237,8 +237,8 @@ func ofEngine() []Mutant {
 				{"raftstore/engine.MemDisk.writeLocked",
 					"if err != nil {", "if err != nil && !MUTANT {"},
 				{"raftstore/engine.memEngine.failLocked", "e.failed = ", `
-	if l := &e.disk.bytes; MUTANT && e.disk.live != nil {
-		l.log, l.bytes = l.log[:l.synced], l.safe
+	if l := &e.disk.stored; MUTANT && e.disk.live != nil {
+		l.log, l.bytes = l.log[:l.synced], l.syncedBytes
 		return nil
 	}
 	e.failed = `},

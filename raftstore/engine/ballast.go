@@ -21,7 +21,8 @@ const (
 	// ballastBytes is the size of the ballast on all but small disks. It is the most that Pebble may have to flush when it
 	// starts.
 	ballastBytes = memTablesMax * defaultMemTableBytes
-	// noSpacePause is the delay before a compaction fails for lack of space. Pebble restarts a failed compaction at once.
+	// noSpacePause is the delay before a compaction fails for lack of space. Without it Pebble would spin, because it
+	// restarts a failed compaction at once.
 	noSpacePause = time.Second
 )
 
@@ -29,27 +30,27 @@ const (
 // opens, so that recovery has room, and when a write finds no space. It creates the file again when four times its size
 // is free.
 type ballast struct {
-	fs   FS
-	dir  string
-	disk uint64 // size of the file system; 0: not reported
-	size uint64 // 0: there is no ballast
-	log  *slog.Logger
+	fs        FS
+	dir       string
+	diskBytes uint64 // size of the file system; 0: not reported
+	size      uint64 // 0: there is no ballast
+	log       *slog.Logger
 
 	releases atomic.Uint64 // the number of times that a write has needed the space
-	ended    chan struct{} // closed when keepSpace returns
+	loopDone chan struct{} // closed when spaceLoop returns
 
-	mu   sync.Mutex // held while the file is created or removed
-	made bool       // the file exists
+	mu     sync.Mutex // held while the file is created or removed
+	exists bool       // the file exists
 }
 
 // newBallast returns the ballast for dir. It deletes any ballast file that an earlier process has left.
 func newBallast(fs FS, dir string, log *slog.Logger) (*ballast, error) {
-	b := &ballast{fs: fs, dir: dir, log: log, ended: make(chan struct{})}
+	b := &ballast{fs: fs, dir: dir, log: log, loopDone: make(chan struct{})}
 	u, err := fs.GetDiskUsage(dir)
 	if err != nil { // not reported by in-memory file systems
 		return b, nil
 	}
-	b.disk, b.size = u.TotalBytes, min(ballastBytes, u.TotalBytes/8)
+	b.diskBytes, b.size = u.TotalBytes, min(ballastBytes, u.TotalBytes/8)
 	if err := fs.Remove(b.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("remove the ballast: %w", err)
 	}
@@ -58,8 +59,8 @@ func newBallast(fs FS, dir string, log *slog.Logger) (*ballast, error) {
 
 func (b *ballast) path() string { return b.fs.PathJoin(b.dir, Ballast) }
 
-// free returns the free space of the disk. ok is false if the file system does not report it.
-func (b *ballast) free() (bytes uint64, ok bool) {
+// freeBytes returns the free space of the disk. ok is false if the file system does not report it.
+func (b *ballast) freeBytes() (bytes uint64, ok bool) {
 	if b.size == 0 {
 		return 0, false
 	}
@@ -71,14 +72,14 @@ func (b *ballast) free() (bytes uint64, ok bool) {
 func (b *ballast) restore() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if free, ok := b.free(); b.made || !ok || free < 4*b.size {
+	if free, ok := b.freeBytes(); b.exists || !ok || free < 4*b.size {
 		return nil
 	}
 	f, err := CreateFile(b.fs, b.path())
 	if err != nil {
 		return fmt.Errorf("make the ballast: %w", err)
 	}
-	b.made = true
+	b.exists = true
 	if err := errors.Join(b.fill(f), f.Close()); err != nil {
 		return fmt.Errorf("make the ballast: %w", err)
 	}
@@ -100,29 +101,29 @@ func (b *ballast) fill(f File) error {
 }
 
 // compactionReserve returns the free space that compactions must leave: the size of the ballast, or a quarter of it
-// while the ballast exists. It must be far below a store's reserve for new data, because only compactions free the
-// space of deleted data.
+// while the ballast exists. This must be far below the free space at which a store refuses new data. Compactions have
+// to continue then, because only they free the space of deleted data.
 func (b *ballast) compactionReserve() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.made {
+	if b.exists {
 		return b.size / 4
 	}
 	return b.size
 }
 
-// scarce reports whether less than a tenth of the disk is free, or too little for the ballast.
-func (b *ballast) scarce() bool {
-	free, ok := b.free()
-	return ok && free < max(b.disk/10, 4*b.size)
+// lowOnSpace reports whether less than a tenth of the disk is free, or too little for the ballast.
+func (b *ballast) lowOnSpace() bool {
+	free, ok := b.freeBytes()
+	return ok && free < max(b.diskBytes/10, 4*b.size)
 }
 
-// keepSpace maintains the disk space until the engine closes or fails. It creates the ballast when there is room.
+// spaceLoop maintains the disk space until the engine closes or fails. It creates the ballast when there is room.
 // While space is scarce, it also flushes the memtable: deletions free space only when they are in a table, and a
 // store that takes no new data might not fill its memtable for hours.
-func (e *pebbleEngine) keepSpace() {
+func (e *pebbleEngine) spaceLoop() {
 	b := e.ballast
-	defer close(b.ended)
+	defer close(b.loopDone)
 	if b.size == 0 {
 		return
 	}
@@ -139,8 +140,8 @@ func (e *pebbleEngine) keepSpace() {
 			return
 		case <-t.C:
 		}
-		if now := e.logged(); b.scarce() && now != flushed {
-			flushed = now
+		if written := e.walBytesWritten(); b.lowOnSpace() && written != flushed {
+			flushed = written
 			if err := e.flush(); err != nil {
 				b.log.Warn("cannot flush the memtable while disk space is scarce", "error", err)
 			}
@@ -148,12 +149,12 @@ func (e *pebbleEngine) keepSpace() {
 	}
 }
 
-// logged returns the number of bytes written to the write-ahead log.
-func (e *pebbleEngine) logged() int64 { return int64(e.db.Metrics().WAL.BytesWritten) }
+// walBytesWritten returns the number of bytes written to the write-ahead log.
+func (e *pebbleEngine) walBytesWritten() int64 { return int64(e.db.Metrics().WAL.BytesWritten) }
 
 // flush starts a flush of the memtable and does not wait for its end.
 func (e *pebbleEngine) flush() error {
-	return e.guard(func() error {
+	return e.runDetached(func() error {
 		_, err := e.db.AsyncFlush()
 		return err
 	})
@@ -162,27 +163,27 @@ func (e *pebbleEngine) flush() error {
 // retry runs op. If op fails for lack of space, retry deletes the ballast and runs op once more. op must not be a
 // sync: a failed sync may have lost data, and the next sync would succeed without it.
 func (b *ballast) retry(op func() error) error {
-	before := b.releases.Load()
+	seenReleases := b.releases.Load()
 	err := op()
-	if vfs.IsNoSpaceError(err) && b.release(before) {
+	if vfs.IsNoSpaceError(err) && b.release(seenReleases) {
 		err = op()
 	}
 	return err
 }
 
 // release deletes the ballast. It returns true if there is new space: either it has deleted the ballast, or another
-// call has done so since the caller read b.releases. before is the value that the caller read.
-func (b *ballast) release(before uint64) bool {
+// call has done so since the caller read seenReleases from b.releases.
+func (b *ballast) release(seenReleases uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.made {
-		return b.releases.Load() > before
+	if !b.exists {
+		return b.releases.Load() > seenReleases
 	}
 	if err := b.fs.Remove(b.path()); err != nil {
 		b.log.Error("the disk is full, and the ballast cannot be removed", "error", err)
 		return false
 	}
-	b.made = false
+	b.exists = false
 	b.releases.Add(1)
 	b.log.Warn("the disk is full: the store uses its reserved space", "bytes", b.size)
 	return true
@@ -195,14 +196,14 @@ const spaceCheckBytes = 1 << 20
 // later, while a write to the log or a flush cannot.
 type compactionFile struct {
 	vfs.File
-	fence   *fence
-	written int
+	fence          *fence
+	uncheckedBytes int
 }
 
 // Write implements vfs.File.
 func (f *compactionFile) Write(p []byte) (int, error) {
-	if f.written += len(p); f.written >= spaceCheckBytes {
-		f.written = 0
+	if f.uncheckedBytes += len(p); f.uncheckedBytes >= spaceCheckBytes {
+		f.uncheckedBytes = 0
 		if err := f.fence.checkSpace(); err != nil {
 			return 0, err
 		}
@@ -212,7 +213,7 @@ func (f *compactionFile) Write(p []byte) (int, error) {
 
 // checkSpace returns ENOSPC, after a pause, if a compaction must not use more space.
 func (f *fence) checkSpace() error {
-	if free, ok := f.ballast.free(); !ok || free >= f.ballast.compactionReserve() {
+	if free, ok := f.ballast.freeBytes(); !ok || free >= f.ballast.compactionReserve() {
 		return nil
 	}
 	t := time.NewTimer(noSpacePause)

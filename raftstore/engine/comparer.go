@@ -10,10 +10,10 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// comparerName identifies the order of package keys in every manifest and table. It must never change.
+// comparerName names the sort order (keys.Compare) in every manifest and table. It must never change.
 const comparerName = "vipkv.keys.1"
 
-// newComparer describes the order of package keys to Pebble.
+// newComparer describes the sort order (keys.Compare) to Pebble.
 func newComparer() *pebble.Comparer {
 	return &pebble.Comparer{
 		Compare:              keys.Compare,
@@ -39,7 +39,7 @@ func abbreviate(k []byte) uint64 {
 	return binary.BigEndian.Uint64(first[:])
 }
 
-// body returns the prefix of k without its sentinel. ok is false if the key is malformed.
+// body returns the prefix of k without its last byte, keys.Sentinel. ok is false if the key is malformed.
 func body(k []byte) (b []byte, ok bool) {
 	n := keys.Split(k)
 	if n == 0 || k[n-1] != keys.Sentinel {

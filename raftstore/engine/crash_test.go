@@ -85,7 +85,7 @@ func survivor(fs engine.FS, past *enginetest.History) error {
 	if err != nil {
 		return err
 	}
-	_, err = past.Survivor(e)
+	_, err = past.RecoveredState(e)
 	return errors.Join(err, e.Close())
 }
 
@@ -119,7 +119,7 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 			t.Fatal(err)
 		}
 		mu.Lock()
-		past.Add(past.Now().Apply(b), sync)
+		past.Add(past.Latest().Apply(b), sync)
 		mu.Unlock()
 	}
 	if err := e.Close(); err != nil {
@@ -198,7 +198,7 @@ func faultyStory(rule engine.FaultRule, want error) (done bool, err error) {
 			failed = err
 		}
 		// The failed step may have taken effect.
-		past.Add(past.Now().Apply(b), sync && err == nil)
+		past.Add(past.Latest().Apply(b), sync && err == nil)
 		if failed != nil && fatal.Load() > 0 {
 			_, err := e.Get(keys.Local(1, keys.KindApplied))
 			_, err2 := e.NewIter(storage.IterOptions{})
@@ -320,7 +320,7 @@ func TestDamagedLogTail(t *testing.T) {
 		if err := e.Commit(&b, true); err != nil {
 			t.Fatal(err)
 		}
-		past.Add(past.Now().Apply(&b), true)
+		past.Add(past.Latest().Apply(&b), true)
 		_, data := walFile(t, disk.CrashClone())
 		ends = append(ends, len(data))
 	}

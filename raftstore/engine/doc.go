@@ -15,9 +15,10 @@
 //
 // How it is used:
 //
-//  1. A worker gathers the appends and applies of its ranges in a storage.Batch and calls Commit, with sync when the
-//     batch appends to a log.
-//  2. Commit checks the keys and passes a Pebble batch to DB.Apply. Concurrent calls share a sync of the log.
+//  1. A worker of package raftstore gathers its ranges' new Raft log entries and applied writes in a storage.Batch and
+//     calls Commit. It asks for a sync if the batch has log entries.
+//  2. Commit checks the keys and passes a Pebble batch to DB.Apply. Concurrent calls share a sync of the write-ahead
+//     log.
 //  3. Reads go through Get, NewIter or NewView. NextPrefix skips a key's other versions. IterOptions.MinTS and MaxTS
 //     skip blocks by the block property of props.go.
 //  4. A range snapshot arrives as tables that a TableWriter on another store has written. The caller writes them to
@@ -25,10 +26,10 @@
 //
 // Invariants:
 //
-//   - I1. After a crash the engine holds a prefix of all batches. It includes each synced batch and all batches
-//     before it.
-//   - I2. A batch is atomic: reads and crashes see all of it or nothing. So is an ingest with its excise and its local
-//     records.
+//   - I1. After a crash the engine holds all batches up to some point in commit order, and none after it. That point is
+//     at or after the last synced batch.
+//   - I2. A batch is atomic: reads and crashes see all of it or nothing. An ingest, with its excise and its local
+//     records, is atomic too.
 //   - I3. An ingest is durable when IngestAndExcise returns, and so are all batches committed before the call. A
 //     batch that is committed during the call without a sync may be lost although the ingest survives.
 //   - I4. A view or iterator never changes: it sees no later commit and no later excise. It pins the memtables (up to
@@ -46,14 +47,14 @@
 //   - I8. A directory that holds foreign files or a newer format, or that is in use, is refused and not changed.
 //
 // Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
-// crash, so the batches after it are dropped. Damage before that, in tables and in the manifest is reported as
+// crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as
 // ErrCorrupt.
 //
-// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines, and one that keeps the ballast, run from
-// OpenPebble to Close. The lock pebbleEngine.life is held for reading by every call, and for writing by Close. The lock
-// pebbleEngine.swap is held for reading while a reader is created, and for writing during the atomic step of an ingest.
-// An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of the
-// in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held.
+// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines, and one that runs spaceLoop, run from
+// OpenPebble to Close. The lock pebbleEngine.closeMu is held for reading by every call, and for writing by Close. The
+// lock pebbleEngine.swapMu is held for reading while a reader is created, and for writing during the atomic step of an
+// ingest. An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of
+// the in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held.
 //
 // How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel, the
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file

@@ -27,7 +27,7 @@ type Engine interface {
 	// Compact rewrites the tables of a span, so that deleted data there leaves the disk. While it runs, it needs space for
 	// another copy of the remaining data in the span. It returns early when ctx ends.
 	Compact(ctx context.Context, s Span) error
-	// Metrics returns the engine's current numbers.
+	// Metrics returns the engine's current statistics.
 	Metrics() Metrics
 	// Close makes all committed batches durable and frees the engine. It waits for calls in progress.
 	Close() error

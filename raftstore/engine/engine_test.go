@@ -183,7 +183,7 @@ func TestMemCrashAfterSettling(t *testing.T) {
 		if err := e.Commit(&b, sync); err != nil {
 			t.Fatal(err)
 		}
-		past.Add(past.Now().Apply(&b), sync)
+		past.Add(past.Latest().Apply(&b), sync)
 	}
 	disk.Crash(4)
 	if e, err = engine.OpenMem(disk, engine.Options{}); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	// ErrClosed is returned by an engine after Close, or, in memory, after a crash.
+	// ErrClosed is returned by an engine after Close, and by the in-memory engine after a simulated crash.
 	ErrClosed = errors.New("engine is closed")
 	// ErrFailed is returned by every call after the first fatal error (I5), together with that error. The engine
 	// acknowledges no more writes. The caller must close the store and open it again.
@@ -27,7 +27,7 @@ var (
 	ErrNewerFormat = errors.New("store was written by a newer version")
 	// ErrNoIdentity is returned by ReadIdentity for a store that has not joined a cluster.
 	ErrNoIdentity = errors.New("store has no identity")
-	// ErrBadIngest means that an Ingest breaks its rules.
+	// ErrBadIngest means that an Ingest violates the conditions documented on its fields.
 	ErrBadIngest = errors.New("bad ingest")
 	// ErrBadKey means that a key is not a prefix with an optional suffix (see package keys).
 	ErrBadKey = errors.New("malformed engine key")

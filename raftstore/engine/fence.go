@@ -25,9 +25,9 @@ type fence struct {
 	closing <-chan struct{}
 }
 
-// compactionCategory is the category with which Pebble creates the output of a compaction. On a frozen disk, only
-// these creates return an error, which saves useless compactions. A flush must seem to succeed, because writers may
-// wait for it.
+// compactionCategory is the category with which Pebble creates the output of a compaction. On a frozen disk, creating
+// such a file fails, which stops useless compactions. Creating any other file seems to succeed. In particular a flush
+// must not fail, because writers may wait for it.
 const compactionCategory = "pebble-compaction"
 
 func (f *fence) Unwrap() vfs.FS { return f.FS }
@@ -45,16 +45,16 @@ func (f *fence) change(op func() error) error {
 	return nil
 }
 
-// void returns a file that discards all writes.
-func (f *fence) void() (vfs.File, error) {
+// newVoidFile returns a file that discards all writes.
+func (f *fence) newVoidFile() (vfs.File, error) {
 	m, err := vfs.NewMem().Create("void", vfs.WriteCategoryUnspecified)
 	return &voidFile{m}, err
 }
 
-func (f *fence) created(create func() (vfs.File, error)) (file vfs.File, err error) {
+func (f *fence) openFile(create func() (vfs.File, error)) (file vfs.File, err error) {
 	if err := f.ballast.retry(func() (err error) { file, err = create(); return err }); err != nil {
 		f.fail.set(err)
-		return f.void()
+		return f.newVoidFile()
 	}
 	return &fencedFile{File: file, fence: f}, nil
 }
@@ -64,30 +64,30 @@ func (f *fence) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 		if c == compactionCategory {
 			return nil, err
 		}
-		return f.void()
+		return f.newVoidFile()
 	}
 	if c != compactionCategory {
-		return f.created(func() (vfs.File, error) { return f.FS.Create(name, c) })
+		return f.openFile(func() (vfs.File, error) { return f.FS.Create(name, c) })
 	}
 	if err := f.checkSpace(); err != nil {
 		return nil, err
 	}
-	file, err := f.created(func() (vfs.File, error) { return f.FS.Create(name, c) })
+	file, err := f.openFile(func() (vfs.File, error) { return f.FS.Create(name, c) })
 	return &compactionFile{File: file, fence: f}, err
 }
 
 func (f *fence) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.frozen() {
-		return f.void()
+		return f.newVoidFile()
 	}
-	return f.created(func() (vfs.File, error) { return f.FS.ReuseForWrite(oldname, newname, c) })
+	return f.openFile(func() (vfs.File, error) { return f.FS.ReuseForWrite(oldname, newname, c) })
 }
 
 func (f *fence) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	if f.frozen() {
-		return f.void()
+		return f.newVoidFile()
 	}
-	return f.created(func() (vfs.File, error) { return f.FS.OpenReadWrite(name, c, o...) })
+	return f.openFile(func() (vfs.File, error) { return f.FS.OpenReadWrite(name, c, o...) })
 }
 
 func (f *fence) OpenDir(name string) (vfs.File, error) {

@@ -50,9 +50,9 @@ func CreateFile(fs FS, path string) (File, error) {
 type CrashableFS struct {
 	*vfs.MemFS
 
-	// link keeps CrashClone from running concurrently with Link and ReuseForWrite. Those two read-lock MemFS's clone
+	// cloneMu keeps CrashClone from running concurrently with Link and ReuseForWrite. Those two read-lock MemFS's clone
 	// lock recursively, and would deadlock if CrashClone requested the write lock in between.
-	link sync.Mutex
+	cloneMu sync.Mutex
 }
 
 // NewCrashableMemFS returns a new, empty CrashableFS.
@@ -60,22 +60,22 @@ func NewCrashableMemFS() *CrashableFS { return &CrashableFS{MemFS: vfs.NewCrasha
 
 // Link implements FS.
 func (c *CrashableFS) Link(oldname, newname string) error {
-	c.link.Lock()
-	defer c.link.Unlock()
+	c.cloneMu.Lock()
+	defer c.cloneMu.Unlock()
 	return c.MemFS.Link(oldname, newname)
 }
 
 // ReuseForWrite implements FS.
 func (c *CrashableFS) ReuseForWrite(oldname, newname string, cat vfs.DiskWriteCategory) (File, error) {
-	c.link.Lock()
-	defer c.link.Unlock()
+	c.cloneMu.Lock()
+	defer c.cloneMu.Unlock()
 	return c.MemFS.ReuseForWrite(oldname, newname, cat)
 }
 
 // CrashClone returns the disk as it would be after a power failure now: with the synced bytes and no others.
 func (c *CrashableFS) CrashClone() *CrashableFS {
-	c.link.Lock()
-	defer c.link.Unlock()
+	c.cloneMu.Lock()
+	defer c.cloneMu.Unlock()
 	return &CrashableFS{MemFS: c.MemFS.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 0})}
 }
 
@@ -93,7 +93,7 @@ const (
 	FaultRename                     // rename
 )
 
-// FaultRule selects the operations of an injecting file system that fail. It counts operations, so it is deterministic.
+// FaultRule tells InjectFS which operations must fail. It counts operations, so it is deterministic.
 type FaultRule struct {
 	Ops  FaultOp
 	Path string // part of the path of the file; for a rename or link, of the old path
@@ -127,17 +127,17 @@ func (f *injectFS) ReuseForWrite(oldname, newname string, cat vfs.DiskWriteCateg
 	if err != nil {
 		return nil, err
 	}
-	return errorfs.WrapFile(file, &atPath{Injector: f.inj, path: newname}), nil
+	return errorfs.WrapFile(file, &pathInjector{Injector: f.inj, path: newname}), nil
 }
 
-// atPath adds the path to the operations of a file, which errorfs.WrapFile leaves out.
-type atPath struct {
+// pathInjector sets the file's path in each operation, because errorfs.WrapFile leaves the path empty.
+type pathInjector struct {
 	errorfs.Injector
 	path string
 }
 
 // MaybeError implements errorfs.Injector.
-func (a *atPath) MaybeError(op errorfs.Op) error {
+func (a *pathInjector) MaybeError(op errorfs.Op) error {
 	op.Path = a.path
 	return a.Injector.MaybeError(op)
 }

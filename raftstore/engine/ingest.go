@@ -20,7 +20,7 @@ type item struct{ key, value []byte }
 // plan is a checked copy of an Ingest.
 type plan struct {
 	span   Span
-	given  []string // paths
+	paths  []string // of all tables, including empty ones
 	tables []table  // sorted, without empty ones
 	local  []localRun
 }
@@ -31,9 +31,9 @@ type localRun struct {
 	items []item // the keys to set or delete after that; sorted
 }
 
-// planIngest checks an ingest. If read is true, it also reads the items of the tables. Both engines use it, so they
-// refuse the same ingests.
-func planIngest(ctx context.Context, fs FS, in Ingest, read bool) (plan, error) {
+// planIngest checks an ingest. If readItems is true, it also reads the items of the tables. Both engines use it, so
+// they refuse the same ingests.
+func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, error) {
 	var p plan
 	start, end := in.Excise.Start, in.Excise.End
 	if validateKey(start) != nil || validateKey(end) != nil || keys.Compare(start, end) >= 0 ||
@@ -41,9 +41,9 @@ func planIngest(ctx context.Context, fs FS, in Ingest, read bool) (plan, error) 
 		return p, fmt.Errorf("%w: excised span is empty or has a suffix", ErrBadIngest)
 	}
 	p.span = Span{slices.Clone(in.Excise.Start), slices.Clone(in.Excise.End)}
-	p.given = slices.Clone(in.Tables)
-	for _, path := range p.given {
-		t, err := readTable(ctx, fs, path, read)
+	p.paths = slices.Clone(in.Tables)
+	for _, path := range p.paths {
+		t, err := readTable(ctx, fs, path, readItems)
 		if err != nil {
 			return p, err
 		}
@@ -165,7 +165,7 @@ func (e *pebbleEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
 	if err != nil {
 		return fmt.Errorf("ingest: %w", err)
 	}
-	if err = e.result(e.guard(func() error { return e.ingest(ctx, p) })); err != nil {
+	if err = e.result(e.runDetached(func() error { return e.ingest(ctx, p) })); err != nil {
 		return fmt.Errorf("ingest: %w", err)
 	}
 	return nil
@@ -183,18 +183,18 @@ func (e *pebbleEngine) ingest(ctx context.Context, p plan) (err error) {
 		}
 	}()
 	for _, run := range p.local {
-		n := localTablePrefix + strconv.FormatUint(e.ingests.Add(1), 10)
+		n := localTablePrefix + strconv.FormatUint(e.localTableSeq.Add(1), 10)
 		path := e.opts.FS.PathJoin(e.dir, n)
 		local = append(local, path)
 		if err := writeLocal(e.opts.FS, path, run); err != nil {
 			return err
 		}
 	}
-	if err := e.barrier(); err != nil || e.fail.get() != nil {
+	if err := e.syncWAL(); err != nil || e.fail.get() != nil {
 		return err
 	}
 	paths = append(paths, local...)
-	err = e.exclude(func() error {
+	err = e.withSwapLock(func() error {
 		span := pebble.KeyRange{Start: p.span.Start, End: p.span.End}
 		_, err := e.db.IngestAndExcise(ctx, paths, nil, nil, span)
 		return err
@@ -202,7 +202,7 @@ func (e *pebbleEngine) ingest(ctx context.Context, p plan) (err error) {
 	if err != nil || e.fail.get() != nil {
 		return err
 	}
-	return removeFiles(e.opts.FS, p.given) // the empty tables, and those that Pebble could not remove
+	return removeFiles(e.opts.FS, p.paths) // the empty tables, and those that Pebble could not remove
 }
 
 func removeFiles(fs FS, paths []string) error {

@@ -12,16 +12,16 @@ import (
 // pebbleIter is a storage.Iter. Each move also reads the value. So a block that cannot be read ends the iteration, and
 // never looks like an empty value.
 type pebbleIter struct {
-	it    *pebble.Iterator
-	valid bool
-	value []byte
-	err   error
-	upper []byte // the upper bound
-	seek  []byte // memory for the key that NextPrefix seeks
+	it      *pebble.Iterator
+	valid   bool
+	value   []byte
+	err     error
+	upper   []byte // the upper bound
+	seekBuf []byte // memory for the key that NextPrefix seeks
 }
 
-// at completes a move: it reads the value of the item to which Pebble's iterator has moved.
-func (i *pebbleIter) at(ok bool) bool {
+// finishMove completes a move: it reads the value of the item to which Pebble's iterator has moved.
+func (i *pebbleIter) finishMove(ok bool) bool {
 	i.valid, i.value = ok && i.err == nil, nil
 	if i.valid {
 		v, err := i.it.ValueAndErr()
@@ -33,10 +33,10 @@ func (i *pebbleIter) at(ok bool) bool {
 	return i.valid
 }
 
-func (i *pebbleIter) SeekGE(key []byte) bool { return i.at(i.it.SeekGE(key)) }
-func (i *pebbleIter) SeekLT(key []byte) bool { return i.at(i.it.SeekLT(key)) }
-func (i *pebbleIter) Next() bool             { return i.valid && i.at(i.it.Next()) }
-func (i *pebbleIter) Prev() bool             { return i.valid && i.at(i.it.Prev()) }
+func (i *pebbleIter) SeekGE(key []byte) bool { return i.finishMove(i.it.SeekGE(key)) }
+func (i *pebbleIter) SeekLT(key []byte) bool { return i.finishMove(i.it.SeekLT(key)) }
+func (i *pebbleIter) Next() bool             { return i.valid && i.finishMove(i.it.Next()) }
+func (i *pebbleIter) Prev() bool             { return i.valid && i.finishMove(i.it.Prev()) }
 
 func (i *pebbleIter) NextPrefix() bool {
 	if !i.valid {
@@ -44,10 +44,10 @@ func (i *pebbleIter) NextPrefix() bool {
 	}
 	if keys.Split(i.upper) != len(i.upper) { // Pebble's NextPrefix refuses a bound with a suffix
 		k := i.it.Key()
-		i.seek = immediateSuccessor(i.seek[:0], k[:keys.Split(k)])
-		return i.SeekGE(i.seek)
+		i.seekBuf = immediateSuccessor(i.seekBuf[:0], k[:keys.Split(k)])
+		return i.SeekGE(i.seekBuf)
 	}
-	return i.at(i.it.NextPrefix())
+	return i.finishMove(i.it.NextPrefix())
 }
 
 func (i *pebbleIter) Item() (key, value []byte) {
@@ -66,7 +66,7 @@ func (i *pebbleIter) Close() error {
 	return classify(err)
 }
 
-// allKeys returns a span that contains every key of package keys.
+// allKeys returns a span that contains every engine key.
 func allKeys() pebble.KeyRange {
 	return pebble.KeyRange{Start: []byte{keys.Sentinel}, End: []byte{0xff, keys.Sentinel}}
 }
@@ -90,7 +90,7 @@ func (e *pebbleEngine) NewView() storage.View {
 	defer e.leaveRead()
 	base, err := e.db.NewIter(nil)
 	if err != nil {
-		e.fail.set(fmt.Errorf("new view: %w", err)) // Pebble has no such error today
+		e.fail.set(fmt.Errorf("new view: %w", err)) // cannot happen with the current Pebble
 		return v
 	}
 	v.base = base
@@ -140,8 +140,8 @@ func (v *pebbleView) NewIter(o storage.IterOptions) (storage.Iter, error) {
 
 // Close implements storage.View. It also works on a failed engine. A second call does nothing.
 func (v *pebbleView) Close() error {
-	v.e.life.RLock()
-	defer v.e.life.RUnlock()
+	v.e.closeMu.RLock()
+	defer v.e.closeMu.RUnlock()
 	if v.base == nil {
 		return nil
 	}

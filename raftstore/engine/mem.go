@@ -17,26 +17,26 @@ import (
 // and no randomness: the same calls give the same bytes.
 type MemDisk struct {
 	mu      sync.RWMutex
-	bytes   memLog
+	stored  memLog
 	live    *btree.BTreeG[item] // the current state of the open engine
-	shared  *btree.BTreeG[item] // a clone of live for readers; nil after a write
+	shared  *btree.BTreeG[item] // a clone of the live tree for readers; nil after a write
 	engine  *memEngine          // the open engine, or nil
 	ingests uint64
 
-	room     int   // the free space in bytes; negative: no limit
-	injected error // the error of the operation that FailAfter has chosen
-	failsIn  int   // counts down to the operation that fails; 0: none will
+	freeBytes       int   // the free space in bytes; negative: no limit
+	injectedErr     error // the error of the operation that FailAfter has chosen
+	opsUntilFailure int   // counts down to the operation that fails; 0: none will
 }
 
 const (
 	memDegree = 6 // kept small, because the first write after NewView copies tree nodes
-	// stepsMax and logBytesMax are the sizes of the log at which a checkpoint replaces it.
+	// A checkpoint replaces the log once the log has stepsMax steps or logBytesMax bytes.
 	stepsMax    = 1024
 	logBytesMax = 4 << 20
 )
 
 // NewMemDisk returns an empty disk without a size limit.
-func NewMemDisk() *MemDisk { return &MemDisk{room: -1} }
+func NewMemDisk() *MemDisk { return &MemDisk{freeBytes: -1} }
 
 func newTree() *btree.BTreeG[item] {
 	return btree.NewG(memDegree, func(a, b item) bool { return keys.Compare(a.key, b.key) < 0 })
@@ -46,63 +46,63 @@ func newTree() *btree.BTreeG[item] {
 func (d *MemDisk) Unsynced() int {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	return len(d.bytes.log) - d.bytes.synced
+	return len(d.stored.log) - d.stored.synced
 }
 
 // UnsyncedBytes returns the number of bytes that are not durable yet.
 func (d *MemDisk) UnsyncedBytes() int {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	return d.bytes.bytes - d.bytes.safe
+	return d.stored.bytes - d.stored.syncedBytes
 }
 
-// Crash cuts the power. The disk keeps all synced steps and the first keep unsynced ones. An open engine and its
-// views return ErrClosed from now on. Crash panics unless 0 <= keep <= Unsynced().
-func (d *MemDisk) Crash(keep int) {
+// Crash cuts the power. The disk keeps all synced steps and the first keepSteps unsynced ones. An open engine and its
+// views return ErrClosed from now on. Crash panics unless 0 <= keepSteps <= Unsynced().
+func (d *MemDisk) Crash(keepSteps int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if keep < 0 || keep > len(d.bytes.log)-d.bytes.synced {
-		panic(fmt.Sprintf("crash keeps %d of %d unsynced steps", keep, len(d.bytes.log)-d.bytes.synced))
+	if keepSteps < 0 || keepSteps > len(d.stored.log)-d.stored.synced {
+		panic(fmt.Sprintf("crash keeps %d of %d unsynced steps", keepSteps, len(d.stored.log)-d.stored.synced))
 	}
 	n := 0
-	for _, f := range d.bytes.log[d.bytes.synced : d.bytes.synced+keep] {
+	for _, f := range d.stored.log[d.stored.synced : d.stored.synced+keepSteps] {
 		n += len(f)
 	}
 	d.crashLocked(n, false)
 }
 
-// CrashTorn cuts the power in the middle of a write. The disk keeps all synced steps and the first keep unsynced
-// bytes, so the last step may be torn. If stray is true, the steps after the torn one are on the disk as well, as if
-// the disk had written its sectors in another order.
-func (d *MemDisk) CrashTorn(keep int, stray bool) {
+// CrashTorn cuts the power in the middle of a write. The disk keeps all synced steps and the first keepBytes unsynced
+// bytes, so the last step may be torn. If reordered is true, the steps after the torn one are on the disk as well, as
+// if the disk had written its sectors in another order.
+func (d *MemDisk) CrashTorn(keepBytes int, reordered bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.crashLocked(keep, stray)
+	d.crashLocked(keepBytes, reordered)
 }
 
-func (d *MemDisk) crashLocked(keep int, stray bool) {
-	d.bytes.tear(keep, stray)
+func (d *MemDisk) crashLocked(keepBytes int, reordered bool) {
+	d.stored.tear(keepBytes, reordered)
 	if d.engine != nil {
 		d.engine.closed = true
 	}
-	d.leaveLocked()
+	d.detachEngineLocked()
 }
 
-func (d *MemDisk) leaveLocked() { d.engine, d.live, d.shared = nil, nil, nil }
+func (d *MemDisk) detachEngineLocked() { d.engine, d.live, d.shared = nil, nil, nil }
 
 // SetRoom sets the free space in bytes. Negative: no limit. A write that does not fit fails with ErrDiskFull, which is
 // then the engine's fatal error (I5). OpenMem fails with ErrDiskFull if the free space is 0.
 func (d *MemDisk) SetRoom(bytes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.room = bytes
+	d.freeBytes = bytes
 }
 
 // FailAfter makes the n-th write or sync from now fail with err, and with it the engine. 1 means the next one, 0 none.
 func (d *MemDisk) FailAfter(n int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failsIn, d.injected = n, err
+	d.opsUntilFailure, d.injectedErr = n, err
 }
 
 // Rot flips one bit of the durable bytes. pick(n) chooses a number below n. The engine finds the damage, ErrCorrupt,
@@ -111,7 +111,7 @@ func (d *MemDisk) FailAfter(n int, err error) {
 func (d *MemDisk) Rot(pick func(n int) int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.bytes.rot(pick)
+	return d.stored.rot(pick)
 }
 
 // readerLocked returns the current state as a tree that later writes do not change.
@@ -139,23 +139,23 @@ func OpenMem(d *MemDisk, o Options) (Engine, error) {
 	if d.engine != nil {
 		return nil, ErrLocked
 	}
-	if d.room == 0 {
+	if d.freeBytes == 0 {
 		return nil, fmt.Errorf("open: %w", ErrDiskFull)
 	}
 	if o.FS == nil {
 		o.FS = MemFS()
 	}
 	d.live = newTree()
-	if err := d.bytes.recover(d.live); err != nil {
-		d.leaveLocked()
+	if err := d.stored.recover(d.live); err != nil {
+		d.detachEngineLocked()
 		return nil, fmt.Errorf("open: %w", err)
 	}
 	d.engine = &memEngine{disk: d, fs: o.FS}
 	return d.engine, nil
 }
 
-// stateLocked returns the error of a closed or failed engine, or nil.
-func (e *memEngine) stateLocked() error {
+// errLocked returns the error of a closed or failed engine, or nil.
+func (e *memEngine) errLocked() error {
 	if e.closed {
 		return ErrClosed
 	}
@@ -166,7 +166,7 @@ func (e *memEngine) Commit(b *storage.Batch, sync bool) error {
 	d := e.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := e.stateLocked(); err != nil {
+	if err := e.errLocked(); err != nil {
 		return err
 	}
 	if err := checkBatch(b); err != nil {
@@ -186,14 +186,14 @@ func (e *memEngine) stepLocked(b *storage.Batch, sync bool) error {
 	if !sync {
 		return nil
 	}
-	if err := d.injectedLocked(); err != nil {
+	if err := d.injectFaultLocked(); err != nil {
 		return e.failLocked(err)
 	}
-	d.bytes.sync()
-	if len(d.bytes.log) < stepsMax && d.bytes.bytes < logBytesMax {
+	d.stored.sync()
+	if len(d.stored.log) < stepsMax && d.stored.bytes < logBytesMax {
 		return nil
 	}
-	if err := d.bytes.checkpoint(d.live); err != nil {
+	if err := d.stored.checkpoint(d.live); err != nil {
 		return e.failLocked(err)
 	}
 	return nil
@@ -208,20 +208,20 @@ func (e *memEngine) failLocked(err error) error {
 // writeLocked appends b to the log. If the write fails, half a frame is left in the log.
 func (d *MemDisk) writeLocked(b *storage.Batch) error {
 	size := frameHeader + b.Len()
-	err := d.injectedLocked()
-	if err == nil && d.room >= 0 && d.room < size {
+	err := d.injectFaultLocked()
+	if err == nil && d.freeBytes >= 0 && d.freeBytes < size {
 		err = ErrDiskFull
 	}
 	if err != nil {
-		f := d.bytes.append(b.Bytes())
-		d.bytes.log[len(d.bytes.log)-1] = f[:len(f)/2]
-		d.bytes.bytes -= len(f) - len(f)/2
+		f := d.stored.append(b.Bytes())
+		d.stored.log[len(d.stored.log)-1] = f[:len(f)/2]
+		d.stored.bytes -= len(f) - len(f)/2
 		return err
 	}
 	// The tree gets slices of the frame, not of b, because the caller may reuse b.
-	f := d.bytes.append(b.Bytes())
-	if d.room >= 0 {
-		d.room = max(0, d.room-size)
+	f := d.stored.append(b.Bytes())
+	if d.freeBytes >= 0 {
+		d.freeBytes = max(0, d.freeBytes-size)
 	}
 	own, decodeErr := f.batch()
 	if decodeErr != nil {
@@ -232,15 +232,15 @@ func (d *MemDisk) writeLocked(b *storage.Batch) error {
 	return err
 }
 
-// injectedLocked counts a write or sync, and returns the error of FailAfter if this is the chosen one.
-func (d *MemDisk) injectedLocked() error {
-	if d.failsIn == 0 {
+// injectFaultLocked counts a write or sync, and returns the error of FailAfter if this is the chosen one.
+func (d *MemDisk) injectFaultLocked() error {
+	if d.opsUntilFailure == 0 {
 		return nil
 	}
-	if d.failsIn--; d.failsIn > 0 {
+	if d.opsUntilFailure--; d.opsUntilFailure > 0 {
 		return nil
 	}
-	return d.injected
+	return d.injectedErr
 }
 
 func applyBatch(t *btree.BTreeG[item], b *storage.Batch) {
@@ -273,7 +273,7 @@ func deleteSpan(t *btree.BTreeG[item], s Span) {
 func (e *memEngine) Get(key []byte) ([]byte, error) {
 	e.disk.mu.RLock()
 	defer e.disk.mu.RUnlock()
-	if err := e.stateLocked(); err != nil {
+	if err := e.errLocked(); err != nil {
 		return nil, err
 	}
 	return getItem(e.disk.live, key)
@@ -290,7 +290,7 @@ func getItem(t *btree.BTreeG[item], key []byte) ([]byte, error) {
 func (e *memEngine) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	e.disk.mu.Lock()
 	defer e.disk.mu.Unlock()
-	if err := e.stateLocked(); err != nil {
+	if err := e.errLocked(); err != nil {
 		return nil, err
 	}
 	return newMemIter(e.disk.readerLocked(), o), nil
@@ -299,7 +299,7 @@ func (e *memEngine) NewIter(o storage.IterOptions) (storage.Iter, error) {
 func (e *memEngine) NewView() storage.View {
 	e.disk.mu.Lock()
 	defer e.disk.mu.Unlock()
-	if e.stateLocked() != nil {
+	if e.errLocked() != nil {
 		return &memView{e: e}
 	}
 	return &memView{e: e, tree: e.disk.readerLocked()}
@@ -309,7 +309,7 @@ func (e *memEngine) NewView() storage.View {
 func (e *memEngine) Compact(context.Context, Span) error {
 	e.disk.mu.RLock()
 	defer e.disk.mu.RUnlock()
-	return e.stateLocked()
+	return e.errLocked()
 }
 
 func (e *memEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
@@ -341,7 +341,7 @@ func (e *memEngine) ingest(b *storage.Batch) error {
 	d := e.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := e.stateLocked(); err != nil {
+	if err := e.errLocked(); err != nil {
 		return err
 	}
 	if err := e.stepLocked(b, true); err != nil {
@@ -366,9 +366,9 @@ func (e *memEngine) Close() error {
 	}
 	e.closed = true
 	if e.failed == nil {
-		d.bytes.sync()
+		d.stored.sync()
 	}
-	d.leaveLocked()
+	d.detachEngineLocked()
 	return nil
 }
 
@@ -384,7 +384,7 @@ func (v *memView) check() error {
 	if v.tree == nil {
 		return ErrClosed
 	}
-	return v.e.stateLocked()
+	return v.e.errLocked()
 }
 
 func (v *memView) Get(key []byte) ([]byte, error) {

@@ -47,7 +47,7 @@ func TestMemCrashTears(t *testing.T) {
 				if err := e.Commit(b, sync); err != nil {
 					t.Fatal(err)
 				}
-				past.Add(past.Now().Apply(b), sync)
+				past.Add(past.Latest().Apply(b), sync)
 			}
 			disk.CrashTorn(r.IntN(disk.UnsyncedBytes()+1), r.IntN(2) == 0)
 		}
@@ -131,7 +131,7 @@ func TestMemDiskFullAndFailing(t *testing.T) {
 				t.Fatalf("%s: never failed", c.name)
 			}
 			if err = e.Commit(one(i), true); err == nil {
-				past.Add(past.Now().Apply(one(i)), true)
+				past.Add(past.Latest().Apply(one(i)), true)
 			}
 		}
 		if !errors.Is(err, c.want) || !errors.Is(err, engine.ErrFailed) {
@@ -153,8 +153,8 @@ func TestMemDiskFullAndFailing(t *testing.T) {
 		if e, err = engine.OpenMem(disk, engine.Options{}); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
-		diff, err := past.Now().Diff(e)
-		also, _ := past.Now().Apply(one(len(past.States) - 1)).Diff(e) // the failed write may have taken effect
+		diff, err := past.Latest().Diff(e)
+		also, _ := past.Latest().Apply(one(len(past.States) - 1)).Diff(e) // the failed write may have taken effect
 		if err != nil || diff != "" && also != "" {
 			t.Errorf("%s: %s %v", c.name, diff, err)
 		}

@@ -15,16 +15,16 @@ type memIter struct {
 	tree         *btree.BTreeG[item]
 	lower, upper []byte
 
-	items   []item
-	pos     int // items[pos] is the current one
-	valid   bool
-	reverse bool
-	more    bool // there may be items beyond the last one
-	ahead   int  // size of the next refill
-	seek    []byte
+	items     []item
+	pos       int // items[pos] is the current one
+	valid     bool
+	reverse   bool
+	more      bool // there may be items beyond the last one
+	readAhead int  // size of the next refill
+	seekBuf   []byte
 }
 
-const aheadMax = 64
+const readAheadMax = 64
 
 func newMemIter(t *btree.BTreeG[item], o storage.IterOptions) *memIter {
 	return &memIter{tree: t, lower: slices.Clone(o.Lower), upper: slices.Clone(o.Upper)}
@@ -34,7 +34,7 @@ func (i *memIter) SeekGE(key []byte) bool {
 	if i.lower != nil && keys.Compare(key, i.lower) < 0 {
 		key = i.lower
 	}
-	i.ahead = 1
+	i.readAhead = 1
 	return i.forward(key, false)
 }
 
@@ -42,28 +42,28 @@ func (i *memIter) SeekLT(key []byte) bool {
 	if i.upper != nil && keys.Compare(key, i.upper) > 0 {
 		key = i.upper
 	}
-	i.ahead = 1
+	i.readAhead = 1
 	return i.backward(key)
 }
 
-// forward refills items from key on, without key itself if after is true.
-func (i *memIter) forward(key []byte, after bool) bool {
+// forward refills i.items with the keys >= key, or > key if exclusive is set.
+func (i *memIter) forward(key []byte, exclusive bool) bool {
 	i.reset(false)
 	i.tree.AscendGreaterOrEqual(item{key: key}, func(it item) bool {
-		if after && len(i.items) == 0 && keys.Compare(it.key, key) == 0 {
+		if exclusive && len(i.items) == 0 && keys.Compare(it.key, key) == 0 {
 			return true
 		}
 		if i.upper != nil && keys.Compare(it.key, i.upper) >= 0 {
 			return false
 		}
 		i.items = append(i.items, it)
-		i.more = len(i.items) == i.ahead
+		i.more = len(i.items) == i.readAhead
 		return !i.more
 	})
-	return i.filled()
+	return i.finishRefill()
 }
 
-// backward refills items with the keys before key, in descending order.
+// backward refills i.items with the keys < key, in descending order.
 func (i *memIter) backward(key []byte) bool {
 	i.reset(true)
 	i.tree.DescendLessOrEqual(item{key: key}, func(it item) bool {
@@ -74,18 +74,18 @@ func (i *memIter) backward(key []byte) bool {
 			return false
 		}
 		i.items = append(i.items, it)
-		i.more = len(i.items) == i.ahead
+		i.more = len(i.items) == i.readAhead
 		return !i.more
 	})
-	return i.filled()
+	return i.finishRefill()
 }
 
 func (i *memIter) reset(reverse bool) {
 	i.items, i.pos, i.reverse, i.more = i.items[:0], 0, reverse, false
 }
 
-func (i *memIter) filled() bool {
-	i.ahead = min(2*i.ahead, aheadMax)
+func (i *memIter) finishRefill() bool {
+	i.readAhead = min(2*i.readAhead, readAheadMax)
 	i.valid = len(i.items) > 0
 	return i.valid
 }
@@ -119,8 +119,8 @@ func (i *memIter) NextPrefix() bool {
 		return false
 	}
 	k := i.items[i.pos].key
-	i.seek = immediateSuccessor(i.seek[:0], k[:keys.Split(k)])
-	return i.SeekGE(i.seek)
+	i.seekBuf = immediateSuccessor(i.seekBuf[:0], k[:keys.Split(k)])
+	return i.SeekGE(i.seekBuf)
 }
 
 func (i *memIter) Item() (key, value []byte) {

@@ -32,36 +32,36 @@ func newFrame(durable int, payload []byte) frame {
 	return f
 }
 
-// whole reports whether the length and the checksum are right.
-func (f frame) whole() bool {
+// intact reports whether the length and the checksum are right.
+func (f frame) intact() bool {
 	if len(f) < frameHeader || int(binary.LittleEndian.Uint32(f)) != len(f)-frameHeader {
 		return false
 	}
 	return binary.LittleEndian.Uint32(f[4:]) == crc32.Checksum(f[8:], castagnoli())
 }
 
-func (f frame) durable() int { return int(binary.LittleEndian.Uint64(f[8:])) }
+func (f frame) durableBytes() int { return int(binary.LittleEndian.Uint64(f[8:])) }
 
 func (f frame) batch() (storage.Batch, error) { return storage.Decode(f[frameHeader:]) }
 
 // memLog holds the bytes of a MemDisk: a checkpoint, and the log of the steps after it.
 type memLog struct {
-	base   []frame // the checkpoint, which is durable
-	log    []frame
-	synced int // log[:synced] is durable
-	bytes  int // the size of log
-	safe   int // the size of log[:synced]
+	base        []frame // the checkpoint, which is durable
+	log         []frame
+	synced      int // log[:synced] is durable
+	bytes       int // the size of log
+	syncedBytes int // the size of log[:synced]
 }
 
 // append adds a step to the log, without a sync.
 func (l *memLog) append(payload []byte) frame {
-	f := newFrame(l.safe, payload)
+	f := newFrame(l.syncedBytes, payload)
 	l.log = append(l.log, f)
 	l.bytes += len(f)
 	return f
 }
 
-func (l *memLog) sync() { l.synced, l.safe = len(l.log), l.bytes }
+func (l *memLog) sync() { l.synced, l.syncedBytes = len(l.log), l.bytes }
 
 // blockBytes is the size of a block of a checkpoint.
 const blockBytes = 4096
@@ -71,7 +71,7 @@ const blockBytes = 4096
 func (l *memLog) checkpoint(t *btree.BTreeG[item]) error {
 	for _, fs := range [][]frame{l.base, l.log} {
 		for _, f := range fs {
-			if !f.whole() {
+			if !f.intact() {
 				return fmt.Errorf("checkpoint: %w: a block's checksum is wrong", ErrCorrupt)
 			}
 		}
@@ -106,7 +106,7 @@ func (l *memLog) recover(t *btree.BTreeG[item]) error {
 	}
 	at := 0
 	for i, f := range l.log {
-		if f.whole() {
+		if f.intact() {
 			if err := replay(t, f); err != nil {
 				return fmt.Errorf("step %d of the log: %w", i, err)
 			}
@@ -114,7 +114,7 @@ func (l *memLog) recover(t *btree.BTreeG[item]) error {
 			continue
 		}
 		for _, later := range l.log[i+1:] {
-			if later.whole() && later.durable() > at {
+			if later.intact() && later.durableBytes() > at {
 				return fmt.Errorf("step %d of the log: %w after it was synced", i, ErrCorrupt)
 			}
 		}
@@ -127,7 +127,7 @@ func (l *memLog) recover(t *btree.BTreeG[item]) error {
 }
 
 func replay(t *btree.BTreeG[item], f frame) error {
-	if !f.whole() {
+	if !f.intact() {
 		return fmt.Errorf("%w: its checksum is wrong", ErrCorrupt)
 	}
 	b, err := f.batch()
@@ -138,22 +138,22 @@ func replay(t *btree.BTreeG[item], f frame) error {
 	return nil
 }
 
-// tear keeps the first keep unsynced bytes. A frame that is cut in the middle has zeros after the cut. The frames
-// after it are lost, or, if stray is true, are still on the disk.
-func (l *memLog) tear(keep int, stray bool) {
+// tear keeps the first keepBytes unsynced bytes. A frame that is cut in the middle has zeros after the cut. The frames
+// after it are lost, or, if reordered is true, are still on the disk.
+func (l *memLog) tear(keepBytes int, reordered bool) {
 	for i, f := range l.log[l.synced:] {
-		if keep >= len(f) {
-			keep -= len(f)
+		if keepBytes >= len(f) {
+			keepBytes -= len(f)
 			continue
 		}
 		end := l.synced + i
-		if keep > 0 {
+		if keepBytes > 0 {
 			torn := make(frame, len(f))
-			copy(torn, f[:keep])
+			copy(torn, f[:keepBytes])
 			l.log[end] = torn
 			end++
 		}
-		if !stray || keep == 0 {
+		if !reordered || keepBytes == 0 {
 			l.log = l.log[:end:end]
 		}
 		break
@@ -168,26 +168,26 @@ func (l *memLog) tear(keep int, stray bool) {
 // rot flips a bit in the checkpoint or in the log. In the log it chooses only frames that a later durable frame
 // records as durable, because damage in the newest frames looks like a torn end. pick(n) chooses a number below n.
 func (l *memLog) rot(pick func(n int) int) bool {
-	last := 0
+	durableBytes := 0
 	if l.synced > 0 {
-		last = l.log[l.synced-1].durable()
+		durableBytes = l.log[l.synced-1].durableBytes()
 	}
-	at, known := 0, 0
-	for known < len(l.log) && at+len(l.log[known]) <= last {
-		at += len(l.log[known])
-		known++
+	at, eligible := 0, 0
+	for eligible < len(l.log) && at+len(l.log[eligible]) <= durableBytes {
+		at += len(l.log[eligible])
+		eligible++
 	}
-	if len(l.base)+known == 0 {
+	if len(l.base)+eligible == 0 {
 		return false
 	}
-	where := l.base
-	i := pick(len(l.base) + known)
+	frames := l.base
+	i := pick(len(l.base) + eligible)
 	if i >= len(l.base) {
-		where, i = l.log, i-len(l.base)
+		frames, i = l.log, i-len(l.base)
 	}
-	damaged := append(frame(nil), where[i]...)
+	damaged := append(frame(nil), frames[i]...)
 	bit := pick(8 * (len(damaged) - frameHeader))
 	damaged[frameHeader+bit/8] ^= 1 << (bit % 8)
-	where[i] = damaged
+	frames[i] = damaged
 	return true
 }

@@ -30,7 +30,7 @@ type Options struct {
 	MaxOpenFiles int
 	// CompactionsMax bounds compactions that run at the same time. Default: the number of CPUs, at least 2, at most 4.
 	CompactionsMax int
-	// SpaceInterval is the time between two checks of the disk space: see keepSpace. Default 10 s.
+	// SpaceInterval is the time between two checks of the disk space: see spaceLoop. Default 10 s.
 	SpaceInterval time.Duration
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger
@@ -105,10 +105,11 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.CacheSize = e.opts.CacheBytes
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax
-	// A compaction out of level 0 rewrites most of the next level, so it waits for three memtables. (Pebble counts each
-	// sublevel twice.)
+	// A compaction out of level 0 rewrites most of the next level, so wait until three memtables have been flushed.
+	// Each adds a sublevel, and Pebble compares twice the number of sublevels with this threshold.
 	p.L0CompactionThreshold = 6
-	// Disable read-triggered compactions. Every write also reads, so writes would keep triggering them.
+	// Disable read-triggered compactions. The store reads keys before it writes them, so writes would keep triggering
+	// them.
 	p.Experimental.ReadSamplingMultiplier = -1
 	p.L0StopWritesThreshold = 1000
 	p.LBaseMaxBytes = 64 << 20

@@ -33,25 +33,25 @@ type pebbleEngine struct {
 	lock *pebble.Lock
 	db   *pebble.DB
 
-	ballast *ballast      // immutable after open
-	fail    failure       // the first fatal error (I5)
-	ingests atomic.Uint64 // the number in the name of the last temporary table
-	running atomic.Int64  // calls of guard in progress; their goroutines may outlive the caller
-	closed  atomic.Bool   // Close was called
-	closing chan struct{} // closed when Close begins to close Pebble
+	ballast       *ballast      // immutable after open
+	fail          failure       // the first fatal error (I5)
+	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
+	detachedCalls atomic.Int64  // calls of runDetached in progress; their goroutines may outlive the caller
+	closed        atomic.Bool   // Close was called
+	closing       chan struct{} // closed when Close begins to close Pebble
 
-	// life is held for reading by every call and for writing by Close.
-	life sync.RWMutex
+	// closeMu is held for reading by every call and for writing by Close.
+	closeMu sync.RWMutex
 
-	// swap is a lock that is held for reading while an iterator, view or point read is created, and for writing during
+	// swapMu is held for reading while an iterator, view or point read is created, and for writing during
 	// the atomic step of an ingest. Pebble publishes the new set of files before the sequence number of an ingest. A
 	// reader that is created between the two would see the span without the old data and without the new tables.
-	swap sync.RWMutex
-	// ingesting lets one ingest at a time take swap. It is locked before swap.
-	ingesting sync.Mutex
-	// swapped holds a channel that is closed when the most recent ingest releases swap. Readers wait on this channel
+	swapMu sync.RWMutex
+	// ingestMu lets one ingest at a time take swapMu. It is locked before swapMu.
+	ingestMu sync.Mutex
+	// swapDone holds a channel that is closed when the most recent ingest releases swapMu. Readers wait on this channel
 	// instead of the lock, so that they can give up if the engine fails.
-	swapped atomic.Pointer[chan struct{}]
+	swapDone atomic.Pointer[chan struct{}]
 }
 
 // OpenPebble opens the store in dir, and creates it if dir is missing or empty. Its error may match ErrLocked,
@@ -97,21 +97,21 @@ func (e *pebbleEngine) open() (err error) {
 		return errors.Join(e.fail.get(), err)
 	}
 	if created {
-		err = e.startLog()
+		err = e.rotateFirstWAL()
 	}
 	e.fail.opened.Store(true)
 	if err = e.result(err); err != nil {
 		_ = closeDB(e.db) // err is the more useful error
 		return err
 	}
-	go e.keepSpace() // Close waits for it
+	go e.spaceLoop() // Close waits for it
 	return nil
 }
 
-// startLog replaces the write-ahead log of a new store. Pebble writes the first log of a directory in its oldest
+// rotateFirstWAL replaces the write-ahead log of a new store. Pebble writes the first log of a directory in its oldest
 // format. That format does not record how much of the log was synced, so damage in the middle would be mistaken for a
 // write torn by a crash.
-func (e *pebbleEngine) startLog() error { return e.db.Flush() }
+func (e *pebbleEngine) rotateFirstWAL() error { return e.db.Flush() }
 
 // openDB opens Pebble. Pebble panics on some corrupt files; openDB returns ErrCorrupt instead.
 func openDB(dir string, p *pebble.Options) (db *pebble.DB, err error) {
@@ -135,28 +135,28 @@ func closeDB(db *pebble.DB) (err error) {
 // enter begins a call, or returns an error if the engine is closed or has failed. After a successful enter, Close
 // blocks until the caller calls leave.
 func (e *pebbleEngine) enter() error {
-	e.life.RLock()
+	e.closeMu.RLock()
 	err := e.fail.get()
 	if e.closed.Load() {
 		err = ErrClosed
 	}
 	if err != nil {
-		e.life.RUnlock()
+		e.closeMu.RUnlock()
 	}
 	return err
 }
 
-func (e *pebbleEngine) leave() { e.life.RUnlock() }
+func (e *pebbleEngine) leave() { e.closeMu.RUnlock() }
 
-// enterRead is like enter, but also takes swap for reading. leaveRead releases both. On a failed engine it does not
+// enterRead is like enter, but also takes swapMu for reading. leaveRead releases both. On a failed engine it does not
 // wait for an ingest, which may never end.
 func (e *pebbleEngine) enterRead() error {
 	if err := e.enter(); err != nil {
 		return err
 	}
-	for !e.swap.TryRLock() {
+	for !e.swapMu.TryRLock() {
 		select {
-		case <-*e.swapped.Load():
+		case <-*e.swapDone.Load():
 		case <-e.fail.failed:
 			e.leave()
 			return e.fail.get()
@@ -166,19 +166,19 @@ func (e *pebbleEngine) enterRead() error {
 }
 
 func (e *pebbleEngine) leaveRead() {
-	e.swap.RUnlock()
+	e.swapMu.RUnlock()
 	e.leave()
 }
 
-// exclude runs the atomic step of an ingest, with swap held for writing.
-func (e *pebbleEngine) exclude(step func() error) error {
-	e.ingesting.Lock()
-	defer e.ingesting.Unlock()
+// withSwapLock runs the atomic step of an ingest, with swapMu held for writing.
+func (e *pebbleEngine) withSwapLock(step func() error) error {
+	e.ingestMu.Lock()
+	defer e.ingestMu.Unlock()
 	done := make(chan struct{})
-	e.swapped.Store(&done)
-	defer close(done) // runs after swap.Unlock, so that the readers which it wakes can take swap
-	e.swap.Lock()
-	defer e.swap.Unlock()
+	e.swapDone.Store(&done)
+	defer close(done) // runs after swapMu.Unlock, so that the woken readers can take swapMu
+	e.swapMu.Lock()
+	defer e.swapMu.Unlock()
 	return step()
 }
 
@@ -221,21 +221,21 @@ func (e *pebbleEngine) Commit(b *storage.Batch, sync bool) error {
 	if !sync {
 		return e.result(e.apply(pb, false))
 	}
-	return e.result(e.guard(func() error { return e.apply(pb, true) }))
+	return e.result(e.runDetached(func() error { return e.apply(pb, true) }))
 }
 
-// guard runs f, in which Pebble waits for the disk, on a goroutine of its own. It returns when f ends or the engine
+// runDetached runs f, a Pebble call that waits for the disk, on a new goroutine. It returns when f ends or the engine
 // fails: after a failure Pebble may wait for ever for a flush that cannot succeed, and the caller must get its error
 // nevertheless. Since f may outlive the call, it must not use memory that the caller may reuse.
 //
-// A commit without a sync does not use guard, because a goroutine would cost too much. It waits for the disk only
+// A commit without a sync does not use runDetached, because a goroutine would cost too much. It waits for the disk only
 // when all memtables are full.
-func (e *pebbleEngine) guard(f func() error) error {
+func (e *pebbleEngine) runDetached(f func() error) error {
 	done := make(chan error, 1)
-	e.running.Add(1)
+	e.detachedCalls.Add(1)
 	go func() {
 		err := f()
-		e.running.Add(-1)
+		e.detachedCalls.Add(-1)
 		done <- err
 	}()
 	select {
@@ -278,7 +278,7 @@ func (e *pebbleEngine) apply(pb *pebble.Batch, sync bool) error {
 	}
 	switch {
 	case pb.Empty() && sync:
-		return e.barrier()
+		return e.syncWAL()
 	case pb.Empty():
 		return nil
 	}
@@ -288,19 +288,19 @@ func (e *pebbleEngine) apply(pb *pebble.Batch, sync bool) error {
 	return pb.Close()
 }
 
-// barrier makes all earlier batches durable.
-func (e *pebbleEngine) barrier() error { return e.db.LogData(nil, pebble.Sync) }
+// syncWAL makes all earlier batches durable.
+func (e *pebbleEngine) syncWAL() error { return e.db.LogData(nil, pebble.Sync) }
 
 func (e *pebbleEngine) Get(key []byte) ([]byte, error) {
 	if err := e.enterRead(); err != nil {
 		return nil, err
 	}
 	defer e.leaveRead()
-	return copied(e.db.Get(key))
+	return copyValue(e.db.Get(key))
 }
 
-// copied returns a copy of the value of a point read, because Pebble's slice is valid only until c is closed.
-func copied(v []byte, c io.Closer, err error) ([]byte, error) {
+// copyValue returns a copy of the value of a point read, because Pebble's slice is valid only until c is closed.
+func copyValue(v []byte, c io.Closer, err error) ([]byte, error) {
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, storage.ErrNotFound
 	}
@@ -355,12 +355,12 @@ func (e *pebbleEngine) Close() error {
 	if e.closed.Swap(true) {
 		return ErrClosed
 	}
-	if !e.settle() {
+	if !e.lockWhenIdle() {
 		return fmt.Errorf("close store %s: %w", e.dir, e.fail.get())
 	}
-	defer e.life.Unlock()
+	defer e.closeMu.Unlock()
 	close(e.closing)
-	<-e.ballast.ended
+	<-e.ballast.loopDone
 	err := closeDB(e.db)
 	if lerr := e.lock.Close(); err == nil {
 		err = lerr
@@ -371,28 +371,28 @@ func (e *pebbleEngine) Close() error {
 	return nil
 }
 
-// settle waits until no call is in progress, takes life for writing and returns true. On a failed engine it gives up
-// after closeGrace and returns false.
-func (e *pebbleEngine) settle() bool {
-	poll, grace := time.NewTicker(closePoll), time.Duration(0)
+// lockWhenIdle waits until no call is in progress, takes closeMu for writing and returns true. On a failed engine it
+// gives up after closeGrace and returns false.
+func (e *pebbleEngine) lockWhenIdle() bool {
+	poll, waited := time.NewTicker(closePoll), time.Duration(0)
 	defer poll.Stop()
 	for {
-		if e.life.TryLock() {
-			if e.running.Load() == 0 {
+		if e.closeMu.TryLock() {
+			if e.detachedCalls.Load() == 0 {
 				return true
 			}
-			e.life.Unlock()
+			e.closeMu.Unlock()
 		}
 		<-poll.C
 		if e.fail.get() != nil {
-			if grace += closePoll; grace > closeGrace {
+			if waited += closePoll; waited > closeGrace {
 				return false
 			}
 		}
 	}
 }
 
-// checkBatch returns an error if a key does not have the form of package keys. Such a key would have no defined order.
+// checkBatch returns an error if a key is malformed (ErrBadKey). Such a key would have no defined order.
 func checkBatch(b *storage.Batch) error {
 	for op := range b.Ops {
 		if err := validateKey(op.Key); err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// timeProperty is the name of the block property with the smallest and largest timestamp of a block's versions. The
-// meaning must never change under this name.
+// timeProperty is the name of the block property with the smallest and largest timestamp of a block's versions. Tables
+// store this name, so a property with another meaning needs a new one.
 const timeProperty = "vipkv.ts.1"
 
 // newTimeCollector computes timeProperty.

@@ -15,7 +15,7 @@ type SmallFS struct {
 
 	mu       sync.Mutex
 	total    uint64
-	taken    uint64            // bytes that Fill has taken
+	filled   uint64            // bytes that Fill has taken
 	reserved map[string]uint64 // path -> size that File.Preallocate has reserved
 	used     uint64            // the size of the files at the last measurement, plus all writes since
 }
@@ -30,11 +30,11 @@ func NewSmallFS(fs FS, total uint64) *SmallFS {
 func (s *SmallFS) Fill(free uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.taken = 0
+	s.filled = 0
 	if err := s.measureLocked(); err != nil {
 		return err
 	}
-	s.taken = s.total - min(s.total, s.used+free)
+	s.filled = s.total - min(s.total, s.used+free)
 	return nil
 }
 
@@ -43,7 +43,7 @@ func (s *SmallFS) Grow(bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total += bytes
-	s.taken = 0
+	s.filled = 0
 }
 
 // GetDiskUsage implements FS.
@@ -51,7 +51,7 @@ func (s *SmallFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.measureLocked()
-	used := min(s.total, s.used+s.taken)
+	used := min(s.total, s.used+s.filled)
 	return vfs.DiskUsage{TotalBytes: s.total, UsedBytes: used, AvailBytes: s.total - used}, err
 }
 
@@ -89,13 +89,13 @@ func (s *SmallFS) take(bytes int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.used += uint64(bytes)
-	if s.used+s.taken <= s.total {
+	if s.used+s.filled <= s.total {
 		return nil
 	}
 	if err := s.measureLocked(); err != nil {
 		return err
 	}
-	if s.used += uint64(bytes); s.used+s.taken <= s.total {
+	if s.used += uint64(bytes); s.used+s.filled <= s.total {
 		return nil
 	}
 	s.used -= uint64(bytes)
@@ -104,17 +104,17 @@ func (s *SmallFS) take(bytes int) error {
 
 // Create implements FS.
 func (s *SmallFS) Create(name string, c vfs.DiskWriteCategory) (File, error) {
-	return s.opened(name, 0, func() (File, error) { return s.FS.Create(name, c) })
+	return s.openFile(name, 0, func() (File, error) { return s.FS.Create(name, c) })
 }
 
 // ReuseForWrite implements FS.
 func (s *SmallFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (File, error) {
-	return s.opened(newname, s.forget(oldname), func() (File, error) {
+	return s.openFile(newname, s.unreserve(oldname), func() (File, error) {
 		return s.FS.ReuseForWrite(oldname, newname, c)
 	})
 }
 
-func (s *SmallFS) opened(name string, reserved uint64, open func() (File, error)) (File, error) {
+func (s *SmallFS) openFile(name string, reserved uint64, open func() (File, error)) (File, error) {
 	if err := s.take(1); err != nil { // a directory entry needs space as well
 		return nil, err
 	}
@@ -128,13 +128,13 @@ func (s *SmallFS) opened(name string, reserved uint64, open func() (File, error)
 
 // Remove implements FS.
 func (s *SmallFS) Remove(name string) error {
-	s.forget(name)
+	s.unreserve(name)
 	return s.FS.Remove(name)
 }
 
 // Rename implements FS.
 func (s *SmallFS) Rename(oldname, newname string) error {
-	s.reserve(newname, s.forget(oldname))
+	s.reserve(newname, s.unreserve(oldname))
 	return s.FS.Rename(oldname, newname)
 }
 
@@ -147,7 +147,7 @@ func (s *SmallFS) reserve(path string, bytes uint64) {
 	}
 }
 
-func (s *SmallFS) forget(path string) uint64 {
+func (s *SmallFS) unreserve(path string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	bytes := s.reserved[path]

@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 )
 
-// TableWriter writes one sorted table, which both engines can ingest. It holds one block, the index, and 4 bytes for
-// each prefix (for the filter) in memory, so a long span should be cut into tables of about 64 MiB. The caller must
-// call Finish or Abort.
+// TableWriter writes one sorted table, which both engines can ingest. Its memory grows with the table: it holds the
+// index and, for the Bloom filter, 4 bytes per key prefix. So a long span should be cut into tables of about 64 MiB.
+// The caller must call Finish or Abort.
 type TableWriter struct {
 	w    *sstable.Writer
 	out  *tableOutput
@@ -106,12 +106,12 @@ func (o *tableOutput) Abort() {}
 type table struct {
 	path        string
 	first, last []byte // nil for an empty table
-	items       []item // nil unless readTable was called with all
+	items       []item // nil unless readTable was called with readItems
 }
 
-// readTable reads the first and last key of the table at path, and all items if all is true. It returns an error if the
-// table holds anything but sets (I7).
-func readTable(ctx context.Context, fs FS, path string, all bool) (t table, err error) {
+// readTable reads the first and last key of the table at path, and all items if readItems is true. It returns an error
+// if the table holds anything but Set entries (I7).
+func readTable(ctx context.Context, fs FS, path string, readItems bool) (t table, err error) {
 	t.path = path
 	defer func() {
 		if err != nil {
@@ -143,7 +143,7 @@ func readTable(ctx context.Context, fs FS, path string, all bool) (t table, err 
 		if t.first == nil {
 			t.first = slices.Clone(it.Key())
 		}
-		if !all {
+		if !readItems {
 			break
 		}
 		v, err := it.ValueAndErr()

@@ -79,9 +79,9 @@ func testOrder(t *testing.T, h *Harness) {
 	for i := range want { // write the keys in another order
 		commit(t, h, batch(want[i*5%len(want)].Key, []byte("v")), false)
 	}
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 	noError(t, h.Churn())
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 	it, err := h.Engine.NewIter(storage.IterOptions{})
 	noError(t, err)
 	ok := it.SeekLT([]byte{0xff, 0x00})
@@ -92,7 +92,7 @@ func testOrder(t *testing.T, h *Harness) {
 		ok = it.Prev()
 	}
 	if ok || it.Next() || it.Prev() || it.NextPrefix() {
-		t.Error("an iterator that is at no item moved")
+		t.Error("an exhausted iterator moved")
 	}
 	noError(t, it.Close())
 }
@@ -120,7 +120,7 @@ func checkWindow(t *testing.T, r storage.Reader, m Model, lower, upper []byte) {
 	t.Helper()
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	noError(t, err)
-	at := func(what string, ok bool, i int) {
+	expectAt := func(what string, ok bool, i int) {
 		t.Helper()
 		k, _ := it.Item()
 		if in := i >= 0 && i < len(m); ok != in || in && !bytes.Equal(k, m[i].Key) {
@@ -133,17 +133,17 @@ func checkWindow(t *testing.T, r storage.Reader, m Model, lower, upper []byte) {
 	}
 	for _, p := range probes {
 		i, _ := m.find(p)
-		at(fmt.Sprintf("seek >= %x", p), it.SeekGE(p), i)
+		expectAt(fmt.Sprintf("seek >= %x", p), it.SeekGE(p), i)
 		if i+1 < len(m) {
-			at("next", it.Next(), i+1)
-			at("prev", it.Prev(), i)
-			at("next again", it.Next(), i+1)
+			expectAt("next", it.Next(), i+1)
+			expectAt("prev", it.Prev(), i)
+			expectAt("next again", it.Next(), i+1)
 		}
-		at(fmt.Sprintf("seek < %x", p), it.SeekLT(p), i-1)
+		expectAt(fmt.Sprintf("seek < %x", p), it.SeekLT(p), i-1)
 		if i >= 2 {
-			at("prev", it.Prev(), i-2)
-			at("next", it.Next(), i-1)
-			at("prev again", it.Prev(), i-2)
+			expectAt("prev", it.Prev(), i-2)
+			expectAt("next", it.Next(), i-1)
+			expectAt("prev again", it.Prev(), i-2)
 		}
 	}
 	noError(t, it.Close())
@@ -169,14 +169,14 @@ func testNextPrefix(t *testing.T, h *Harness) {
 		}
 		it.SeekLT(version("b", 1)) // backwards, in the middle of b
 		it.Prev()
-		if ok, k := it.NextPrefix(), first(it); !ok || !bytes.Equal(k, version("b\x00", 1)) {
+		if ok, k := it.NextPrefix(), currentKey(it); !ok || !bytes.Equal(k, version("b\x00", 1)) {
 			t.Errorf("next prefix after prev: %v %x", ok, k)
 		}
 		noError(t, it.Close())
 	}
 }
 
-func first(it storage.Iter) []byte {
+func currentKey(it storage.Iter) []byte {
 	k, _ := it.Item()
 	return k
 }
@@ -184,7 +184,7 @@ func first(it storage.Iter) []byte {
 func testTimeBounds(t *testing.T, h *Harness) {
 	const newest = uint64(keys.NewestVersion)
 	value := bytes.Repeat([]byte("v"), 1000)
-	timed := func(i uint64) []byte { // a key with timestamp 1000+i; a mark if i >= 300
+	timed := func(i uint64) []byte { // a key with timestamp 1000+i; made by keys.Mark if i >= 300
 		if i < 300 {
 			return version(fmt.Sprintf("k%03d", i), 1000+i)
 		}
@@ -207,7 +207,7 @@ func testTimeBounds(t *testing.T, h *Harness) {
 		noError(t, err)
 		seen := map[string]bool{}
 		for ok := it.SeekGE(nil); ok; ok = it.Next() {
-			seen[string(first(it))] = true
+			seen[string(currentKey(it))] = true
 		}
 		noError(t, it.Close())
 		want := Model{{Key: bare("k100")}}
@@ -242,11 +242,11 @@ func testBatchOrder(t *testing.T, h *Harness) {
 	b.DeleteRange(bare("d"), bare("d")) // empty
 	b.DeleteRange(bare("z"), bare("a")) // empty
 	commit(t, h, &b, true)
-	same(t, Model{{bare("b"), []byte("2")}, {bare("d"), []byte("3")}}, h.Engine)
+	expect(t, Model{{bare("b"), []byte("2")}, {bare("d"), []byte("3")}}, h.Engine)
 	var c storage.Batch
 	c.DeleteRange(bare("z"), bare("a"))
 	commit(t, h, &c, true) // a batch without effect
-	same(t, Model{{bare("b"), []byte("2")}, {bare("d"), []byte("3")}}, h.Engine)
+	expect(t, Model{{bare("b"), []byte("2")}, {bare("d"), []byte("3")}}, h.Engine)
 }
 
 func testMalformed(t *testing.T, h *Harness) {
@@ -264,7 +264,7 @@ func testMalformed(t *testing.T, h *Harness) {
 			}
 		}
 	}
-	same(t, nil, h.Engine)
+	expect(t, nil, h.Engine)
 }
 
 func testReuse(t *testing.T, h *Harness) {
@@ -278,14 +278,14 @@ func testReuse(t *testing.T, h *Harness) {
 	got, err := h.Engine.Get(bare("a"))
 	noError(t, err)
 	got[0] = 'y'
-	same(t, Model{{bare("a"), []byte("1")}}, h.Engine)
+	expect(t, Model{{bare("a"), []byte("1")}}, h.Engine)
 }
 
 func testView(t *testing.T, h *Harness) {
 	before := Model{}.Apply(batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")))
 	commit(t, h, batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")), false)
 	flushed, unflushed := h.Engine.NewView(), h.Engine.NewView()
-	same(t, before, flushed)
+	expect(t, before, flushed)
 	noError(t, h.Churn())
 	late := h.Engine.NewView()
 	var b storage.Batch
@@ -296,7 +296,7 @@ func testView(t *testing.T, h *Harness) {
 	noError(t, h.Ingest(dataSpan("", ""), []KV{{bare("b"), []byte("3")}}, local))
 	noError(t, h.Churn())
 	for _, v := range []storage.View{flushed, unflushed, late} {
-		same(t, before, v)
+		expect(t, before, v)
 		if got, err := v.Get(bare("a")); err != nil || string(got) != "1" {
 			t.Errorf("view: a is %q, %v", got, err)
 		}
@@ -308,7 +308,7 @@ func testView(t *testing.T, h *Harness) {
 			t.Error("a closed view answers")
 		}
 	}
-	same(t, Model{{keys.Local(7, 'a'), []byte("2")}, {bare("b"), []byte("3")}}, h.Engine)
+	expect(t, Model{{keys.Local(7, 'a'), []byte("2")}, {bare("b"), []byte("3")}}, h.Engine)
 }
 
 func testIterPinned(t *testing.T, h *Harness) {
@@ -329,7 +329,7 @@ func testReopen(t *testing.T, h *Harness) {
 	commit(t, h, batch(bare("d"), []byte("3")), false)
 	for range 2 {
 		noError(t, h.Reopen())
-		same(t, Model{{bare("a"), []byte("1")}, {bare("b"), []byte("2")}, {bare("d"), []byte("3")}}, h.Engine)
+		expect(t, Model{{bare("a"), []byte("1")}, {bare("b"), []byte("2")}, {bare("d"), []byte("3")}}, h.Engine)
 	}
 }
 
@@ -347,7 +347,7 @@ func testClosed(t *testing.T, h *Harness) {
 			t.Errorf("call %d: %v", i, err)
 		}
 	}
-	same(t, nil, h.Engine)
+	expect(t, nil, h.Engine)
 }
 
 func testIdentity(t *testing.T, h *Harness) {

@@ -71,10 +71,11 @@ func logSpan(id proto.RangeID, from, to uint64) (start, end []byte) {
 	return keys.LogEntry(id, from), keys.LogEntry(id, to)
 }
 
+// bare returns the engine key for k without a timestamp.
 func bare(k string) []byte               { return keys.Data([]byte(k)) }
 func version(k string, ts uint64) []byte { return keys.Version([]byte(k), proto.Timestamp(ts)) }
 
-// batch makes a batch of key, value, key, value...
+// batch returns a batch of Set operations. Its arguments are alternating keys and values.
 func batch(kv ...[]byte) *storage.Batch {
 	var b storage.Batch
 	for i := 0; i+1 < len(kv); i += 2 {
@@ -95,8 +96,8 @@ func commit(t testing.TB, h *Harness, b *storage.Batch, sync bool) {
 	noError(t, h.Engine.Commit(b, sync))
 }
 
-// same fails the test unless r holds exactly the content of m.
-func same(t testing.TB, m Model, r storage.Reader) {
+// expect fails the test unless r holds exactly the content of m.
+func expect(t testing.TB, m Model, r storage.Reader) {
 	t.Helper()
 	diff, err := m.Diff(r)
 	noError(t, err)

@@ -23,14 +23,14 @@ func testIngest(t *testing.T, h *Harness) {
 		{bare("a"), []byte("1")}, {version("b", 9), []byte("2")}, {version("b", 8), []byte("2")},
 		{bare("cc"), []byte("2")}, {bare("d"), []byte("1")},
 	}
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 	commit(t, h, batch(bare("cc"), []byte("3")), false) // this write must override the ingested value
 	want[3].Value = []byte("3")
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 	noError(t, h.Churn())
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 	noError(t, h.Ingest(dataSpan("", ""), nil, nil)) // only the excise
-	same(t, nil, h.Engine)
+	expect(t, nil, h.Engine)
 	names, err := h.FS.List(h.Dir)
 	noError(t, err)
 	for _, n := range names {
@@ -68,16 +68,16 @@ func testIngestLocal(t *testing.T, h *Harness) {
 	all.Append(&local)
 	noError(t, h.Ingest(dataSpan("x", "y"), []KV{{version("x", 7), []byte("new")}}, &local))
 	m = m.Apply(&all)
-	same(t, m, h.Engine)
+	expect(t, m, h.Engine)
 	noError(t, h.Crash(0))
-	same(t, m, h.Engine)
+	expect(t, m, h.Engine)
 	noError(t, h.Churn())
-	same(t, m, h.Engine)
+	expect(t, m, h.Engine)
 	// The tombstones of the ingest do not hide later writes.
 	b = batch(keys.LogEntry(5, 101), []byte("next"), keys.LogEntry(5, 7), []byte("next"))
 	commit(t, h, b, true)
 	noError(t, h.Churn())
-	same(t, m.Apply(b), h.Engine)
+	expect(t, m.Apply(b), h.Engine)
 }
 
 func testIngestLocalOrder(t *testing.T, h *Harness) {
@@ -97,9 +97,9 @@ func testIngestLocalOrder(t *testing.T, h *Harness) {
 	local.DeleteRange(bare("zzz"), bare("zzzz"))
 	noError(t, h.Ingest(dataSpan("a", "z"), []KV{{bare("k"), nil}}, &local))
 	want := Model{{keys.LogEntry(1, 3), []byte("last")}, {bare("k"), nil}, {bare("zz"), []byte("above")}}
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 	noError(t, h.Churn())
-	same(t, want, h.Engine)
+	expect(t, want, h.Engine)
 }
 
 func testBadIngest(t *testing.T, h *Harness) {
@@ -145,24 +145,24 @@ func testBadIngest(t *testing.T, h *Harness) {
 		if err := h.Engine.IngestAndExcise(ctx, c.in); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		same(t, Model{{keys.Local(1, 'a'), []byte("1")}, {bare("a"), []byte("1")}}, h.Engine)
+		expect(t, Model{{keys.Local(1, 'a'), []byte("1")}, {bare("a"), []byte("1")}}, h.Engine)
 	}
 	noError(t, h.Engine.IngestAndExcise(context.Background(), engine.Ingest{Tables: []string{inside}, Excise: span}))
 }
 
 func testCrash(t *testing.T, h *Harness) {
-	var past History
-	past.Add(nil, true)
+	var history History
+	history.Add(nil, true)
 	for i := range uint64(60) {
 		sync := i%7 == 6
 		b := batch(keys.LogEntry(1, i), []byte("entry"), keys.Local(1, 'a'), []byte{byte(i)})
 		commit(t, h, b, sync)
-		past.Add(past.Now().Apply(b), sync)
+		history.Add(history.Latest().Apply(b), sync)
 		if i%11 == 10 {
 			noError(t, h.Crash(int(i)))
-			m, err := past.Survivor(h.Engine)
+			m, err := history.RecoveredState(h.Engine)
 			noError(t, err)
-			past = History{States: []Model{m}}
+			history = History{States: []Model{m}}
 		}
 	}
 }
@@ -173,11 +173,11 @@ func testBarrier(t *testing.T, h *Harness) {
 	commit(t, h, &storage.Batch{}, false)
 	commit(t, h, &storage.Batch{}, true)
 	commit(t, h, batch(bare("b"), []byte("1")), false)
-	past := History{States: []Model{nil}}
-	past.Add(Model{}.Apply(b), true)
-	past.Add(Model{{bare("a"), []byte("1")}, {bare("b"), []byte("1")}}, false)
+	history := History{States: []Model{nil}}
+	history.Add(Model{}.Apply(b), true)
+	history.Add(Model{{bare("a"), []byte("1")}, {bare("b"), []byte("1")}}, false)
 	noError(t, h.Crash(0))
-	_, err := past.Survivor(h.Engine)
+	_, err := history.RecoveredState(h.Engine)
 	noError(t, err)
 }
 
@@ -192,7 +192,7 @@ func testIngestCrash(t *testing.T, h *Harness) {
 		table, local := []KV{{version("m", 1), []byte("new")}}, batch(keys.Local(1, 'a'), []byte("2"))
 		noError(t, h.Ingest(dataSpan("m", "n"), table, local))
 		noError(t, h.Crash(0))
-		same(t, Model{
+		expect(t, Model{
 			{keys.Local(1, 'a'), []byte("2")}, {keys.Local(2, 'a'), []byte("1")},
 			{bare("before"), []byte("1")}, {version("m", 1), []byte("new")},
 		}, h.Engine)

@@ -84,14 +84,14 @@ func (m Model) diffIter(it storage.Iter) string {
 	}
 	if ok {
 		k, _ := it.Item()
-		return fmt.Sprintf("one more: %x", k)
+		return fmt.Sprintf("unexpected extra key %x", k)
 	}
 	return ""
 }
 
 // History holds the states that an engine went through, and tells which of them are durable.
 type History struct {
-	States  []Model // States[0] is the state when it was opened
+	States  []Model // States[0] is the state when the engine was opened
 	Durable int     // index of the newest durable state
 }
 
@@ -103,17 +103,17 @@ func (h *History) Add(m Model, durable bool) {
 	}
 }
 
-// Now returns the newest state.
-func (h *History) Now() Model {
+// Latest returns the newest state.
+func (h *History) Latest() Model {
 	if len(h.States) == 0 {
 		return nil
 	}
 	return h.States[len(h.States)-1]
 }
 
-// Survivor returns the newest state that equals the content of r. It returns an error if r equals neither the newest
-// durable state nor a later one.
-func (h *History) Survivor(r storage.Reader) (Model, error) {
+// RecoveredState returns the newest state that equals the content of r. It returns an error if r equals neither the
+// newest durable state nor a later one.
+func (h *History) RecoveredState(r storage.Reader) (Model, error) {
 	if len(h.States) == 0 {
 		h.States = []Model{nil}
 	}

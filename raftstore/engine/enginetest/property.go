@@ -18,7 +18,7 @@ func RunModel(t *rapid.T, open func() (*Harness, error)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &machine{h: h, past: History{States: []Model{nil}}}
+	m := &machine{h: h, history: History{States: []Model{nil}}}
 	t.Repeat(map[string]func(*rapid.T){
 		"commit": m.commit,
 		"ingest": m.ingest,
@@ -35,12 +35,12 @@ func RunModel(t *rapid.T, open func() (*Harness, error)) {
 
 // machine is a harness together with its expected states.
 type machine struct {
-	h     *Harness
-	past  History
-	views []pinned
+	h       *Harness
+	history History
+	views   []pinnedView
 }
 
-type pinned struct {
+type pinnedView struct {
 	view storage.View
 	want Model
 }
@@ -64,7 +64,7 @@ func genKey() *rapid.Generator[[]byte] {
 		case 1:
 			return keys.Local(proto.RangeID(rapid.IntRange(1, 2).Draw(t, "range")), keys.KindApplied)
 		}
-		k := genUser().Draw(t, "user")
+		k := genUserKey().Draw(t, "user")
 		if ts := rapid.SampledFrom([]uint64{0, 0, 1, 2, 255, 256, 1 << 40}).Draw(t, "ts"); ts > 0 {
 			return version(k, ts)
 		}
@@ -72,7 +72,7 @@ func genKey() *rapid.Generator[[]byte] {
 	})
 }
 
-func genUser() *rapid.Generator[string] {
+func genUserKey() *rapid.Generator[string] {
 	return rapid.SampledFrom([]string{"", "a", "a\x00", "a\x00\x09", "b", "b\xff", "c", "\xff"})
 }
 
@@ -99,11 +99,11 @@ func genBatch(key *rapid.Generator[[]byte]) *rapid.Generator[*storage.Batch] {
 func (m *machine) commit(t *rapid.T) {
 	b, sync := genBatch(genKey()).Draw(t, "batch"), rapid.Bool().Draw(t, "sync")
 	check(t, m.h.Engine.Commit(b, sync))
-	m.past.Add(m.past.Now().Apply(b), sync)
+	m.history.Add(m.history.Latest().Apply(b), sync)
 }
 
 func (m *machine) ingest(t *rapid.T) {
-	from, to := genUser().Draw(t, "from"), genUser().Draw(t, "to")
+	from, to := genUserKey().Draw(t, "from"), genUserKey().Draw(t, "to")
 	if from >= to {
 		to = "\xff\xff"
 	}
@@ -124,12 +124,12 @@ func (m *machine) ingest(t *rapid.T) {
 	local := genBatch(outside).Draw(t, "local")
 	whole.Append(local)
 	check(t, m.h.Ingest(span, kvs, local))
-	m.past.Add(m.past.Now().Apply(&whole), true)
+	m.history.Add(m.history.Latest().Apply(&whole), true)
 }
 
 func (m *machine) view(t *rapid.T) {
 	if len(m.views) < viewsMax {
-		m.views = append(m.views, pinned{m.h.Engine.NewView(), m.past.Now()})
+		m.views = append(m.views, pinnedView{m.h.Engine.NewView(), m.history.Latest()})
 		return
 	}
 	i := rapid.IntRange(0, viewsMax-1).Draw(t, "view")
@@ -147,7 +147,7 @@ func (m *machine) scan(t *rapid.T) {
 			o.Lower, o.Upper = o.Upper, o.Lower
 		}
 	}
-	want := m.past.Now().Range(o.Lower, o.Upper)
+	want := m.history.Latest().Range(o.Lower, o.Upper)
 	it, err := m.h.Engine.NewIter(o)
 	check(t, err)
 	at := -1 // no item
@@ -163,13 +163,13 @@ func (m *machine) scan(t *rapid.T) {
 			ok, at = it.SeekLT(k), i-1
 		case "next":
 			ok = it.Next()
-			at = moved(at, len(want), at+1)
+			at = positionAfter(at, len(want), at+1)
 		case "prev":
 			ok = it.Prev()
-			at = moved(at, len(want), at-1)
+			at = positionAfter(at, len(want), at-1)
 		case "prefix":
 			ok = it.NextPrefix()
-			at = moved(at, len(want), want.nextPrefix(at))
+			at = positionAfter(at, len(want), want.nextPrefix(at))
 		}
 		if at < 0 || at >= len(want) {
 			at = -1
@@ -181,8 +181,8 @@ func (m *machine) scan(t *rapid.T) {
 	check(t, it.Close())
 }
 
-// moved returns the position after a step. An iterator that is at no item stays at none (-1).
-func moved(at, n, to int) int {
+// positionAfter returns the position after a step. An invalid iterator stays invalid, at position -1.
+func positionAfter(at, n, to int) int {
 	if at < 0 || at >= n {
 		return -1
 	}
@@ -205,15 +205,15 @@ func (m Model) nextPrefix(at int) int {
 func (m *machine) reopen(t *rapid.T) {
 	m.closeViews(t)
 	check(t, m.h.Reopen())
-	m.past = History{States: []Model{m.past.Now()}}
+	m.history = History{States: []Model{m.history.Latest()}}
 }
 
 func (m *machine) crash(t *rapid.T) {
 	m.closeViews(t)
 	check(t, m.h.Crash(rapid.IntRange(0, 100).Draw(t, "keep")))
-	now, err := m.past.Survivor(m.h.Engine)
+	now, err := m.history.RecoveredState(m.h.Engine)
 	check(t, err)
-	m.past = History{States: []Model{now}}
+	m.history = History{States: []Model{now}}
 }
 
 func (m *machine) closeViews(t *rapid.T) {
@@ -224,7 +224,7 @@ func (m *machine) closeViews(t *rapid.T) {
 	m.views = nil
 }
 
-func (m *machine) invariant(t *rapid.T) { m.checkReader(t, m.past.Now(), m.h.Engine) }
+func (m *machine) invariant(t *rapid.T) { m.checkReader(t, m.history.Latest(), m.h.Engine) }
 
 func (m *machine) checkReader(t *rapid.T, want Model, r storage.Reader) {
 	t.Helper()
