@@ -19,27 +19,28 @@ import (
 type member struct {
 	rec *internalpb.NodeRecord // replaced, never changed in place
 
-	// Reported by heartbeats to this activation. Heartbeats with an older boot or sequence are ignored.
-	heard bool // a heartbeat has arrived
-	// lastMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the join.
-	lastMs                    int64
-	boot, sequence            uint64 // boot epoch and sequence number of the last heartbeat
+	// The following fields come from heartbeats to this activation. Heartbeats that arrive out of order are ignored.
+	reported bool // a heartbeat has arrived
+	// lastHeartbeatMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the
+	// join.
+	lastHeartbeatMs           int64
+	bootEpoch, sequence       uint64 // of the last heartbeat; bootEpoch counts the store's starts
 	generation                uint64 // highest internalpb.Process.Generation reported
-	process                   []byte // boot id of the process that reported generation
+	bootID                    []byte // identifies the process that reported this generation
 	used, capacity, available uint64 // bytes of its disk
 	reserve                   uint64 // bytes of its disk to keep free
 	replicas                  uint32
-	draining                  bool // stopping, or its disk is slow or nearly full
+	wantsDrain                bool // stopping, or its disk is slow or nearly full
 	slowDisk, lowDisk         bool
-	led                       map[proto.RangeID]struct{} // the ranges that it leads
+	ledRanges                 map[proto.RangeID]struct{} // the ranges that it leads
 	unreached                 []uint64                   // ids of the nodes that do not answer it
 
-	joined  bool // it joined during this activation, so no earlier driver has heard from it
-	leaving bool // Remove is saving its record; its heartbeats are refused meanwhile
+	newlyJoined bool // it joined during this activation, so no earlier driver has heard from it
+	removing    bool // Remove is saving its record; its heartbeats are refused meanwhile
 
-	// state and awaited are set by activation.judge. A store that has not yet reported to this activation is
-	// Unreachable. During a grace period (awaitedFor) it is also marked as awaited, and is not counted as down when
-	// deciding whether a range has lost its quorum.
+	// The state and awaited fields are set by activation.updateStates. A store that has not yet reported to this
+	// activation is Unreachable. During a grace period (firstReportGraceFactor) it is also marked as awaited, and is
+	// not counted as down when deciding whether a range has lost its quorum.
 	state   schedule.StoreState
 	awaited bool
 }
@@ -47,9 +48,9 @@ type member struct {
 func (m *member) node() proto.NodeID   { return proto.NodeID(m.rec.GetNode().GetNodeId()) }
 func (m *member) store() proto.StoreID { return proto.StoreID(m.rec.GetStoreId()) }
 
-// drains reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its disk
-// hangs or is low on space, or an administrator drained it.
-func (m *member) drains() bool { return m.draining || m.rec.GetDrained() }
+// shouldDrain reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its
+// disk hangs or is low on space, or an administrator drained it.
+func (m *member) shouldDrain() bool { return m.wantsDrain || m.rec.GetDrained() }
 
 // activation is the driver's state in one term of leadership.
 type activation struct {
@@ -58,18 +59,18 @@ type activation struct {
 	members   []*member // sorted by store id
 	ranges    *rangeMap
 	planner   *schedule.Planner
-	changed   bool // the planner's input has changed since it last ran
+	needsPlan bool // the planner's input has changed since it last ran
 	ticks     uint64
 	health    *internalpb.ClusterHealth // as of the last decision; never changed in place
 
-	nextID, savedID uint64 // ids in [nextID, savedID) may be handed out
+	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
 	// Records to be saved. After a save, an entry is deleted unless it was replaced meanwhile.
 	dirtyRanges map[proto.RangeID]*internalpb.Descriptor
 	dirtyNodes  map[proto.NodeID]*internalpb.NodeRecord
 
-	// These fields are included in responses, so they are rebuilt, never modified, when the members change. Removed
-	// members appear only in states, where they stay forever so that every node learns of the removal.
+	// Responses share these slices, so they are rebuilt, never modified, when the members change. Removed members
+	// appear only in the states slice, and stay there forever so that every node learns of the removal.
 	infos       []*internalpb.NodeInfo
 	nodeOfStore []uint64
 	states      []*internalpb.MemberState
@@ -79,7 +80,7 @@ type activation struct {
 func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	a := &activation{
 		term: term, clusterID: d.cfg.ClusterID, ranges: newRangeMap(),
-		planner: schedule.New(d.cfg.Schedule), changed: true,
+		planner: schedule.New(d.cfg.Schedule), needsPlan: true,
 		dirtyRanges: map[proto.RangeID]*internalpb.Descriptor{},
 		dirtyNodes:  map[proto.NodeID]*internalpb.NodeRecord{},
 	}
@@ -97,7 +98,7 @@ func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	if len(kvs) != 1 || gproto.Unmarshal(kvs[0].Value, &alloc) != nil || alloc.Next == 0 {
 		return nil, fmt.Errorf("load the allocator: the record %q is missing or damaged", allocatorKey)
 	}
-	a.nextID, a.savedID = alloc.Next, alloc.Next
+	a.nextID, a.idLimit = alloc.Next, alloc.Next
 	return a, nil
 }
 
@@ -117,7 +118,7 @@ func (a *activation) loadNodes(ctx context.Context, state State) error {
 		}
 		a.members = append(a.members, &member{rec: rec})
 	}
-	a.membersChanged()
+	a.rebuildMemberLists()
 	return nil
 }
 
@@ -170,8 +171,8 @@ func (a *activation) memberOfNode(id proto.NodeID) *member {
 	return nil
 }
 
-func (a *activation) membersChanged() {
-	a.changed = true
+func (a *activation) rebuildMemberLists() {
+	a.needsPlan = true
 	slices.SortFunc(a.members, func(x, y *member) int {
 		return cmp.Compare(x.store(), y.store())
 	})
@@ -183,35 +184,35 @@ func (a *activation) membersChanged() {
 		a.infos = append(a.infos, m.rec.GetNode())
 		a.nodeOfStore = append(a.nodeOfStore, uint64(m.store()), uint64(m.node()))
 	}
-	a.statesChanged()
+	a.rebuildMemberStates()
 }
 
-func (a *activation) statesChanged() {
+func (a *activation) rebuildMemberStates() {
 	a.states = make([]*internalpb.MemberState, len(a.members))
 	for i, m := range a.members {
 		a.states[i] = &internalpb.MemberState{NodeId: uint64(m.node()), Issue: m.rec.GetIssue(),
-			Generation: m.generation, Boot: m.process, Removed: m.rec.GetRemoved()}
+			Generation: m.generation, Boot: m.bootID, Removed: m.rec.GetRemoved()}
 	}
 }
 
-// awaitedFor is how long, as a multiple of UnreachableAfter, a new activation waits for a store's first report. After
-// that the store counts as down in quorums.
-const awaitedFor = 2
+// firstReportGraceFactor is how long, as a multiple of UnreachableAfter, a new activation waits for a store's first
+// report. After that the store counts as down in quorums.
+const firstReportGraceFactor = 2
 
-// judge updates the state of all stores (I4) and returns the members with a new state.
-func (a *activation) judge(now int64, cfg *Config) []*member {
+// updateStates updates the state of all stores (I4) and returns the members with a new state.
+func (a *activation) updateStates(now int64, cfg *Config) []*member {
 	var changed []*member
 	for _, m := range a.members {
-		state, silent := schedule.Live, now-m.lastMs
+		state, silent := schedule.Live, now-m.lastHeartbeatMs
 		switch {
 		case m.rec.GetRemoved() || silent > max(cfg.LostAfter.Milliseconds(), m.rec.GetDownForMs()):
 			state = schedule.Lost
-		case !m.heard || silent > cfg.UnreachableAfter.Milliseconds():
+		case !m.reported || silent > cfg.UnreachableAfter.Milliseconds():
 			state = schedule.Unreachable
 		}
-		awaited := !m.heard && silent <= awaitedFor*cfg.UnreachableAfter.Milliseconds()
+		awaited := !m.reported && silent <= firstReportGraceFactor*cfg.UnreachableAfter.Milliseconds()
 		if awaited != m.awaited {
-			m.awaited, a.changed = awaited, true
+			m.awaited, a.needsPlan = awaited, true
 		}
 		if state != m.state {
 			m.state = state
@@ -219,7 +220,7 @@ func (a *activation) judge(now int64, cfg *Config) []*member {
 		}
 	}
 	if len(changed) > 0 {
-		a.changed = true
+		a.needsPlan = true
 	}
 	return changed
 }
@@ -228,25 +229,25 @@ func (a *activation) judge(now int64, cfg *Config) []*member {
 // forward by that time, so that the pause does not count as silence.
 func (a *activation) extendDeadlines(now, ms int64) {
 	for _, m := range a.members {
-		m.lastMs = min(m.lastMs+ms, now)
+		m.lastHeartbeatMs = min(m.lastHeartbeatMs+ms, now)
 	}
 }
 
-// decide runs the planner and updates the health of the ranges.
-func (a *activation) decide(cfg *Config) []schedule.Event {
-	events := a.planner.Tick(a.cluster(cfg.LocalityLevels))
+// plan runs the planner and updates the health of the ranges.
+func (a *activation) plan(cfg *Config) []schedule.Event {
+	events := a.planner.Tick(a.plannerInput(cfg.LocalityLevels))
 	a.health, _ = a.assess()
 	return events
 }
 
-func (a *activation) cluster(levels []string) *schedule.Cluster {
+func (a *activation) plannerInput(levels []string) *schedule.Cluster {
 	c := &schedule.Cluster{Ranges: a.ranges.ordered, Stores: make([]schedule.Store, 0, len(a.members))}
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {
 			continue // its store holds no replica
 		}
 		s := schedule.Store{
-			ID: m.store(), State: m.state, Awaited: m.awaited, Draining: m.drains(),
+			ID: m.store(), State: m.state, Awaited: m.awaited, Draining: m.shouldDrain(),
 			CapacityBytes: m.capacity, AvailableBytes: m.available,
 		}
 		for _, level := range levels {
@@ -259,8 +260,8 @@ func (a *activation) cluster(levels []string) *schedule.Cluster {
 	return c
 }
 
-// report stores a leader's report of a range (I2). It returns the range, or nil when the report is stale.
-func (a *activation) report(from *member, h *internalpb.RangeHeartbeat) *schedule.Range {
+// applyReport stores a leader's report of a range (I2). It returns the range, or nil when the report is stale.
+func (a *activation) applyReport(from *member, h *internalpb.RangeHeartbeat) *schedule.Range {
 	desc := h.GetDesc()
 	if desc.GetRangeId() == 0 || desc.GetEpoch() == nil {
 		return nil
@@ -277,11 +278,11 @@ func (a *activation) report(from *member, h *internalpb.RangeHeartbeat) *schedul
 		a.dirtyRanges[r.ID()] = desc
 	}
 	if changed || !r.Reported || r.Leader != from.store() {
-		a.changed = true
+		a.needsPlan = true
 	}
 	if r.Leader != from.store() {
 		if old := a.member(r.Leader); old != nil {
-			delete(old.led, r.ID())
+			delete(old.ledRanges, r.ID())
 		}
 	}
 	r.Reported, r.Leader, r.Term = true, from.store(), h.GetTerm()

@@ -8,8 +8,9 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// clockOffMs is the smallest offset of a clock that is reported as a problem. Heartbeats may be late by a second.
-const clockOffMs = 5000
+// toleratedOffsetMs is the largest clock offset that is not reported as a problem. Offsets are measured through
+// heartbeats, so it must be well above their delay, which may reach a second.
+const toleratedOffsetMs = 5000
 
 // Members returns the nodes whose clocks determine the cluster's time. A member is left out if it was removed, or if it
 // is lost and holds no replicas. It returns nil when the driver is not active.
@@ -29,26 +30,26 @@ func (d *Driver) Members() (out []proto.NodeID) {
 
 // clocks has the results of Config.ClockOffsets.
 type clocks struct {
-	of        map[proto.NodeID]int64
-	behind    int64
+	offsets   map[proto.NodeID]int64
+	lagMs     int64
 	uncertain bool
 }
 
 func (d *Driver) clocks() (c clocks) {
 	if d.cfg.ClockOffsets != nil {
 		var certain bool
-		c.of, c.behind, certain = d.cfg.ClockOffsets()
+		c.offsets, c.lagMs, certain = d.cfg.ClockOffsets()
 		c.uncertain = !certain
 	}
 	return c
 }
 
-// problemOf describes a node's wrong clock, or returns "". If the cluster's time itself is wrong, it compares the
-// node's clock with the majority of clocks.
+// problemOf describes a node's wrong clock, or returns "". It compares the node's clock with the majority of clocks,
+// because the cluster's time may itself be wrong.
 func (c *clocks) problemOf(node proto.NodeID) string {
-	ms, known := c.of[node]
-	if off := ms - c.behind; known && max(off, -off) > clockOffMs {
-		return fmt.Sprintf("has a clock that is %s: correct the clock", shift(off))
+	ms, known := c.offsets[node]
+	if off := ms - c.lagMs; known && max(off, -off) > toleratedOffsetMs {
+		return fmt.Sprintf("has a clock that is %s: correct the clock", formatOffset(off))
 	}
 	return ""
 }
@@ -57,20 +58,20 @@ func (c *clocks) problemOf(node proto.NodeID) string {
 func (c *clocks) problem() string {
 	switch {
 	case c.uncertain:
-		return "the cluster's time after its full stop is not certain yet: too few nodes have reported " +
+		return "the cluster's time is not certain yet after a full restart: too few nodes have reported " +
 			"their clocks, or the clocks differ"
-	case c.behind > clockOffMs:
+	case c.lagMs > toleratedOffsetMs:
 		return fmt.Sprintf("the cluster's time is %s the nodes' clocks and catches up by 0.1 s a "+
-			"second: if the clocks are right, run vipkv cluster correct-clock", shift(-c.behind))
-	case c.behind < -clockOffMs:
+			"second: if the clocks are right, run vipkv cluster correct-clock", formatOffset(-c.lagMs))
+	case c.lagMs < -toleratedOffsetMs:
 		return fmt.Sprintf("the cluster's time is %s of the nodes' clocks; it never goes back, and "+
-			"the clocks catch up by 0.1 s a second", shift(-c.behind))
+			"the clocks catch up by 0.1 s a second", formatOffset(-c.lagMs))
 	}
 	return ""
 }
 
-// shift formats the offset of a clock.
-func shift(ms int64) string {
+// formatOffset formats the offset of a clock.
+func formatOffset(ms int64) string {
 	d := (time.Duration(max(ms, -ms)) * time.Millisecond).Round(time.Second)
 	if ms < 0 {
 		return d.String() + " behind"

@@ -26,10 +26,10 @@ func TestWrongClocksAreNamed(t *testing.T) {
 			[]string{"", "", "", "is 1h0m0s ahead of the nodes' clocks; it never goes back"}},
 		{"a full stop", []int64{hour, -hour}, 0, true, []string{"1h0m0s ahead", "1h0m0s behind", "not certain"}},
 	} {
-		k := clocks{of: map[proto.NodeID]int64{}, behind: c.behind, uncertain: c.uncertain}
+		k := clocks{offsets: map[proto.NodeID]int64{}, lagMs: c.behind, uncertain: c.uncertain}
 		var got []string
 		for i, ms := range c.of {
-			k.of[proto.NodeID(i+1)] = ms
+			k.offsets[proto.NodeID(i+1)] = ms
 			got = append(got, k.problemOf(proto.NodeID(i+1)))
 		}
 		got = append(got, k.problem())

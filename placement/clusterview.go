@@ -13,7 +13,8 @@ import (
 
 // ClusterView describes the cluster to administrators: the state of every store that was not removed, the running
 // scheduling operator of every range or the reason why it has none, and a list of problems. Connectivity between nodes
-// is not covered by that list. The gateway derives it from StoreStatus.Unreached and from its own node's observations.
+// is not covered by that list. The gateway derives connectivity from StoreStatus.Unreached and from its own node's
+// observations.
 func (d *Driver) ClusterView(
 	_ context.Context, _ *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {
@@ -28,7 +29,7 @@ func (d *Driver) ClusterView(
 	resp := &internalpb.ClusterViewResponse{
 		ClusterId: d.cfg.ClusterID, DriverNode: uint64(d.cfg.NodeID),
 	}
-	needed := a.planner.Needed(a.ranges.ordered)
+	needed := a.planner.QuorumDependents(a.ranges.ordered)
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {
 			continue
@@ -62,11 +63,11 @@ func (d *Driver) ClusterView(
 func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 	return &internalpb.StoreStatus{
 		Store: &internalpb.StoreInfo{
-			StoreId: uint64(m.store()), NodeId: uint64(m.node()), BootEpoch: m.boot,
+			StoreId: uint64(m.store()), NodeId: uint64(m.node()), BootEpoch: m.bootEpoch,
 		},
-		Node: m.rec.GetNode(), State: m.nodeState(), LastHeartbeatMsAgo: max(0, now-m.lastMs),
-		Replicas: m.replicas, Leaders: uint32(len(m.led)),
-		UsedBytes: m.used, AvailableBytes: m.available, ClockOffsetMs: clocks.of[m.node()],
+		Node: m.rec.GetNode(), State: m.nodeState(), LastHeartbeatMsAgo: max(0, now-m.lastHeartbeatMs),
+		Replicas: m.replicas, Leaders: uint32(len(m.ledRanges)),
+		UsedBytes: m.used, AvailableBytes: m.available, ClockOffsetMs: clocks.offsets[m.node()],
 		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk,
 		Unreached: m.unreached, Drained: m.rec.GetDrained(), DownForMs: m.rec.GetDownForMs(),
 	}
@@ -74,14 +75,14 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 
 // problem describes a member's problem, or returns "".
 func (m *member) problem(now int64) string {
-	silent := max(0, now-m.lastMs) / 1000
+	silent := max(0, now-m.lastHeartbeatMs) / 1000
 	switch {
 	case m.state == schedule.Live && m.slowDisk:
 		return "leads no ranges for now: writes to its disk hung"
 	case m.state == schedule.Live && m.lowDisk:
 		return fmt.Sprintf("takes no new data: %d MiB of its disk are free, "+
 			"%d MiB are needed", m.available>>20, m.reserve>>20)
-	case m.state == schedule.Live && m.draining:
+	case m.state == schedule.Live && m.wantsDrain:
 		return "is stopping"
 	case m.state == schedule.Live && m.rec.GetDrained():
 		return fmt.Sprintf("is drained: it leads no ranges until vipkv node undrain %d", m.node())
@@ -101,11 +102,11 @@ func (m *member) problem(now int64) string {
 // assess returns the health of the cluster, and the ranges' problems. Ranges with the same problem share one text;
 // the texts are in the order of their first range.
 func (a *activation) assess() (health *internalpb.ClusterHealth, problems []string) {
-	var lack schedule.Health
+	var counts schedule.Health
 	var order []string
 	count, first := map[string]int{}, map[string]proto.RangeID{}
 	for _, r := range a.ranges.ordered {
-		text := a.planner.Assess(r, &lack)
+		text := a.planner.Assess(r, &counts)
 		if text == "" {
 			continue
 		}
@@ -122,8 +123,8 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 		problems = append(problems, problem)
 	}
 	health = &internalpb.ClusterHealth{
-		Ranges: lack.Ranges, WithoutLeader: lack.WithoutLeader, WithoutQuorum: lack.WithoutQuorum,
-		UnderReplicated: lack.UnderReplicated,
+		Ranges: counts.Ranges, WithoutLeader: counts.WithoutLeader, WithoutQuorum: counts.WithoutQuorum,
+		UnderReplicated: counts.UnderReplicated,
 	}
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {

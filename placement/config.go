@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// KV is a record of the system range: a plain key of tenant 0 and its value.
+// KV is a record of the system range: a key of tenant 0, without the tenant prefix, and its value.
 type KV struct {
 	Key, Value []byte
 }
@@ -32,7 +32,7 @@ type Config struct {
 	// NodeID and ClusterID identify this node and its cluster.
 	NodeID    proto.NodeID
 	ClusterID []byte
-	// Tick is how often the driver decides: 200 ms by default.
+	// Tick is how often the driver checks the stores and plans changes: 200 ms by default.
 	Tick time.Duration
 	// FlushEvery is how often changed records are saved: 200 ms by default. A new driver learns unsaved changes from
 	// heartbeats, so a longer interval only slows down routing right after a failover.
@@ -52,23 +52,23 @@ type Config struct {
 	IDBlock uint64
 	// LocalityLevels names the keys of a node's locality, the outermost first: region, zone, rack, host by default.
 	LocalityLevels []string
-	// Schedule configures decisions.
+	// Schedule configures the planner.
 	Schedule schedule.Config
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	NowMs func() int64
 	// ClockOffsets compares the nodes' wall clocks with the cluster's time (see tso.Oracle.Offsets). The map gives the
-	// milliseconds by which each node's clock is ahead. behindMs is how far the cluster's time lags the majority of
+	// milliseconds by which each node's clock is ahead. lagMs is how far the cluster's time lags the majority of
 	// clocks. The last result reports whether the cluster's time is certain. After all nodes were stopped, the time is
 	// uncertain until enough nodes have reported their clocks. If ClockOffsets is nil, ClusterView reports no problems
 	// with clocks.
-	ClockOffsets func() (of map[proto.NodeID]int64, behindMs int64, certain bool)
+	ClockOffsets func() (offsets map[proto.NodeID]int64, lagMs int64, certain bool)
 	// Logger gets an event for each move of a replica or leader, with the reason. Nil logs nothing.
 	Logger *slog.Logger
-	// Wait schedules the waits of the driver's loops and writers. Default wait.Real.
+	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
 	Wait wait.Scheduler
 }
 
-// DefaultConfig sets every field but NodeID, ClusterID and NowMs.
+// DefaultConfig returns the defaults. The caller must add NodeID, ClusterID and NowMs.
 func DefaultConfig() Config {
 	return Config{
 		Tick: 200 * time.Millisecond, FlushEvery: 200 * time.Millisecond,

@@ -15,7 +15,7 @@
 //
 //  1. The node becomes leader of the system range and calls Driver.Activate, which loads the records.
 //  2. Twice a second, every store sends a heartbeat that reports changes to the ranges that it leads (Heartbeat,
-//     activation.report). Newer descriptors go into the range map, and Flush saves them later.
+//     activation.applyReport). Newer descriptors go into the range map, and Flush saves them later.
 //  3. Tick updates the state of each store from the time of its last heartbeat, and runs schedule.Planner.
 //  4. The current step of a planned change is sent to the range's leader in every heartbeat response, until the
 //     leader's report shows that the step is done.
@@ -26,9 +26,9 @@
 //	    ever handed out twice.
 //	I2. A range's report counts only if neither its term nor its epoch is older than the known ones. In the range map no
 //	    two ranges overlap; the newer version wins.
-//	I3. A replica is declared removed only if a descriptor of its range does not list it, although its id had already
-//	    been assigned (the id is below NextReplicaId). Replica ids are never reused, so even an outdated descriptor is
-//	    sufficient proof.
+//	I3. A replica is declared removed only if a descriptor of its range is newer than the replica (the replica's id is
+//	    below NextReplicaId) and does not list it. Replica ids are never reused, so the descriptor need not be the
+//	    latest one.
 //	I4. A store is lost only after it has sent no heartbeat for LostAfter, or for the longer time that an
 //	    administrator passed to Drain. Time before the activation does not count, nor do pauses of the driver itself.
 //	I5. A range is scheduled only after its leader reported to this activation.
@@ -36,11 +36,11 @@
 //	    overwrites a newer one.
 //	I7. A node is removed only while it is silent and its store holds no replica, so a removal takes no replica from a
 //	    range. The record of a removed node stays forever.
-//	I8. A range is reported as without quorum only when no leader reports it and the stores of its voters have had the
-//	    time to report to this activation.
+//	I8. A range counts as having lost its quorum only if no leader reports it and the stores of its voters have had time
+//	    to send a heartbeat to this activation.
 //
-// Goroutines and locks: Driver.mu guards the activation and is never held across State calls. Driver.writing, a channel
-// of capacity 1, admits one writer to State. Driver.Run owns two loops: ticks and flushes. All times come from
+// Goroutines and locks: Driver.mu guards the activation and is never held across State calls. Driver.saveToken, a
+// channel of capacity 1, admits one writer to State. Driver.Run owns two loops: ticks and flushes. All times come from
 // Config.NowMs.
 //
 // How to test it: `go test -race ./placement/...`; call Tick and Flush directly with a fake clock, as TestCluster does.

@@ -24,12 +24,12 @@ const downForMax = 7 * 24 * time.Hour
 func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error {
 	id, downFor := proto.NodeID(req.GetNodeId()), req.GetDownForMs()
 	if downFor < 0 || downFor > downForMax.Milliseconds() || req.GetUndo() && downFor != 0 {
-		return rpcerr.Invalid("down_for_ms", "must be a time of at most a week, and 0 to undo")
+		return rpcerr.Invalid("down_for_ms", "must be between 0 and a week, and 0 if undo is set")
 	}
-	if err := d.acquire(ctx); err != nil {
+	if err := d.acquireSaveToken(ctx); err != nil {
 		return err
 	}
-	defer d.release()
+	defer d.releaseSaveToken()
 	d.mu.Lock()
 	a := d.mu.act
 	if a == nil {
@@ -43,7 +43,7 @@ func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error
 	}
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 	rec.Drained, rec.DownForMs = !req.GetUndo(), downFor
-	m.rec, a.dirtyNodes[id], a.changed = rec, rec, true
+	m.rec, a.dirtyNodes[id], a.needsPlan = rec, rec, true
 	d.mu.Unlock()
 	if err := d.flushAll(ctx); err != nil {
 		return fmt.Errorf("drain node %d: %w", id, err)

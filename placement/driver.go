@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// planEveryTicks is how often the planner runs even if activation.changed is false. Some decisions depend on the
+	// planEveryTicks is how often the planner runs even if activation.needsPlan is false. Some decisions depend on the
 	// progress of replication, which does not set that flag.
 	planEveryTicks = 25
 	// stallMs is the longest normal gap between two ticks. After a longer gap, the driver assumes that it was paused
@@ -29,16 +29,16 @@ var ErrSuperseded = errors.New("the placement driver was activated or deactivate
 
 // Driver is the placement driver of one node; it is active while the node leads the system range.
 type Driver struct {
-	cfg     Config
-	state   State
-	writing chan struct{} // a semaphore of capacity 1, held around State.Save (I6)
+	cfg       Config
+	state     State
+	saveToken chan struct{} // a semaphore of capacity 1, held around State.Save (I6)
 
 	mu struct { // never held across State calls
 		sync.Mutex
-		act     *activation // nil while the driver is not active
-		retired uint64      // terms up to this one cannot be activated any more
-		ended   uint64      // counts deactivations, so that Activate can detect one
-		lastMs  int64       // time of the last tick
+		act           *activation // nil while the driver is not active
+		retiredTerm   uint64      // terms up to this one cannot be activated any more
+		deactivations uint64      // counts deactivations, so that Activate can detect one
+		lastTickMs    int64       // time of the last tick
 	}
 }
 
@@ -51,17 +51,18 @@ func New(cfg Config, state State) (*Driver, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	cfg.Wait = wait.Or(cfg.Wait)
-	d := &Driver{cfg: cfg, state: state, writing: make(chan struct{}, 1)}
-	d.release()
+	d := &Driver{cfg: cfg, state: state, saveToken: make(chan struct{}, 1)}
+	d.releaseSaveToken()
 	return d, nil
 }
 
 // Activate loads the records and makes the driver active for a term of leadership of the system range. It replaces an
 // older activation. After an error or a Deactivate it may be called again, even with the same term. It fails with
-// ErrSuperseded if Deactivate is called meanwhile, or if term is below one that was activated or deactivated.
+// ErrSuperseded if Deactivate is called meanwhile, if the driver is already active in this term or a later one, or if a
+// later term was deactivated.
 func (d *Driver) Activate(ctx context.Context, term uint64) error {
 	d.mu.Lock()
-	stale, ended := d.staleLocked(term), d.mu.ended
+	stale, deactivations := d.staleLocked(term), d.mu.deactivations
 	d.mu.Unlock()
 	if stale {
 		return fmt.Errorf("activate the placement driver in term %d: %w", term, ErrSuperseded)
@@ -72,23 +73,23 @@ func (d *Driver) Activate(ctx context.Context, term uint64) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.staleLocked(term) || d.mu.ended != ended {
+	if d.staleLocked(term) || d.mu.deactivations != deactivations {
 		return fmt.Errorf("activate the placement driver in term %d: %w", term, ErrSuperseded)
 	}
 	now := d.cfg.NowMs()
 	for _, m := range a.members {
-		m.lastMs = now
+		m.lastHeartbeatMs = now
 	}
-	a.judge(now, &d.cfg)
-	a.decide(&d.cfg) // no range has reported yet, so this only initialises the view and health
-	d.mu.act, d.mu.lastMs = a, now
+	a.updateStates(now, &d.cfg)
+	a.plan(&d.cfg) // no range has reported yet, so this only initialises the view and health
+	d.mu.act, d.mu.lastTickMs = a, now
 	d.cfg.Logger.Info("placement driver active",
 		"term", term, "nodes", len(a.members), "ranges", len(a.ranges.ordered))
 	return nil
 }
 
 func (d *Driver) staleLocked(term uint64) bool {
-	return term <= d.mu.retired || (d.mu.act != nil && term <= d.mu.act.term)
+	return term <= d.mu.retiredTerm || (d.mu.act != nil && term <= d.mu.act.term)
 }
 
 // Deactivate ends the activation if it belongs to term or an older one. Calls in flight fail with NotLeader.
@@ -98,9 +99,9 @@ func (d *Driver) Deactivate(term uint64) {
 	if d.mu.act != nil && d.mu.act.term > term {
 		return
 	}
-	d.mu.ended++
+	d.mu.deactivations++
 	if term > 0 {
-		d.mu.retired = max(d.mu.retired, term-1)
+		d.mu.retiredTerm = max(d.mu.retiredTerm, term-1)
 	}
 	if d.mu.act != nil {
 		d.mu.act = nil
@@ -157,36 +158,38 @@ func (d *Driver) Tick() {
 		return
 	}
 	now := d.cfg.NowMs()
-	if gap := now - d.mu.lastMs; gap > stallMs {
+	if gap := now - d.mu.lastTickMs; gap > stallMs {
 		a.extendDeadlines(now, gap)
 		d.cfg.Logger.Warn("placement driver was paused", "ms", gap)
 	}
-	d.mu.lastMs = now
-	for _, m := range a.judge(now, &d.cfg) {
+	d.mu.lastTickMs = now
+	for _, m := range a.updateStates(now, &d.cfg) {
 		d.cfg.Logger.Info("store state", "store", m.store(), "state", m.state.String())
 	}
 	a.ticks++
-	if !a.changed && a.planner.Running() == 0 && a.ticks%planEveryTicks != 0 {
+	if !a.needsPlan && a.planner.BusyRanges() == 0 && a.ticks%planEveryTicks != 0 {
 		a.planner.Skip()
 		return
 	}
-	a.changed = false
-	for _, e := range a.decide(&d.cfg) {
+	a.needsPlan = false
+	for _, e := range a.plan(&d.cfg) {
 		d.cfg.Logger.Info("operator", "range", e.Range, "kind", string(e.Kind), "what", e.Text)
 	}
 }
 
-// acquire takes the token that permits State.Save.
-func (d *Driver) acquire(ctx context.Context) error { return d.cfg.Wait.Await(ctx, d.writing) }
+// acquireSaveToken takes the token that permits State.Save.
+func (d *Driver) acquireSaveToken(ctx context.Context) error {
+	return d.cfg.Wait.Await(ctx, d.saveToken)
+}
 
-func (d *Driver) release() { d.writing <- struct{}{} }
+func (d *Driver) releaseSaveToken() { d.saveToken <- struct{}{} }
 
 // Flush saves all changed records, up to FlushMax nodes and FlushMax ranges at a time. Run calls it.
 func (d *Driver) Flush(ctx context.Context) error {
-	if err := d.acquire(ctx); err != nil {
+	if err := d.acquireSaveToken(ctx); err != nil {
 		return err
 	}
-	defer d.release()
+	defer d.releaseSaveToken()
 	return d.flushAll(ctx)
 }
 
@@ -207,7 +210,7 @@ func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 		d.mu.Unlock()
 		return false, nil
 	}
-	nodes, ranges := takeSome(a.dirtyNodes, d.cfg.FlushMax), takeSome(a.dirtyRanges, d.cfg.FlushMax)
+	nodes, ranges := smallestKeys(a.dirtyNodes, d.cfg.FlushMax), smallestKeys(a.dirtyRanges, d.cfg.FlushMax)
 	recs := make([]*internalpb.NodeRecord, len(nodes))
 	for i, id := range nodes {
 		recs[i] = a.dirtyNodes[id]
@@ -222,14 +225,14 @@ func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 	}
 	var puts []KV
 	for i, rec := range recs {
-		kv, err := record(nodeKey(nodes[i]), rec)
+		kv, err := encodeRecord(nodeKey(nodes[i]), rec)
 		if err != nil {
 			return false, err
 		}
 		puts = append(puts, kv)
 	}
 	for i, desc := range descs {
-		kv, err := record(rangeKey(ranges[i]), &internalpb.RangeRecord{Desc: desc})
+		kv, err := encodeRecord(rangeKey(ranges[i]), &internalpb.RangeRecord{Desc: desc})
 		if err != nil {
 			return false, err
 		}
@@ -253,8 +256,8 @@ func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 	return len(a.dirtyNodes)+len(a.dirtyRanges) > 0, nil
 }
 
-// takeSome returns the n smallest keys, sorted.
-func takeSome[K proto.NodeID | proto.RangeID, V any](m map[K]V, n int) []K {
+// smallestKeys returns the n smallest keys, sorted.
+func smallestKeys[K proto.NodeID | proto.RangeID, V any](m map[K]V, n int) []K {
 	keys := make([]K, 0, len(m))
 	for k := range m {
 		keys = append(keys, k)

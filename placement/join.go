@@ -36,10 +36,10 @@ func (d *Driver) Join(
 			"limit is %d",
 			size, nodeInfoMax))
 	}
-	if err := d.acquire(ctx); err != nil {
+	if err := d.acquireSaveToken(ctx); err != nil {
 		return nil, err
 	}
-	defer d.release()
+	defer d.releaseSaveToken()
 	d.mu.Lock()
 	a := d.mu.act
 	if a == nil {
@@ -51,13 +51,13 @@ func (d *Driver) Join(
 	if err != nil {
 		return nil, err
 	}
-	kv, err := record(nodeKey(proto.NodeID(rec.Node.NodeId)), rec)
+	kv, err := encodeRecord(nodeKey(proto.NodeID(rec.Node.NodeId)), rec)
 	if err != nil {
 		return nil, err
 	}
 	kvs := []KV{kv}
 	if stale != nil {
-		kv, err := record(nodeKey(proto.NodeID(stale.Node.NodeId)), stale)
+		kv, err := encodeRecord(nodeKey(proto.NodeID(stale.Node.NodeId)), stale)
 		if err != nil {
 			return nil, err
 		}
@@ -82,18 +82,18 @@ func (d *Driver) Join(
 }
 
 // admit returns the record for a joining node. A new node gets an id above all earlier ids. Members whose last
-// heartbeat was at or after the time liveMs count as running.
+// heartbeat was at or after cutoffMs count as running.
 //
-// A member with the same address may exist that never sent a heartbeat, because the response to its join was lost.
+// An earlier join from the same address, with another key, may have left a member that never sent a heartbeat.
 // admit then also returns that stale member's record, marked as removed. The caller must save both records together.
 func (a *activation) admit(
-	req *internalpb.JoinRequest, liveMs int64,
+	req *internalpb.JoinRequest, cutoffMs int64,
 ) (rec, stale *internalpb.NodeRecord, err error) {
 	info := gproto.Clone(req.GetNode()).(*internalpb.NodeInfo)
 	info.BootEpoch = 0 // no heartbeat yet
 	hash := sha256.Sum256(req.GetPublicKey())
 	if info.GetNodeId() != 0 {
-		rec, err := a.renew(info, hash[:], liveMs)
+		rec, err := a.renew(info, hash[:], cutoffMs)
 		return rec, nil, err
 	}
 	var greatest uint64
@@ -106,11 +106,11 @@ func (a *activation) admit(
 		if m.rec.GetNode().GetPeerAddress() != info.GetPeerAddress() || m.rec.GetRemoved() {
 			continue
 		}
-		if m.mayRun(liveMs) {
+		if m.mayBeRunning(cutoffMs) {
 			return nil, nil, rpcerr.Invalid("node.peer_address", fmt.Sprintf(
 				"%s belongs to node %d, which %s", info.GetPeerAddress(), m.node(), m.runState()))
 		}
-		if !m.heard && m.rec.GetNode().GetBootEpoch() == 0 && len(a.rangesOn(m.store())) == 0 {
+		if !m.reported && m.rec.GetNode().GetBootEpoch() == 0 && len(a.rangesOn(m.store())) == 0 {
 			// The stale member may have a certificate, which must become invalid.
 			stale = gproto.Clone(m.rec).(*internalpb.NodeRecord)
 			stale.Removed = true
@@ -133,9 +133,9 @@ func (a *activation) rejoin(m *member, info *internalpb.NodeInfo) *internalpb.No
 	return rec
 }
 
-// renew returns the record of a member that has lost its key, with the hash of its new one.
+// renew returns the record of a member that has lost its key, updated with the hash of the member's new key.
 func (a *activation) renew(
-	info *internalpb.NodeInfo, hash []byte, liveMs int64,
+	info *internalpb.NodeInfo, hash []byte, cutoffMs int64,
 ) (*internalpb.NodeRecord, error) {
 	id := proto.NodeID(info.GetNodeId())
 	m := a.memberOfNode(id)
@@ -144,13 +144,13 @@ func (a *activation) renew(
 		return nil, rpcerr.Invalid("node.node_id", fmt.Sprintf("node %d is not known to this cluster",
 			id))
 	case m.rec.GetRemoved():
-		return nil, removed("node.node_id", id)
+		return nil, removedError("node.node_id", id)
 	}
 	rec := a.rejoin(m, info)
 	if bytes.Equal(rec.PublicKeyHash, hash) {
 		return rec, nil
 	}
-	if m.mayRun(liveMs) {
+	if m.mayBeRunning(cutoffMs) {
 		return nil, rpcerr.Invalid("node.node_id", fmt.Sprintf(
 			"node %d %s: stop it before it gets a new certificate", id, m.runState()))
 	}
@@ -158,16 +158,18 @@ func (a *activation) renew(
 	return rec, nil
 }
 
-// mayRun reports whether the member may be running: it sent a heartbeat after liveMs, to this driver or perhaps to
-// the previous one.
-func (m *member) mayRun(liveMs int64) bool { return m.lastMs >= liveMs && (m.heard || !m.joined) }
+// mayBeRunning reports whether the member may be running: it has sent a heartbeat since cutoffMs, or this activation
+// began after cutoffMs and cannot know whether the previous driver received one.
+func (m *member) mayBeRunning(cutoffMs int64) bool {
+	return m.lastHeartbeatMs >= cutoffMs && (m.reported || !m.newlyJoined)
+}
 
-// runState describes the result of mayRun in an error message.
+// runState describes the result of mayBeRunning in an error message.
 func (m *member) runState() string {
-	if m.heard {
-		return "runs"
+	if m.reported {
+		return "is running"
 	}
-	return "may run (the placement driver has just started and cannot tell yet)"
+	return "may be running (the placement driver has just started and cannot tell yet)"
 }
 
 // putRecord stores a saved record in memory.
@@ -176,9 +178,9 @@ func (a *activation) putRecord(rec *internalpb.NodeRecord, now int64) {
 		m.rec = rec
 		delete(a.dirtyNodes, m.node())
 	} else {
-		a.members = append(a.members, &member{rec: rec, lastMs: now, joined: true})
+		a.members = append(a.members, &member{rec: rec, lastHeartbeatMs: now, newlyJoined: true})
 	}
-	a.membersChanged()
+	a.rebuildMemberLists()
 }
 
 // AllocateIDs hands out req.Count (1 to 100,000) consecutive ids for ranges. No id is ever handed out twice.
@@ -202,10 +204,10 @@ func (d *Driver) AllocateIDs(
 }
 
 func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64, err error) {
-	if err := d.acquire(ctx); err != nil {
+	if err := d.acquireSaveToken(ctx); err != nil {
 		return 0, err
 	}
-	defer d.release()
+	defer d.releaseSaveToken()
 	for {
 		// Another call may have saved a block while this one waited, or may have used up the block that this one saved.
 		first, a, err := d.takeIDs(count)
@@ -213,9 +215,9 @@ func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64
 			return first, err
 		}
 		d.mu.Lock()
-		saved := a.nextID + count + d.cfg.IDBlock
+		limit := a.nextID + count + d.cfg.IDBlock
 		d.mu.Unlock()
-		kv, err := record([]byte(allocatorKey), &internalpb.AllocatorRecord{Next: saved})
+		kv, err := encodeRecord([]byte(allocatorKey), &internalpb.AllocatorRecord{Next: limit})
 		if err != nil {
 			return 0, err
 		}
@@ -223,7 +225,7 @@ func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64
 			return 0, fmt.Errorf("save the allocator: %w", err)
 		}
 		d.mu.Lock()
-		a.savedID = saved
+		a.idLimit = limit
 		d.mu.Unlock()
 	}
 }
@@ -236,7 +238,7 @@ func (d *Driver) takeIDs(count uint64) (first uint64, a *activation, err error) 
 	if a == nil {
 		return 0, nil, notLeader()
 	}
-	if a.nextID+count > a.savedID {
+	if a.nextID+count > a.idLimit {
 		return 0, a, nil
 	}
 	first = a.nextID

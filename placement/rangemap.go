@@ -34,14 +34,14 @@ func newRangeMap() *rangeMap {
 
 // overlaps reports whether the spans of a and b overlap. An empty end is the end of all data.
 func overlaps(a, b *internalpb.Descriptor) bool {
-	return before(a.GetStart(), b.GetEnd()) && before(b.GetStart(), a.GetEnd())
+	return beforeEnd(a.GetStart(), b.GetEnd()) && beforeEnd(b.GetStart(), a.GetEnd())
 }
 
-// before reports whether key lies below the span's end.
-func before(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
+// beforeEnd reports whether key lies below the span's end.
+func beforeEnd(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
 
-// at calls f for the ranges in key order, beginning with the one that holds key, until f returns false.
-func (m *rangeMap) at(key []byte, f func(r *schedule.Range) bool) {
+// ascendFrom calls f for the ranges in key order, beginning with the one that holds key, until f returns false.
+func (m *rangeMap) ascendFrom(key []byte, f func(r *schedule.Range) bool) {
 	probe := &schedule.Range{Desc: &internalpb.Descriptor{Start: key}}
 	from := probe
 	m.byStart.DescendLessOrEqual(probe, func(r *schedule.Range) bool {
@@ -71,23 +71,23 @@ func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok
 			return r, false, true
 		}
 	}
-	var over []*schedule.Range
-	m.at(d.GetStart(), func(other *schedule.Range) bool {
+	var overlapping []*schedule.Range
+	m.ascendFrom(d.GetStart(), func(other *schedule.Range) bool {
 		if other == r {
 			return true
 		}
 		if !overlaps(d, other.Desc) {
 			return false
 		}
-		over = append(over, other)
+		overlapping = append(overlapping, other)
 		return true
 	})
-	for _, other := range over {
+	for _, other := range overlapping {
 		if other.Desc.GetEpoch().GetVersion() >= d.GetEpoch().GetVersion() {
 			return r, false, false
 		}
 	}
-	for _, other := range over {
+	for _, other := range overlapping {
 		m.byStart.Delete(other)
 		other.Reported, other.Leader = false, 0
 		m.displaced[other.ID()] = other
@@ -109,34 +109,34 @@ func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok
 }
 
 // lookup returns up to limit ranges, beginning with the one that holds start. The newest descriptors may leave a gap,
-// for example when only the right side of a split has reported. The older range that covers the beginning of the gap
-// then fills it.
+// for example when only the right side of a split has reported. In place of the gap, lookup then returns the displaced
+// range that used to contain the gap's first key.
 func (m *rangeMap) lookup(start []byte, limit int) []*schedule.Range {
 	var out []*schedule.Range
-	next, end := start, false
-	m.at(start, func(r *schedule.Range) bool {
+	next, atEnd := start, false
+	m.ascendFrom(start, func(r *schedule.Range) bool {
 		if bytes.Compare(r.Desc.GetStart(), next) > 0 {
-			if old := m.standIn(next); old != nil {
+			if old := m.displacedAt(next); old != nil {
 				out = append(out, old)
 			}
 		}
 		if len(out) < limit {
 			out = append(out, r)
 		}
-		next, end = r.Desc.GetEnd(), len(r.Desc.GetEnd()) == 0
+		next, atEnd = r.Desc.GetEnd(), len(r.Desc.GetEnd()) == 0
 		return len(out) < limit
 	})
-	if len(out) < limit && !end {
-		if old := m.standIn(next); old != nil {
+	if len(out) < limit && !atEnd {
+		if old := m.displacedAt(next); old != nil {
 			out = append(out, old)
 		}
 	}
 	return out
 }
 
-// complete reports whether the leaders of all ranges have reported to this activation: the reported ranges leave no
-// gap.
-func (m *rangeMap) complete() bool {
+// allReported reports whether the leaders of all ranges have reported to this activation: together, the reported ranges
+// cover all keys.
+func (m *rangeMap) allReported() bool {
 	next, ok := []byte(nil), true
 	m.byStart.Ascend(func(r *schedule.Range) bool {
 		ok = r.Reported && bytes.Equal(r.Desc.GetStart(), next)
@@ -146,12 +146,12 @@ func (m *rangeMap) complete() bool {
 	return ok && len(next) == 0
 }
 
-// standIn returns the newest displaced range whose old span contains key, or nil.
-func (m *rangeMap) standIn(key []byte) *schedule.Range {
+// displacedAt returns the newest displaced range whose old span contains key, or nil.
+func (m *rangeMap) displacedAt(key []byte) *schedule.Range {
 	var best *schedule.Range
 	for _, r := range m.displaced {
-		here := keys.Within(key, r.Desc.GetStart(), r.Desc.GetEnd())
-		if here && (best == nil || newer(r.Desc, best.Desc)) {
+		contains := keys.Within(key, r.Desc.GetStart(), r.Desc.GetEnd())
+		if contains && (best == nil || newer(r.Desc, best.Desc)) {
 			best = r
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Keys of the driver's records: plain keys of tenant 0, values are messages of records.proto.
+// Keys of the driver's records: they belong to tenant 0. The values are messages defined in records.proto.
 const (
 	nodePrefix   = "node/"
 	rangePrefix  = "range/"
@@ -33,7 +33,7 @@ func marshal(m gproto.Message) ([]byte, error) {
 	return gproto.MarshalOptions{Deterministic: true}.Marshal(m)
 }
 
-func record(key []byte, m gproto.Message) (KV, error) {
+func encodeRecord(key []byte, m gproto.Message) (KV, error) {
 	v, err := marshal(m)
 	if err != nil {
 		return KV{}, fmt.Errorf("record %q: %w", key, err)
@@ -77,7 +77,7 @@ func BootstrapRecords(info *internalpb.NodeInfo) ([]KV, error) {
 	}
 	out := make([]KV, 0, len(records))
 	for _, r := range records {
-		kv, err := record(r.key, r.msg)
+		kv, err := encodeRecord(r.key, r.msg)
 		if err != nil {
 			return nil, err
 		}

@@ -16,8 +16,8 @@ import (
 // ErrNotRemovable means that the node cannot be removed now. The error that wraps it says why, and what to do.
 var ErrNotRemovable = errors.New("cannot be removed now")
 
-// removed is the error for a request about a removed node.
-func removed(field string, id proto.NodeID) error {
+// removedError is the error for a request about a removed node.
+func removedError(field string, id proto.NodeID) error {
 	return rpcerr.Invalid(field, fmt.Sprintf("node %d was removed from the cluster: "+
 		"empty its directories and let it join as a new node", id))
 }
@@ -28,10 +28,10 @@ func removed(field string, id proto.NodeID) error {
 // Remove fails with ErrNotRemovable if the node sent a heartbeat within UnreachableAfter or may still hold replicas
 // (I7). It can also fail with NotLeader, with InvalidArgument for an unknown node, or with an error from State.
 func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeInfo, error) {
-	if err := d.acquire(ctx); err != nil {
+	if err := d.acquireSaveToken(ctx); err != nil {
 		return nil, err
 	}
-	defer d.release()
+	defer d.releaseSaveToken()
 	d.mu.Lock()
 	a := d.mu.act
 	if a == nil {
@@ -44,21 +44,21 @@ func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeI
 		return nil, err
 	}
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
-	m.leaving = !rec.Removed
+	m.removing = !rec.Removed
 	d.mu.Unlock()
 	if rec.Removed {
 		return rec.Node, nil
 	}
 	rec.Removed = true
-	kv, err := record(nodeKey(id), rec)
+	kv, err := encodeRecord(nodeKey(id), rec)
 	if err == nil {
 		err = d.state.Save(ctx, a.term, []KV{kv}, nil)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	m.leaving = false
+	m.removing = false
 	if err != nil {
-		// The save may have taken effect: the next flush writes the old record again.
+		// The save may have taken effect. To undo it, make the next flush write the old record again.
 		a.dirtyNodes[id] = m.rec
 		return nil, fmt.Errorf("remove node %d: %w", id, err)
 	}
@@ -80,10 +80,10 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 	refuse := func(format string, args ...any) (*member, error) {
 		return nil, fmt.Errorf("node %d %w: %s", id, ErrNotRemovable, fmt.Sprintf(format, args...))
 	}
-	silent := time.Duration(now-m.lastMs) * time.Millisecond
+	silent := time.Duration(now-m.lastHeartbeatMs) * time.Millisecond
 	wait := (cfg.UnreachableAfter - silent).Truncate(time.Second) + time.Second
 	switch held := a.rangesOn(m.store()); {
-	case silent <= cfg.UnreachableAfter && m.heard:
+	case silent <= cfg.UnreachableAfter && m.reported:
 		return refuse("it runs, or ran until a moment ago: stop it, and try again %v later", wait)
 	case silent <= cfg.UnreachableAfter:
 		return refuse("the placement driver has just started and does not know yet "+
@@ -92,7 +92,7 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 		return refuse("it still holds replicas of %d ranges, the first is range %d: they are "+
 			"replaced once the node has been silent for %v, if %d other nodes are live. "+
 			"Try again after that", len(held), held[0], cfg.LostAfter, cfg.Schedule.Replicas)
-	case !a.ranges.complete():
+	case !a.ranges.allReported():
 		return refuse("not every range has a leader that has reported, so the node may still " +
 			"hold replicas: try again when vipkv status shows no range without a leader")
 	}

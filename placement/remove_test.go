@@ -125,7 +125,7 @@ func TestFailedRemovalLeavesTheNodeAMember(t *testing.T) {
 	c.state.set(nil, nil)
 	gone := &internalpb.NodeRecord{Node: address(2), StoreId: 2, Removed: true}
 	gone.Node.NodeId = 2
-	kv, err := record(nodeKey(2), gone)
+	kv, err := encodeRecord(nodeKey(2), gone)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,76 +32,77 @@ func (d *Driver) Heartbeat(
 		return nil, notLeader()
 	}
 	m := a.member(proto.StoreID(req.GetStore().GetStoreId()))
-	if err := m.mayReport(req.GetStore()); err != nil {
+	if err := m.checkMembership(req.GetStore()); err != nil {
 		return nil, err
 	}
 	resp := a.membership()
 	boot := req.GetStore().GetBootEpoch()
-	if boot < m.boot || (boot == m.boot && req.GetSequence() <= m.sequence && m.heard) {
+	if boot < m.bootEpoch || (boot == m.bootEpoch && req.GetSequence() <= m.sequence && m.reported) {
 		return resp, nil // a newer heartbeat has overtaken this one
 	}
-	if req.GetChangesOnly() && (!m.heard || boot != m.boot || req.GetSequence() != m.sequence+1) {
+	if req.GetChangesOnly() && (!m.reported || boot != m.bootEpoch || req.GetSequence() != m.sequence+1) {
 		resp.WantsAll = true
 		return resp, nil
 	}
 	draining := req.GetDraining() || req.GetSlowDisk() || req.GetLowDisk()
-	if !m.heard || m.draining != draining {
-		a.changed = true
+	if !m.reported || m.wantsDrain != draining {
+		a.needsPlan = true
 	}
-	m.heard, m.lastMs, m.boot, m.sequence = true, d.cfg.NowMs(), boot, req.GetSequence()
+	m.reported, m.lastHeartbeatMs, m.bootEpoch, m.sequence = true, d.cfg.NowMs(), boot, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()
 	m.lowDisk = req.GetLowDisk()
-	m.replicas, m.draining, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
+	m.replicas, m.wantsDrain, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
 	m.unreached = req.GetUnreached()
 	a.updateNode(m, req.GetNode())
 	if issue := req.GetStore().GetIssue(); issue > m.rec.GetIssue() {
-		// The certificate of a store that was restored from a copy may be newer than its record.
+		// Issue is the certificate's number. After a restore from a copy, the node may hold a newer certificate than
+		// the restored record shows.
 		rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 		rec.Issue = issue
 		m.rec = rec
 		a.dirtyNodes[m.node()] = rec
-		a.statesChanged()
+		a.rebuildMemberStates()
 	}
 	if g := req.GetStore().GetGeneration(); g > m.generation {
-		m.generation, m.process = g, req.GetStore().GetBoot()
-		a.statesChanged()
+		m.generation, m.bootID = g, req.GetStore().GetBoot()
+		a.rebuildMemberStates()
 	}
 	resp = a.membership()
-	a.reportRanges(m, req)
-	for _, id := range a.planner.Operated() {
+	a.applyReports(m, req)
+	for _, id := range a.planner.RangesWithOperator() {
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {
 			if step := a.planner.Step(r); step != nil {
 				resp.Steps = append(resp.Steps, step)
 			}
 		}
 	}
-	resp.Gone = a.gone(req.GetOrphans())
+	resp.Gone = a.removedOrphans(req.GetOrphans())
 	return resp, nil
 }
 
-// reportRanges stores the ranges of a heartbeat, and updates the set of ranges that the member leads.
-func (a *activation) reportRanges(m *member, req *internalpb.HeartbeatRequest) {
-	lost := map[proto.RangeID]struct{}{} // ranges that the member may have led, and does not lead now
+// applyReports stores the ranges of a heartbeat, and updates the set of ranges that the member leads.
+func (a *activation) applyReports(m *member, req *internalpb.HeartbeatRequest) {
+	notLed := map[proto.RangeID]struct{}{} // ranges that the member may have led, and does not lead now
 	if !req.GetChangesOnly() {
-		maps.Copy(lost, m.led)
-		m.led = map[proto.RangeID]struct{}{}
+		maps.Copy(notLed, m.ledRanges)
+		m.ledRanges = map[proto.RangeID]struct{}{}
 	}
 	for _, id := range req.GetNotLed() {
-		lost[proto.RangeID(id)] = struct{}{}
+		notLed[proto.RangeID(id)] = struct{}{}
 	}
 	for _, h := range req.GetLed() {
-		if id := proto.RangeID(h.GetDesc().GetRangeId()); a.report(m, h) == nil {
-			lost[id] = struct{}{}
+		if id := proto.RangeID(h.GetDesc().GetRangeId()); a.applyReport(m, h) == nil {
+			notLed[id] = struct{}{}
 		} else {
-			m.led[id] = struct{}{}
-			delete(lost, id)
+			m.ledRanges[id] = struct{}{}
+			delete(notLed, id)
 		}
 	}
-	for id := range lost {
-		delete(m.led, id)
+	for id := range notLed {
+		delete(m.ledRanges, id)
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {
-			r.Leader, a.changed = 0, true
+			r.Leader, a.needsPlan = 0, true
 		}
 	}
 }
@@ -123,15 +124,15 @@ func (a *activation) membership() *internalpb.HeartbeatResponse {
 	}
 }
 
-// mayReport refuses heartbeats from stores that are not members. m is nil when the store is unknown.
-func (m *member) mayReport(from *internalpb.StoreInfo) error {
+// checkMembership refuses heartbeats from stores that are not members. m is nil when the store is unknown.
+func (m *member) checkMembership(from *internalpb.StoreInfo) error {
 	switch {
 	case m == nil:
 		return rpcerr.Invalid("store", fmt.Sprintf(
 			"store %d is not known to this cluster; it has to join first", from.GetStoreId()))
 	case m.rec.GetRemoved():
-		return removed("store", m.node())
-	case m.leaving:
+		return removedError("store", m.node())
+	case m.removing:
 		return rpcerr.Throttled(fmt.Sprintf("node %d is being removed", m.node()), time.Second)
 	}
 	return nil
@@ -147,11 +148,12 @@ func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 	rec.Node, rec.ClusterId = gproto.Clone(info).(*internalpb.NodeInfo), a.clusterID
 	m.rec = rec
 	a.dirtyNodes[m.node()] = rec
-	a.membersChanged()
+	a.rebuildMemberLists()
 }
 
-// gone returns the orphans (replicas that have long been without a leader) that were removed from their ranges (I3).
-func (a *activation) gone(orphans []*internalpb.OrphanReplica) []*internalpb.OrphanReplica {
+// removedOrphans returns those of the orphans that were removed from their ranges (I3). An orphan is a replica that has
+// long been without a leader.
+func (a *activation) removedOrphans(orphans []*internalpb.OrphanReplica) []*internalpb.OrphanReplica {
 	var out []*internalpb.OrphanReplica
 	for _, o := range orphans {
 		r := a.ranges.byID[proto.RangeID(o.GetRangeId())]
@@ -167,8 +169,9 @@ func (a *activation) gone(orphans []*internalpb.OrphanReplica) []*internalpb.Orp
 	return out
 }
 
-// Lookup returns the known ranges in key order, beginning with the one that holds req.Start, and the nodes. It
-// returns at most req.Limit ranges (default 100, at most 1000). A leader store of 0 means that the leader is unknown.
+// Lookup returns the cluster's nodes and the known ranges. The ranges are in key order, beginning with the one that
+// holds req.Start. It returns at most req.Limit ranges (default 100, at most 1000). A leader store of 0 means that the
+// leader is unknown.
 func (d *Driver) Lookup(
 	_ context.Context, req *internalpb.LookupRequest,
 ) (*internalpb.LookupResponse, error) {

@@ -14,12 +14,12 @@ func TestNewDriverHandsNothingToAStoreItHasNotHeard(t *testing.T) {
 	m := func(store uint64, heard bool) *member {
 		return &member{rec: &internalpb.NodeRecord{
 			Node: &internalpb.NodeInfo{NodeId: store}, StoreId: store,
-		}, heard: heard}
+		}, reported: heard}
 	}
 	a := &activation{ranges: newRangeMap(), members: []*member{m(1, false), m(2, true)}}
 	cfg := DefaultConfig()
-	a.judge(0, &cfg)
-	c := a.cluster(nil)
+	a.updateStates(0, &cfg)
+	c := a.plannerInput(nil)
 	if c.Stores[0].State != schedule.Unreachable || c.Stores[1].State != schedule.Live {
 		t.Errorf("not heard: %v, heard: %v", c.Stores[0].State, c.Stores[1].State)
 	}

@@ -12,15 +12,15 @@ import (
 // movable reports whether the range's leader is live, and the range has no operator, no back-off and no joint
 // configuration.
 func (p *Planner) movable(r *Range) bool {
-	return p.view.led(r) && !r.joint() && !p.busy(r.ID())
+	return p.view.hasLiveLeader(r) && !r.joint() && !p.busy(r.ID())
 }
 
 // drainLeaders moves leaders off draining stores.
 func (p *Planner) drainLeaders(c *Cluster) {
-	left := p.cfg.DrainsPerTick
+	budget := p.cfg.DrainsPerTick
 	for _, r := range c.Ranges {
 		l := p.view.load(r.Leader)
-		if left == 0 || l == nil || !l.Draining || !p.movable(r) {
+		if budget == 0 || l == nil || !l.Draining || !p.movable(r) {
 			continue
 		}
 		to := p.view.successor(r, nil)
@@ -30,12 +30,12 @@ func (p *Planner) drainLeaders(c *Cluster) {
 		}
 		p.begin(newOperator(r, DrainLeader, fmt.Sprintf("store %d drains", l.ID),
 			step{action: transfer, store: proto.StoreID(to.GetStoreId())}), r)
-		left--
+		budget--
 	}
 }
 
-// spreadable returns the stores among which leaders and replicas are balanced.
-func (p *Planner) spreadable() []*load {
+// balancedStores returns the stores among which leaders and replicas are balanced.
+func (p *Planner) balancedStores() []*load {
 	var out []*load
 	for i := range p.view.loads {
 		if l := &p.view.loads[i]; l.State == Live && !l.Draining {
@@ -49,7 +49,7 @@ func (p *Planner) spreadable() []*load {
 // transfer is possible, it looks for the shortest chain of transfers. For example, one transfer from store 1 to store 2
 // and another from store 2 to store 3 lower the count of store 1 and raise that of store 3.
 func (p *Planner) balanceLeaders(c *Cluster) {
-	stores := p.spreadable()
+	stores := p.balancedStores()
 	if len(stores) < 2 {
 		return
 	}
@@ -68,7 +68,7 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 			led[r.Leader] = append(led[r.Leader], r)
 		}
 	}
-	for left := p.cfg.TransfersPerTick; left > 0; {
+	for budget := p.cfg.TransfersPerTick; budget > 0; {
 		slices.SortFunc(stores, func(a, b *load) int {
 			return cmp.Or(cmp.Compare(b.leaders, a.leaders), cmp.Compare(a.ID, b.ID))
 		})
@@ -83,7 +83,7 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 		if begun == 0 {
 			return
 		}
-		left -= begun
+		budget -= begun
 	}
 }
 
@@ -141,10 +141,10 @@ func (p *Planner) beginChain(cameFrom map[proto.StoreID]hop, from, to proto.Stor
 	return n
 }
 
-// balanceReplicas moves replicas of healthy ranges from full stores to emptier ones. It uses only half of
-// AddsPerStoreMax, so that repairs always find room.
+// balanceReplicas moves replicas of healthy ranges from stores with many replicas to stores with fewer. It uses only
+// half of AddsPerStoreMax, which leaves the other half for repairs.
 func (p *Planner) balanceReplicas(c *Cluster) {
-	stores := p.spreadable()
+	stores := p.balancedStores()
 	if len(stores) <= p.cfg.Replicas {
 		return // every healthy range has a replica on each store
 	}
@@ -156,22 +156,22 @@ func (p *Planner) balanceReplicas(c *Cluster) {
 	if spread(stores, func(l *load) int { return l.replicas }) <= tolerance {
 		return
 	}
-	on := map[proto.StoreID][]*Range{}
+	rangesOn := map[proto.StoreID][]*Range{}
 	for _, r := range c.Ranges {
 		if _, ok := p.view.healthy(r); !ok || !p.movable(r) {
 			continue
 		}
 		for _, rep := range r.Desc.GetReplicas() {
-			on[proto.StoreID(rep.GetStoreId())] = append(on[proto.StoreID(rep.GetStoreId())], r)
+			rangesOn[proto.StoreID(rep.GetStoreId())] = append(rangesOn[proto.StoreID(rep.GetStoreId())], r)
 		}
 	}
 	limit := max(1, p.cfg.AddsPerStoreMax/2)
-	for p.moveOne(on, stores, tolerance, limit) {
+	for p.moveOne(rangesOn, stores, tolerance, limit) {
 	}
 }
 
 // moveOne begins the move of one replica. It returns false if no move is possible or needed.
-func (p *Planner) moveOne(on map[proto.StoreID][]*Range, stores []*load, tolerance, limit int) bool {
+func (p *Planner) moveOne(ranges map[proto.StoreID][]*Range, stores []*load, tolerance, limit int) bool {
 	slices.SortFunc(stores, func(a, b *load) int {
 		return cmp.Or(cmp.Compare(b.replicas, a.replicas), cmp.Compare(a.ID, b.ID))
 	})
@@ -181,10 +181,10 @@ func (p *Planner) moveOne(on map[proto.StoreID][]*Range, stores []*load, toleran
 			if from.replicas-to.replicas <= tolerance {
 				break
 			}
-			if to.adds >= limit || !p.view.hasSpace(to) {
+			if to.incoming >= limit || !p.view.hasSpace(to) {
 				continue
 			}
-			if r, rep := p.pick(on[from.ID], from, to); r != nil {
+			if r, rep := p.pickReplica(ranges[from.ID], from, to); r != nil {
 				reason := fmt.Sprintf("store %d has %d replicas, store %d has %d",
 					from.ID, from.replicas, to.ID, to.replicas)
 				p.begin(newOperator(r, MoveReplica, reason,
@@ -198,11 +198,11 @@ func (p *Planner) moveOne(on map[proto.StoreID][]*Range, stores []*load, toleran
 	return false
 }
 
-// pick chooses a replica to move from the source store (from) to the target store (to), and returns it with its range.
-// The range must have no replica on the target, and the move must not make its replicas share more locality levels.
-// pick prefers ranges that the source does not lead.
-func (p *Planner) pick(ranges []*Range, from, to *load) (*Range, *internalpb.Replica) {
-	var led *Range
+// pickReplica chooses a replica to move from the source store (from) to the target store (to), and returns it with its
+// range. The range must have no replica on the target, and the move must not make its replicas share more locality
+// levels. pickReplica prefers ranges that the source does not lead.
+func (p *Planner) pickReplica(ranges []*Range, from, to *load) (*Range, *internalpb.Replica) {
+	var fallback *Range
 	for _, r := range ranges {
 		if p.busy(r.ID()) || r.replicaOn(to.ID) != nil {
 			continue
@@ -219,12 +219,12 @@ func (p *Planner) pick(ranges []*Range, from, to *load) (*Range, *internalpb.Rep
 		if r.Leader != from.ID {
 			return r, r.replicaOn(from.ID)
 		}
-		if led == nil && p.view.successor(r, nil) != nil {
-			led = r
+		if fallback == nil && p.view.successor(r, nil) != nil {
+			fallback = r
 		}
 	}
-	if led != nil {
-		return led, led.replicaOn(from.ID)
+	if fallback != nil {
+		return fallback, fallback.replicaOn(from.ID)
 	}
 	return nil, nil
 }

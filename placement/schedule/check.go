@@ -12,7 +12,7 @@ import (
 // healthy reports whether a leader on a live store has reported the range, and the range has exactly the wanted
 // number of voters, all on live stores. It also counts the live voters.
 func (v *view) healthy(r *Range) (liveVoters int, ok bool) {
-	ok = v.led(r) && len(r.Desc.GetReplicas()) == v.cfg.Replicas
+	ok = v.hasLiveLeader(r) && len(r.Desc.GetReplicas()) == v.cfg.Replicas
 	for _, rep := range r.Desc.GetReplicas() {
 		if rep.GetRole() != internalpb.ReplicaRole_VOTER || v.stateOf(rep) != Live {
 			ok = false
@@ -23,8 +23,8 @@ func (v *view) healthy(r *Range) (liveVoters int, ok bool) {
 	return liveVoters, ok
 }
 
-// members groups a range's replicas by role and state of the store.
-type members struct {
+// replicaGroups groups a range's replicas by role and state of the store.
+type replicaGroups struct {
 	voters       []*internalpb.Replica // voters on live and unreachable stores
 	unreachable  int                   // number of voters on unreachable stores
 	lostVoters   []*internalpb.Replica // voters on lost stores
@@ -32,8 +32,8 @@ type members struct {
 	lostLearners []*internalpb.Replica // learners on lost stores
 }
 
-func (v *view) members(r *Range) members {
-	var m members
+func (v *view) groupReplicas(r *Range) replicaGroups {
+	var m replicaGroups
 	for _, rep := range r.Desc.GetReplicas() {
 		state := v.stateOf(rep)
 		switch {
@@ -54,16 +54,16 @@ func (v *view) members(r *Range) members {
 	return m
 }
 
-// check returns the operator that repairs a range, or nil if the range needs no repair or cannot be repaired now. If
-// the range will still lack replicas after the operator, or cannot be repaired, note gives the reason.
-func (p *Planner) check(r *Range) (o *operator, note string) {
+// planRepair returns the operator that repairs a range, or nil if the range needs no repair or cannot be repaired now.
+// If the range will still lack replicas after the operator, or cannot be repaired, the returned note gives the reason.
+func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 	if note := p.blockedReason(r); note != "" {
 		return nil, note
 	}
 	if r.joint() {
 		return newOperator(r, FinishJoint, "a joint configuration was left behind", step{action: leaveJoint}), ""
 	}
-	m := p.view.members(r)
+	m := p.view.groupReplicas(r)
 	need := p.cfg.Replicas - len(m.voters)
 	switch {
 	case need > 0:
@@ -97,14 +97,15 @@ func (p *Planner) blockedReason(r *Range) string {
 		live, all, ok = p.view.countLive(r, inNewHalf)
 	}
 	switch {
-	case ok && p.view.led(r):
+	case ok && p.view.hasLiveLeader(r):
 		return ""
-	case p.view.led(r):
-		// The leader is still reporting, so it must have a quorum. The other stores can reach it, but not the driver.
+	case p.view.hasLiveLeader(r):
+		// The leader is still reporting, so it must have a quorum. The other stores can reach the leader but cannot
+		// reach the driver.
 		return fmt.Sprintf("only %d of %d voters are on live stores (%s)", live, all,
-			p.view.silentStores(r))
-	case !p.view.mayElect(r):
-		return fmt.Sprintf("no quorum: %d of %d voters are on live stores (%s)", live, all, p.view.silentStores(r))
+			p.view.silentText(r))
+	case !p.view.canElect(r):
+		return fmt.Sprintf("no quorum: %d of %d voters are on live stores (%s)", live, all, p.view.silentText(r))
 	case !r.Reported:
 		return "waits for the first report of its leader"
 	case r.Leader == 0:
@@ -113,7 +114,7 @@ func (p *Planner) blockedReason(r *Range) string {
 	return fmt.Sprintf("its leader's store %d is %s", r.Leader, p.view.state(r.Leader))
 }
 
-func (v *view) silentStores(r *Range) string {
+func (v *view) silentText(r *Range) string {
 	var ids []proto.StoreID
 	for _, rep := range r.Desc.GetReplicas() {
 		if rep.GetRole() != internalpb.ReplicaRole_LEARNER && v.stateOf(rep) != Live {
@@ -124,9 +125,9 @@ func (v *view) silentStores(r *Range) string {
 }
 
 // grow returns the operator that brings a range to Config.Replicas voters in one joint step, in which lost voters leave
-// (I3). It promotes existing learners first. If there are too few stores, note says so. In that case the operator is
-// nil, except that a range with a single voter still gets a learner as a second copy.
-func (p *Planner) grow(r *Range, m *members, need int) (o *operator, note string) {
+// (I3). It promotes existing learners first. If there are too few stores, the returned note says so. In that case the
+// operator is nil, except that a range with a single voter still gets a learner as a second copy.
+func (p *Planner) grow(r *Range, m *replicaGroups, need int) (o *operator, note string) {
 	v := p.view
 	taken, others := map[proto.StoreID]bool{}, []proto.StoreID{}
 	for _, rep := range r.Desc.GetReplicas() {
@@ -146,7 +147,7 @@ func (p *Planner) grow(r *Range, m *members, need int) (o *operator, note string
 	var why string
 	for len(promote) < need {
 		var l *load
-		if l, why = v.target(taken, others, p.cfg.AddsPerStoreMax); l == nil {
+		if l, why = v.pickTarget(taken, others, p.cfg.AddsPerStoreMax); l == nil {
 			break
 		}
 		steps = append(steps, step{action: addLearner, store: l.ID})
@@ -165,7 +166,7 @@ func (p *Planner) grow(r *Range, m *members, need int) (o *operator, note string
 		remove = append(remove, rep.GetReplicaId())
 	}
 	if len(promote) < need {
-		note = fmt.Sprintf("needs %d replicas, and there are only %s", p.cfg.Replicas, p.liveStores())
+		note = fmt.Sprintf("needs %d replicas, and there are only %s", p.cfg.Replicas, p.liveStoresText())
 		if why != "" {
 			note = fmt.Sprintf("needs %d replicas: %s", p.cfg.Replicas, why)
 		}
@@ -178,7 +179,7 @@ func (p *Planner) grow(r *Range, m *members, need int) (o *operator, note string
 	return newOperator(r, kind, reason, steps...), ""
 }
 
-func (p *Planner) liveStores() string {
+func (p *Planner) liveStoresText() string {
 	n := 0
 	for i := range p.view.loads {
 		if p.view.loads[i].State == Live {
@@ -192,8 +193,8 @@ func (p *Planner) liveStores() string {
 }
 
 // shrink removes lost and surplus voters in one joint step. Among the surplus, voters on unreachable stores go first,
-// then those on the fullest store, and the leader last.
-func (p *Planner) shrink(r *Range, m *members, surplus int) (o *operator, note string) {
+// then those on the store with the most replicas, and the leader last.
+func (p *Planner) shrink(r *Range, m *replicaGroups, surplus int) (o *operator, note string) {
 	victims := slices.Clone(m.voters)
 	slices.SortStableFunc(victims, func(a, b *internalpb.Replica) int {
 		if c := cmp.Compare(p.view.stateOf(a), p.view.stateOf(b)); c != 0 { // Unreachable < Live
@@ -221,8 +222,8 @@ func (p *Planner) shrink(r *Range, m *members, surplus int) (o *operator, note s
 		remove = append(remove, rep.GetReplicaId())
 	}
 	s := step{action: enterJoint, remove: remove}
-	if _, waits := p.view.promotable(r, &s); waits != "" {
-		return nil, "surplus voters stay: " + waits
+	if _, blocker := p.view.promotable(r, &s); blocker != "" {
+		return nil, "surplus voters stay: " + blocker
 	}
 	return newOperator(r, RemoveReplica, reason, s, step{action: leaveJoint}), ""
 }

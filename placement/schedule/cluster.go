@@ -68,7 +68,7 @@ type Cluster struct {
 	Ranges []*Range // sorted by id
 }
 
-func (c *Cluster) byID(id proto.RangeID) *Range {
+func (c *Cluster) rangeByID(id proto.RangeID) *Range {
 	i, ok := slices.BinarySearchFunc(c.Ranges, id, func(r *Range, id proto.RangeID) int {
 		return cmp.Compare(r.ID(), id)
 	})
@@ -116,9 +116,9 @@ func (r *Range) progress(id uint64) *internalpb.ReplicaProgress {
 	return nil
 }
 
-// caughtUp reports whether a replica is active and at most lag entries behind the leader (I2). A replica that has
-// acknowledged nothing never is: raft counts a new learner as active before its first answer, and the whole log of a
-// young range is shorter than lag.
+// caughtUp reports whether a replica is active and at most lag entries behind the leader (I2). The replica must also
+// have acknowledged an entry. Otherwise an empty learner could pass: raft counts a new learner as active before its
+// first answer, and a young range has fewer than lag entries in all.
 func (r *Range) caughtUp(id uint64, lag uint64) bool {
 	p := r.progress(id)
 	return p.GetRecentlyActive() && p.GetMatch() > 0 && !r.lags(id, lag)

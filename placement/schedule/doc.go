@@ -1,6 +1,6 @@
 // Package schedule decides where replicas and leaders should be. It is a state machine: each tick maps the state of the
 // cluster to operators. An operator is a sequence of steps that changes the placement of one range. The package is
-// PURE: no clock, no locks, no I/O, and no output depends on the order of a map.
+// deterministic and PURE: no clock, no locks, no I/O, and no output depends on the order of a map.
 //
 // Package placement collects the state of the cluster and sends the steps to leaders. Stores split ranges by themselves
 // (package raftstore). Ranges are not merged, and not moved by load.
@@ -14,7 +14,7 @@
 //  1. Planner.Tick gets the cluster, and advances, finishes or cancels the running operators (advance).
 //  2. It repairs ranges in order of urgency (repair): the system range, then those with the fewest live voters. A
 //     repair ends an unfinished joint configuration, replaces missing and lost replicas, or removes surplus ones
-//     (check).
+//     (planRepair).
 //  3. It moves leaders off draining stores and balances them (drainLeaders, balanceLeaders).
 //  4. It balances the replicas (balanceReplicas).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
@@ -29,14 +29,14 @@
 // Invariants:
 //
 //	I1. A joint configuration is entered only while live voters are a majority of the old half and of the new half.
-//	I2. A learner is promoted only when it is active, has acknowledged the range's data, receives no range
+//	I2. A learner is promoted only when it is active, has acknowledged the range's data, is not receiving a range
 //	    snapshot, and is close to the leader's applied index.
 //	I3. A dead voter leaves in the same joint step in which its replacement becomes a voter, never before.
 //	I4. Every step carries the epoch of the descriptor that the decision was based on.
 //	I5. A range has at most one operator. It is cancelled when the range is split or merged, or when another request
 //	    changes its replicas.
-//	I6. Moves for balance are made only when they narrow a difference greater than the tolerance, with running operators
-//	    counted as if done. So a balanced cluster stays unchanged.
+//	I6. Balancing moves a leader or replica only if the counts of two stores differ by more than the tolerance. Running
+//	    operators count as if they were done. So a balanced cluster stays unchanged.
 //	I7. When a range needs a change that cannot be made now, Planner.Note says why.
 //
 // Goroutines and locks: none; the caller serialises calls.

@@ -11,12 +11,13 @@ import (
 type Health struct {
 	// Ranges is the number of all ranges.
 	Ranges uint32
-	// WithoutLeader ranges have no leader that reported from a live store: their keys can be neither read nor written.
+	// WithoutLeader counts the ranges that no leader on a live store has reported. Their keys can be neither read nor
+	// written.
 	WithoutLeader uint32
-	// WithoutQuorum ranges, a part of WithoutLeader, have too few live voters to elect a leader.
+	// WithoutQuorum counts those ranges without a leader that also have too few live voters to elect a leader.
 	WithoutQuorum uint32
-	// UnderReplicated ranges have fewer live, up-to-date voters than they should have, given Config.Replicas and the
-	// number of stores.
+	// UnderReplicated counts the ranges with fewer live, up-to-date voters than they should have, given Config.Replicas
+	// and the number of stores.
 	UnderReplicated uint32
 }
 
@@ -25,46 +26,46 @@ type Health struct {
 func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 	v := p.view
 	h.Ranges++
-	led, upToDateVoters := v.led(r), v.upToDateVoters(r)
-	if !led {
+	hasLeader, upToDateVoters := v.hasLiveLeader(r), v.upToDateVoters(r)
+	if !hasLeader {
 		h.WithoutLeader++
-		if !v.mayElect(r) {
+		if !v.canElect(r) {
 			h.WithoutQuorum++
 		}
 	}
-	if upToDateVoters < v.wanted() {
+	if upToDateVoters < v.wantedVoters() {
 		h.UnderReplicated++
 	}
 	switch note := p.Note(r.ID()); {
-	case led && upToDateVoters >= v.cfg.Replicas:
+	case hasLeader && upToDateVoters >= v.cfg.Replicas:
 		return ""
 	case note != "":
 		return note
-	case !led:
+	case !hasLeader:
 		return p.blockedReason(r)
 	}
 	return fmt.Sprintf("%d of %d voters are live and up to date", upToDateVoters, v.cfg.Replicas)
 }
 
-// led reports whether a leader on a live store has reported the range. Such a leader has a quorum: without one it
-// would step down.
-func (v *view) led(r *Range) bool { return r.Reported && v.state(r.Leader) == Live }
+// hasLiveLeader reports whether a leader on a live store has reported the range. Such a leader has a quorum: without
+// one it would step down.
+func (v *view) hasLiveLeader(r *Range) bool { return r.Reported && v.state(r.Leader) == Live }
 
-// mayElect reports whether enough voters to elect a leader are on stores that may be live. In a joint configuration
-// both halves need enough.
-func (v *view) mayElect(r *Range) bool {
+// canElect reports whether a majority of the voters is on live or awaited stores. In a joint configuration both halves
+// need a majority.
+func (v *view) canElect(r *Range) bool {
 	for _, half := range []func(*internalpb.Replica) bool{inOldHalf, inNewHalf} {
-		may, all := 0, 0
+		possiblyLive, all := 0, 0
 		for _, rep := range r.Desc.GetReplicas() {
 			if !half(rep) {
 				continue
 			}
 			all++
 			if l := v.loadOf(rep); l != nil && (l.State == Live || l.Awaited) {
-				may++
+				possiblyLive++
 			}
 		}
-		if may <= all/2 {
+		if possiblyLive <= all/2 {
 			return false
 		}
 	}
@@ -81,19 +82,19 @@ func (v *view) upToDateVoters(r *Range) (n int) {
 	return n
 }
 
-// wanted returns how many voters a range should have: Config.Replicas or, if there are fewer stores, the number of
-// stores rounded down to an odd number. Unreachable and lost stores count too.
-func (v *view) wanted() int {
+// wantedVoters returns how many voters a range should have: Config.Replicas or, if there are fewer stores, the number
+// of stores rounded down to an odd number. Unreachable and lost stores count too.
+func (v *view) wantedVoters() int {
 	n := len(v.loads)
 	return max(1, min(v.cfg.Replicas, n-(n+1)%2))
 }
 
-// Needed returns, for each store, the number of ranges that would have no quorum if that store stopped.
-func (p *Planner) Needed(ranges []*Range) map[proto.StoreID]uint32 {
+// QuorumDependents returns, for each store, the number of ranges that would have no quorum if that store stopped.
+func (p *Planner) QuorumDependents(ranges []*Range) map[proto.StoreID]uint32 {
 	needed := map[proto.StoreID]uint32{}
 	for _, r := range ranges {
 		for _, rep := range r.Desc.GetReplicas() {
-			if !p.view.survives(r, rep) {
+			if !p.view.hasQuorumWithout(r, rep) {
 				needed[proto.StoreID(rep.GetStoreId())]++
 			}
 		}
@@ -101,24 +102,24 @@ func (p *Planner) Needed(ranges []*Range) map[proto.StoreID]uint32 {
 	return needed
 }
 
-// survives reports whether the range's live, up-to-date voters are still a quorum without the given replica. In a joint
-// configuration both halves need a quorum.
-func (v *view) survives(r *Range, without *internalpb.Replica) bool {
+// hasQuorumWithout reports whether the range's live, up-to-date voters are still a quorum without the given replica. In
+// a joint configuration both halves need a quorum.
+func (v *view) hasQuorumWithout(r *Range, excluded *internalpb.Replica) bool {
 	for _, half := range []func(*internalpb.Replica) bool{inOldHalf, inNewHalf} {
-		if !half(without) {
+		if !half(excluded) {
 			continue
 		}
-		left, all := 0, 0
+		remaining, all := 0, 0
 		for _, rep := range r.Desc.GetReplicas() {
 			if !half(rep) {
 				continue
 			}
 			all++
-			if rep != without && v.upToDate(r, rep) {
-				left++
+			if rep != excluded && v.upToDate(r, rep) {
+				remaining++
 			}
 		}
-		if left <= all/2 {
+		if remaining <= all/2 {
 			return false
 		}
 	}

@@ -35,30 +35,30 @@ const (
 
 type step struct {
 	action  action
-	store   proto.StoreID   // of addLearner and transfer
-	promote []proto.StoreID // of enterJoint
-	remove  []uint64        // of enterJoint and removeLearner: replica ids
+	store   proto.StoreID   // used by addLearner and transfer
+	promote []proto.StoreID // used by enterJoint
+	remove  []uint64        // replica ids; used by enterJoint and removeLearner
 }
 
 // operator is a sequence of steps that changes the placement of one range.
 type operator struct {
-	id     proto.RangeID
-	kind   Kind
-	reason string
-	steps  []step
-	at     int // index of the current step
+	rangeID proto.RangeID
+	kind    Kind
+	reason  string
+	steps   []step
+	current int // index of the current step
 
 	// version is the range's Epoch.Version when the operator began, and conf is its Epoch.Conf when the operator last
 	// advanced. A split or merge changes the version and cancels the operator.
 	version, conf uint64
 
-	since uint64 // tick of the last progress
-	match uint64 // sum of the match indexes of learners that catch up; any change is progress
+	progressTick uint64 // tick of the last progress
+	matchSum     uint64 // sum of the match indexes of learners that catch up; any change is progress
 }
 
 func newOperator(r *Range, kind Kind, reason string, steps ...step) *operator {
 	return &operator{
-		id: r.ID(), kind: kind, reason: reason, steps: steps,
+		rangeID: r.ID(), kind: kind, reason: reason, steps: steps,
 		version: r.Desc.GetEpoch().GetVersion(), conf: r.Desc.GetEpoch().GetConf(),
 	}
 }
@@ -68,7 +68,7 @@ func (s *step) done(r *Range) bool {
 	case addLearner:
 		return r.replicaOn(s.store) != nil
 	case enterJoint:
-		return r.joint() || s.reached(r)
+		return r.joint() || s.membershipReached(r)
 	case leaveJoint:
 		return !r.joint()
 	case removeLearner:
@@ -78,9 +78,9 @@ func (s *step) done(r *Range) bool {
 	}
 }
 
-// reached reports whether the range already has the membership that an enterJoint step aims for. This happens if the
-// range entered and left the joint configuration between two reports.
-func (s *step) reached(r *Range) bool {
+// membershipReached reports whether the range already has the membership that an enterJoint step aims for. This happens
+// if the range entered and left the joint configuration between two reports.
+func (s *step) membershipReached(r *Range) bool {
 	for _, store := range s.promote {
 		if rep := r.replicaOn(store); rep == nil || rep.GetRole() != internalpb.ReplicaRole_VOTER {
 			return false
@@ -96,27 +96,27 @@ func (s *step) reached(r *Range) bool {
 
 // advance skips the steps that are done. It reports whether all steps are done, or returns a reason to cancel the
 // operator.
-func (o *operator) advance(r *Range, tick uint64) (finished bool, cancel string) {
+func (o *operator) advance(r *Range, tick uint64) (finished bool, cancelReason string) {
 	epoch := r.Desc.GetEpoch()
 	if epoch.GetVersion() != o.version {
 		return false, "the range was split or merged"
 	}
-	before := o.at
-	for o.at < len(o.steps) && o.steps[o.at].done(r) {
-		o.at++
-		o.since, o.match = tick, 0
+	before := o.current
+	for o.current < len(o.steps) && o.steps[o.current].done(r) {
+		o.current++
+		o.progressTick, o.matchSum = tick, 0
 	}
-	if epoch.GetConf() != o.conf && o.at == before {
+	if epoch.GetConf() != o.conf && o.current == before {
 		return false, "another request changed the replicas"
 	}
 	o.conf = epoch.GetConf()
-	return o.at == len(o.steps), ""
+	return o.current == len(o.steps), ""
 }
 
 // timedOut reports whether the operator has made no progress for too long. A change in a lagging learner's match index
 // counts as progress.
 func (o *operator) timedOut(r *Range, tick uint64, cfg *Config) bool {
-	s := &o.steps[o.at]
+	s := &o.steps[o.current]
 	limit := cfg.StepTimeoutTicks
 	if s.action == enterJoint && len(s.promote) > 0 {
 		limit = cfg.CatchUpTimeoutTicks
@@ -127,17 +127,17 @@ func (o *operator) timedOut(r *Range, tick uint64, cfg *Config) bool {
 				match += r.match(rep.GetReplicaId())
 			}
 		}
-		if match != o.match {
-			o.match, o.since = match, tick
+		if match != o.matchSum {
+			o.matchSum, o.progressTick = match, tick
 		}
 	}
-	return tick-o.since > limit
+	return tick-o.progressTick > limit
 }
 
 // targets returns the stores that the remaining steps need.
 func (o *operator) targets() []proto.StoreID {
 	var out []proto.StoreID
-	for _, s := range o.steps[o.at:] {
+	for _, s := range o.steps[o.current:] {
 		if s.action == addLearner || s.action == transfer {
 			out = append(out, s.store)
 		}
@@ -148,11 +148,11 @@ func (o *operator) targets() []proto.StoreID {
 
 // request returns the current step as a request to the range's leader, or nil and the reason to wait. If the step would
 // remove the leader, it first returns a request to transfer the leadership.
-func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest, waits string) {
-	if o.at >= len(o.steps) {
+func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest, blocker string) {
+	if o.current >= len(o.steps) {
 		return nil, ""
 	}
-	s := &o.steps[o.at]
+	s := &o.steps[o.current]
 	change := &internalpb.ChangeReplicasStep{}
 	switch s.action {
 	case addLearner:
@@ -167,9 +167,9 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 			return o.transferTo(r, v.successor(r, nil))
 		}
 	case enterJoint:
-		ids, waits := v.promotable(r, s)
-		if waits != "" {
-			return nil, waits
+		ids, blocker := v.promotable(r, s)
+		if blocker != "" {
+			return nil, blocker
 		}
 		if rep := r.replicaOn(r.Leader); slices.Contains(s.remove, rep.GetReplicaId()) {
 			return o.transferTo(r, v.successor(r, s.remove))
@@ -177,7 +177,7 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 		change.EnterJoint = &internalpb.JointStep{PromoteReplicas: ids, RemoveReplicas: s.remove}
 	}
 	return &internalpb.AdminRangeRequest{
-		RangeId: uint64(o.id), Epoch: r.Desc.GetEpoch(),
+		RangeId: uint64(o.rangeID), Epoch: r.Desc.GetEpoch(),
 		Step: &internalpb.AdminRangeRequest_Change{Change: change},
 	}, ""
 }
@@ -187,7 +187,7 @@ func (o *operator) transferTo(r *Range, to *internalpb.Replica) (*internalpb.Adm
 		return nil, "no voter that is live and caught up can take the leadership"
 	}
 	return &internalpb.AdminRangeRequest{
-		RangeId: uint64(o.id), Epoch: r.Desc.GetEpoch(),
+		RangeId: uint64(o.rangeID), Epoch: r.Desc.GetEpoch(),
 		Step: &internalpb.AdminRangeRequest_Transfer{
 			Transfer: &internalpb.TransferLeaderStep{ToReplica: to.GetReplicaId()},
 		},

@@ -24,7 +24,7 @@ type Planner struct {
 	cfg     Config
 	tick    uint64
 	ops     []*operator              // sorted by range id (I5)
-	backoff map[proto.RangeID]uint64 // ranges that back off after a timeout, until this tick
+	backoff map[proto.RangeID]uint64 // the tick at which each range may retry after a timeout
 	notes   map[proto.RangeID]string // see Note
 	view    *view                    // the cluster of the last Tick
 	events  []Event                  // since the last Tick
@@ -42,7 +42,7 @@ func New(cfg Config) *Planner {
 }
 
 // Tick advances the time by one tick, ends operators that are done or must be cancelled, and begins new ones. It checks
-// all ranges, which takes time. While Running is 0 and the cluster is unchanged, the caller may call Skip instead.
+// all ranges, which takes time. While BusyRanges is 0 and the cluster is unchanged, the caller may call Skip instead.
 func (p *Planner) Tick(c *Cluster) []Event {
 	p.tick++
 	p.view = newView(&p.cfg, c)
@@ -58,7 +58,7 @@ func (p *Planner) Tick(c *Cluster) []Event {
 	p.balanceLeaders(c)
 	p.balanceReplicas(c)
 	for _, o := range p.ops {
-		if r := c.byID(o.id); r != nil {
+		if r := c.rangeByID(o.rangeID); r != nil {
 			p.noteOperator(o, r)
 		}
 	}
@@ -70,17 +70,17 @@ func (p *Planner) Tick(c *Cluster) []Event {
 // Skip advances the time by one tick without any decision.
 func (p *Planner) Skip() { p.tick++ }
 
-// Running counts the running operators and the ranges that back off. While it is not 0, Tick has work to do.
-func (p *Planner) Running() int { return len(p.ops) + len(p.backoff) }
+// BusyRanges counts the running operators and the ranges that back off. While it is not 0, Tick has work to do.
+func (p *Planner) BusyRanges() int { return len(p.ops) + len(p.backoff) }
 
 // Note describes the running operator of a range, or the reason why a needed change is not made. Administrators see it.
 // It is empty for a healthy range.
 func (p *Planner) Note(id proto.RangeID) string { return p.notes[id] }
 
-// Operated lists the ranges with a running operator, in the order of their ids.
-func (p *Planner) Operated() (ids []proto.RangeID) {
+// RangesWithOperator lists the ranges with a running operator, in the order of their ids.
+func (p *Planner) RangesWithOperator() (ids []proto.RangeID) {
 	for _, o := range p.ops {
-		ids = append(ids, o.id)
+		ids = append(ids, o.rangeID)
 	}
 	return ids
 }
@@ -102,12 +102,12 @@ func (p *Planner) Step(r *Range) *internalpb.AdminRangeRequest {
 }
 
 func (p *Planner) find(id proto.RangeID) (int, bool) {
-	return slices.BinarySearchFunc(p.ops, id, func(o *operator, id proto.RangeID) int { return cmp.Compare(o.id, id) })
+	return slices.BinarySearchFunc(p.ops, id, func(o *operator, id proto.RangeID) int { return cmp.Compare(o.rangeID, id) })
 }
 
 // busy reports whether a range has an operator or is backing off after a timeout.
 func (p *Planner) busy(id proto.RangeID) bool {
-	if _, resting := p.backoff[id]; resting {
+	if _, backingOff := p.backoff[id]; backingOff {
 		return true
 	}
 	_, ok := p.find(id)
@@ -117,7 +117,7 @@ func (p *Planner) busy(id proto.RangeID) bool {
 func (p *Planner) advance(c *Cluster) {
 	keep := p.ops[:0]
 	for _, o := range p.ops {
-		r := c.byID(o.id)
+		r := c.rangeByID(o.rangeID)
 		if r == nil {
 			p.event(o, "cancelled: the range is gone")
 			continue
@@ -127,12 +127,12 @@ func (p *Planner) advance(c *Cluster) {
 		}
 		if o.timedOut(r, p.tick, &p.cfg) {
 			fault.Reached("operator-timed-out")
-			p.event(o, "timed out: "+o.steps[o.at].String())
-			p.backoff[o.id] = p.tick + p.cfg.RetryTicks
+			p.event(o, "timed out: "+o.steps[o.current].String())
+			p.backoff[o.rangeID] = p.tick + p.cfg.RetryTicks
 			continue
 		}
 		keep = append(keep, o)
-		p.view.count(o, r)
+		p.view.countOperator(o, r)
 	}
 	clear(p.ops[len(keep):])
 	p.ops = keep
@@ -140,19 +140,19 @@ func (p *Planner) advance(c *Cluster) {
 
 // advanceOne advances an operator and reports whether it continues.
 func (p *Planner) advanceOne(o *operator, r *Range) bool {
-	finished, cancel := o.advance(r, p.tick)
-	if cancel == "" && !finished {
-		cancel = p.view.transferBlocked(o, r)
+	finished, cancelReason := o.advance(r, p.tick)
+	if cancelReason == "" && !finished {
+		cancelReason = p.view.transferBlocked(o, r)
 		for _, store := range o.targets() {
 			if p.view.state(store) == Lost {
-				cancel = fmt.Sprintf("store %d is lost", store)
+				cancelReason = fmt.Sprintf("store %d is lost", store)
 			}
 		}
 	}
 	switch {
-	case cancel != "":
+	case cancelReason != "":
 		fault.Reached("operator-cancelled")
-		p.event(o, "cancelled: "+cancel)
+		p.event(o, "cancelled: "+cancelReason)
 		return false
 	case finished:
 		p.event(o, "done")
@@ -162,15 +162,15 @@ func (p *Planner) advanceOne(o *operator, r *Range) bool {
 }
 
 func (p *Planner) event(o *operator, text string) {
-	p.events = append(p.events, Event{Range: o.id, Kind: o.kind, Text: text})
+	p.events = append(p.events, Event{Range: o.rangeID, Kind: o.kind, Text: text})
 }
 
 // begin starts an operator, and updates the stores' loads as if it had already finished.
 func (p *Planner) begin(o *operator, r *Range) {
-	o.since = p.tick
-	i, _ := p.find(o.id)
+	o.progressTick = p.tick
+	i, _ := p.find(o.rangeID)
 	p.ops = slices.Insert(p.ops, i, o)
-	p.view.count(o, r)
+	p.view.countOperator(o, r)
 	p.event(o, "begun: "+o.reason)
 }
 
@@ -182,43 +182,43 @@ func (p *Planner) note(r *Range, text string) {
 
 func (p *Planner) noteOperator(o *operator, r *Range) {
 	text := string(o.kind) + ": "
-	if before := p.notes[o.id]; before != "" {
+	if before := p.notes[o.rangeID]; before != "" {
 		text = before + "; " + text
 	}
-	if o.at < len(o.steps) {
-		text += o.steps[o.at].String()
-		if _, waits := o.request(r, p.view); waits != "" {
-			text += " (" + waits + ")"
+	if o.current < len(o.steps) {
+		text += o.steps[o.current].String()
+		if _, blocker := o.request(r, p.view); blocker != "" {
+			text += " (" + blocker + ")"
 		}
 	}
-	p.notes[o.id] = text + ": " + o.reason
+	p.notes[o.rangeID] = text + ": " + o.reason
 }
 
 // repair checks the ranges that need repair, the most urgent first, at most ChecksPerTick of them.
 func (p *Planner) repair(c *Cluster) {
-	left := p.cfg.ChecksPerTick
+	budget := p.cfg.ChecksPerTick
 	for _, level := range p.triage(c) {
 		for _, r := range level {
 			if _, running := p.find(r.ID()); running {
 				continue
 			}
-			if left == 0 {
+			if budget == 0 {
 				p.notes[r.ID()] = "waits for its turn: more urgent ranges come first"
 				continue
 			}
-			left--
+			budget--
 			p.repairOne(r)
 		}
 	}
 }
 
 func (p *Planner) repairOne(r *Range) {
-	o, note := p.check(r)
+	o, note := p.planRepair(r)
 	p.note(r, note)
 	if o == nil {
 		return
 	}
-	if until, resting := p.backoff[o.id]; resting {
+	if until, backingOff := p.backoff[o.rangeID]; backingOff {
 		p.note(r, fmt.Sprintf("%s: the last attempt timed out; the next begins in %d ticks",
 			o.kind, until-p.tick))
 		return
@@ -237,7 +237,7 @@ func (p *Planner) triage(c *Cluster) [][]*Range {
 		}
 		level := 1 + min(live, p.cfg.Replicas)
 		switch {
-		case !p.view.led(r):
+		case !p.view.hasLiveLeader(r):
 			level = len(levels) - 1
 		case r.ID() == proto.SystemRange:
 			level = 0

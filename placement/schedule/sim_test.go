@@ -412,7 +412,7 @@ func TestAnyClusterConverges(t *testing.T) {
 		s.slow = min(s.slow, 0.3)
 		for i := range 800 {
 			step()
-			if !wild && i > s.lostFor && s.unsettled() == "" && s.planner.Running() == 0 {
+			if !wild && i > s.lostFor && s.unsettled() == "" && s.planner.BusyRanges() == 0 {
 				break
 			}
 		}

@@ -13,7 +13,7 @@ type load struct {
 	Store
 	replicas int
 	leaders  int
-	adds     int // replicas that it is about to receive or still receives
+	incoming int // replicas that it is receiving or about to receive
 }
 
 // view is the state of the cluster during one tick.
@@ -66,21 +66,21 @@ func (v *view) loadOf(rep *internalpb.Replica) *load {
 	return v.load(proto.StoreID(rep.GetStoreId()))
 }
 
-// count adds the effects of an operator's remaining steps to the loads.
-func (v *view) count(o *operator, r *Range) {
-	for i := o.at; i < len(o.steps); i++ {
+// countOperator adds the effects of an operator's remaining steps to the loads.
+func (v *view) countOperator(o *operator, r *Range) {
+	for i := o.current; i < len(o.steps); i++ {
 		s := &o.steps[i]
 		switch s.action {
 		case addLearner:
 			if l := v.load(s.store); l != nil {
 				l.replicas++
-				l.adds++
+				l.incoming++
 			}
 		case enterJoint:
 			for _, store := range s.promote {
 				// The learner exists, but it may still be receiving its data.
 				if l := v.load(store); l != nil && r.replicaOn(store) != nil {
-					l.adds++
+					l.incoming++
 				}
 			}
 			for _, id := range s.remove {
@@ -123,12 +123,12 @@ func (v *view) countLive(r *Range, keep func(*internalpb.Replica) bool) (live, a
 }
 
 // promotable checks I1 and I2 for an enterJoint step. It returns the replicas to promote, or the reason to wait.
-func (v *view) promotable(r *Range, s *step) (ids []uint64, waits string) {
-	gone := make(map[uint64]bool, len(s.remove))
+func (v *view) promotable(r *Range, s *step) (ids []uint64, blocker string) {
+	removed := make(map[uint64]bool, len(s.remove))
 	for _, id := range s.remove {
-		gone[id] = true
+		removed[id] = true
 	}
-	coming := make(map[uint64]bool, len(s.promote))
+	promoted := make(map[uint64]bool, len(s.promote))
 	for _, store := range s.promote {
 		rep := r.replicaOn(store)
 		if rep == nil {
@@ -137,14 +137,14 @@ func (v *view) promotable(r *Range, s *step) (ids []uint64, waits string) {
 		if !r.caughtUp(rep.GetReplicaId(), v.cfg.LagEntriesMax) {
 			return nil, fmt.Sprintf("the learner on store %d is catching up", store)
 		}
-		coming[rep.GetReplicaId()] = true
+		promoted[rep.GetReplicaId()] = true
 		ids = append(ids, rep.GetReplicaId())
 	}
 	if live, all, ok := v.countLive(r, inOldHalf); !ok {
 		return nil, fmt.Sprintf("only %d of %d voters are on live stores", live, all)
 	}
 	live, all, ok := v.countLive(r, func(rep *internalpb.Replica) bool {
-		return coming[rep.GetReplicaId()] || (inNewHalf(rep) && !gone[rep.GetReplicaId()])
+		return promoted[rep.GetReplicaId()] || (inNewHalf(rep) && !removed[rep.GetReplicaId()])
 	})
 	if !ok {
 		return nil, fmt.Sprintf("afterwards only %d of %d voters would be on live stores", live, all)
@@ -152,8 +152,8 @@ func (v *view) promotable(r *Range, s *step) (ids []uint64, waits string) {
 	return ids, ""
 }
 
-// successor returns the voter that should take over from the current leader, or nil: it must be live, caught up and
-// not in removed. The store with the fewest leaders is preferred.
+// successor returns the voter that should take over from the current leader, or nil: it must be live, caught up and not
+// among the given replica ids. The store with the fewest leaders is preferred.
 func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 	var best *internalpb.Replica
 	var bestLoad *load
@@ -182,7 +182,7 @@ func (v *view) transferBlocked(o *operator, r *Range) string {
 	if o.kind != TransferLeader && o.kind != DrainLeader {
 		return ""
 	}
-	to := o.steps[o.at].store
+	to := o.steps[o.current].store
 	if rep := r.replicaOn(to); rep == nil || !v.canLead(r, rep) {
 		return fmt.Sprintf("the replica on store %d cannot lead now", to)
 	}
@@ -193,29 +193,29 @@ func (v *view) hasSpace(l *load) bool {
 	return l.CapacityBytes == 0 || l.AvailableBytes >= l.CapacityBytes/100*uint64(v.cfg.LowSpacePercent)
 }
 
-// target picks the store for a new replica. The others parameter lists the stores of the range's other replicas. Stores
-// in the taken set are excluded.
+// pickTarget picks the store for a new replica. The others parameter lists the stores of the range's other replicas.
+// Stores in the taken set are excluded.
 //
 // Of the live stores with space, only those that share the fewest locality levels with the other replicas are
-// candidates. Of the candidates that receive fewer than addsMax replicas now, target picks the one with the fewest
+// candidates. Of the candidates with fewer than addsMax incoming replicas, it picks the one with the fewest
 // replicas. If all candidates are busy, it returns no store rather than one with worse isolation. When it returns no
 // store, it also returns the reason, which is empty if there are simply too few live stores.
-func (v *view) target(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
+func (v *view) pickTarget(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
 	var eligible []*load
-	low := false
+	lowOnSpace := false
 	for i := range v.loads {
 		l := &v.loads[i]
 		if l.State != Live || l.Draining || taken[l.ID] {
 			continue
 		}
 		if !v.hasSpace(l) {
-			low = true
+			lowOnSpace = true
 			continue
 		}
 		eligible = append(eligible, l)
 	}
 	if len(eligible) == 0 {
-		if low {
+		if lowOnSpace {
 			return nil, "the stores that could take a replica are low on space"
 		}
 		return nil, ""
@@ -231,8 +231,8 @@ func (v *view) target(taken map[proto.StoreID]bool, others []proto.StoreID, adds
 		if v.sharedLevels(l.ID, others) != shared {
 			continue
 		}
-		why = fmt.Sprintf("store %d is receiving %d replicas, the limit", l.ID, l.adds)
-		if l.adds < addsMax && (best == nil || l.replicas < best.replicas) {
+		why = fmt.Sprintf("store %d is receiving %d replicas, the limit", l.ID, l.incoming)
+		if l.incoming < addsMax && (best == nil || l.replicas < best.replicas) {
 			best = l
 		}
 	}
@@ -258,7 +258,8 @@ func (v *view) sharedLevels(id proto.StoreID, others []proto.StoreID) int {
 	return n
 }
 
-// tolerance returns the largest difference between two stores that needs no balancing, given the mean count of a store.
+// tolerance returns the largest difference between two stores that needs no balancing, given the mean number of leaders
+// or replicas per store.
 func (v *view) tolerance(configured int, mean int) int {
 	return max(configured, mean*v.cfg.TolerancePercent/100)
 }
