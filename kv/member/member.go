@@ -251,7 +251,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	oc.Confirm = calls.Confirm
 	oc.Self = func() tso.Reading { return m.time.reading(id.NodeID) }
 	oc.Members = func() []proto.NodeID { return m.server.driver.Members() }
-	oc.HeardWithin = max(oc.HeardWithin, 3*m.cfg.HeartbeatInterval)
+	oc.ReadingTTL = max(oc.ReadingTTL, 3*m.cfg.HeartbeatInterval)
 	if m.server.oracle, err = tso.New(oc, oracleState{system}); err != nil {
 		return err
 	}

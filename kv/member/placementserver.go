@@ -232,7 +232,7 @@ func (s *placementServer) Heartbeat(
 	if err := attest(ctx, req); err != nil {
 		return nil, err
 	}
-	s.oracle.Hear(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()), WallMs: req.ClockMs,
+	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()), WallMs: req.ClockMs,
 		ClusterMs: req.ClusterMs})
 	resp, err := s.driver.Heartbeat(ctx, req)
 	if now, certain, ok := s.oracle.Time(); ok && err == nil {
@@ -288,7 +288,7 @@ func (s *placementServer) CorrectClock(
 		return nil, s.outcome(err)
 	}
 	return &vipkvpb.CorrectClockResponse{
-		FromMs: c.From, ToMs: c.To, AheadMs: c.Ahead, DriftMs: c.Drift,
+		FromMs: c.FromMs, ToMs: c.ToMs, AheadMs: c.AheadMs, DriftMs: c.CatchUpMs,
 	}, nil
 }
 

@@ -20,13 +20,14 @@ type BatcherConfig struct {
 	// CallsMax is how many calls may be in flight: 2 by default, so that a request that just missed a call need not
 	// wait for its whole round trip.
 	CallsMax int
-	// BatchMax is the most timestamps that one call asks for: 8,192 by default, at most CountMax.
+	// BatchMax is the most timestamps that a shared call asks for: 8,192 by default, at most CountMax. A larger request
+	// gets a call of its own.
 	BatchMax int
 	// QueueMax is how many requests may wait: 65,536 by default. Further ones are refused as throttled.
 	QueueMax int
 	// CallTimeout bounds one call: 5 s by default.
 	CallTimeout time.Duration
-	// Wait schedules the waits of requests and calls. Default wait.Real.
+	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
 	Wait wait.Scheduler
 }
 
@@ -44,7 +45,7 @@ func (c BatcherConfig) Validate() error {
 	return nil
 }
 
-// request waits for count consecutive timestamps. first and err are written before done is closed.
+// request is a pending call of Batcher.Timestamps. Its result fields are set before the done channel is closed.
 type request struct {
 	count int
 	done  chan struct{}
@@ -79,9 +80,12 @@ func NewBatcher(cfg BatcherConfig) (*Batcher, error) {
 }
 
 // Timestamps returns the first of count consecutive timestamps. They are greater than every timestamp received by any
-// caller before this call began. count is between 1 and BatchMax. It fails with ThrottledError if the queue is full,
-// with wait.ErrStopping if Run has ended, or with an error from Fetch or the context.
+// caller before this call began. It fails with InvalidArgumentError unless 1 <= count <= CountMax, with ThrottledError
+// if the queue is full, with wait.ErrStopping if Run has ended, or with an error from Fetch or the context.
 func (b *Batcher) Timestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
+	if err := checkCount(int64(count)); err != nil {
+		return 0, err
+	}
 	r := &request{count: count, done: make(chan struct{})}
 	b.mu.Lock()
 	switch {
@@ -111,10 +115,10 @@ func (b *Batcher) Run(ctx context.Context, fetch Fetch) error {
 	wait.All(b.cfg.Wait, loops...)
 	b.mu.Lock()
 	b.mu.stopped = true
-	left := b.mu.waiting
+	unanswered := b.mu.waiting
 	b.mu.waiting = nil
 	b.mu.Unlock()
-	for _, r := range left {
+	for _, r := range unanswered {
 		r.answer(0, wait.ErrStopping)
 	}
 	return nil

@@ -1,11 +1,12 @@
 package tso
 
-// driftPart bounds the drift: in each second the cluster's time gains or loses at most 1/driftPart of a second.
-const driftPart = 10
+// slewDivisor limits how fast the cluster's time is adjusted: in each second the cluster's time gains or loses at most
+// 1/slewDivisor of a second.
+const slewDivisor = 10
 
-// Clock is the cluster's time as one oracle keeps it: elapsed time that drifts towards a target. It reads no clock
-// itself: callers pass mono, the reading of a monotonic clock. All times are in microseconds. The zero value begins
-// at 0.
+// Clock is the cluster's time as one oracle keeps it: it follows elapsed time, but runs slightly faster or slower until
+// it reaches a target. It reads no clock itself: callers pass mono, the reading of a monotonic clock. All times are in
+// microseconds. The zero value begins at 0.
 type Clock struct {
 	time int64 // the cluster's time when the monotonic clock showed mono
 	mono int64 // the monotonic clock at the last Aim or Forward
@@ -16,18 +17,18 @@ type Clock struct {
 // to 1.1 times the elapsed time.
 func (c *Clock) At(mono int64) int64 {
 	elapsed := max(0, mono-c.mono)
-	most := elapsed / driftPart
-	return c.time + elapsed + min(max(c.gap, -most), most)
+	slewMax := elapsed / slewDivisor
+	return c.time + elapsed + min(max(c.gap, -slewMax), slewMax)
 }
 
 // Aim makes the time drift into [low, high] from now on. Inside that span the time runs as fast as the monotonic clock.
 func (c *Clock) Aim(mono, low, high int64) {
 	elapsed := max(0, mono-c.mono)
-	// Clock.At divides the elapsed time by driftPart and rounds down. Carry the remainder over to the next period, or
+	// Clock.At divides the elapsed time by slewDivisor and rounds down. Carry the remainder over to the next period, or
 	// frequent calls would lose the drift to rounding.
-	rest := elapsed % driftPart
-	c.time, c.mono = c.At(c.mono+elapsed-rest), c.mono+elapsed-rest
-	c.gap = min(max(c.time, low-rest), high-rest) - c.time
+	remainder := elapsed % slewDivisor
+	c.time, c.mono = c.At(c.mono+elapsed-remainder), c.mono+elapsed-remainder
+	c.gap = min(max(c.time, low-remainder), high-remainder) - c.time
 }
 
 // Forward advances the time to the given value, unless it is later already, and stops the drift until the next Aim.

@@ -50,8 +50,8 @@ func TestClockComesToItsTarget(t *testing.T) {
 			c.Aim(mono, target+mono, target+mono)
 			mono += every
 		}
-		want := max(0, max(gap, -gap)-mono/driftPart)
-		if off := c.At(mono) - (target + mono); max(off, -off) > want+driftPart {
+		want := max(0, max(gap, -gap)-mono/slewDivisor)
+		if off := c.At(mono) - (target + mono); max(off, -off) > want+slewDivisor {
 			t.Fatalf("%d us off after %d, want %d", off, mono, want)
 		}
 	})

@@ -15,10 +15,10 @@ const (
 	DefaultWindowMs = 3000
 	// CountMax is the most timestamps that one call may take. They must fit into one millisecond.
 	CountMax = logicalMax - 1
-	// roomMs is the minimum distance between the next timestamp and a new bound. It matters right after a failover,
+	// headroomMs is the minimum distance between the next timestamp and a new bound. It matters right after a failover,
 	// when timestamps start above the old bound and are thus ahead of the cluster's time. It is much smaller than the
 	// window, so that repeated failovers do not push timestamps far into the future.
-	roomMs = 8
+	headroomMs = 8
 )
 
 // ErrSuperseded means that a later Start or Stop has ended the incarnation. The outcome of its load or save no longer
@@ -43,15 +43,15 @@ type Save struct {
 	At         proto.Timestamp
 }
 
-// Core is one node's oracle as a state machine without clock, locks or I/O. Its methods are its steps. Times are in
+// Core is one node's oracle as a state machine without clock, locks or I/O. Times are in
 // milliseconds since 1970; nowMs is the cluster's time, which Clock keeps.
 type Core struct {
 	windowMs int64 // how far ahead of the time bounds are saved
 
-	generation uint64 // identifies the incarnation; grows whenever one begins or ends
-	term       uint64 // leadership term of the current or last incarnation; set by Start
-	phase      phase
-	retired    uint64 // Start refuses terms up to this one; raised by Stop
+	generation  uint64 // identifies the incarnation; grows whenever one begins or ends
+	term        uint64 // leadership term of the current or last incarnation; set by Start
+	phase       phase
+	retiredTerm uint64 // Start refuses terms up to this one; raised by Stop
 
 	// physical and logical are the next free timestamp. They never go back, not even when a new incarnation begins.
 	physical int64
@@ -68,7 +68,7 @@ func NewCore(windowMs int64) *Core {
 
 // Start begins an incarnation for a term of leadership. The caller then loads the saved bound and passes it to Loaded.
 func (c *Core) Start(term uint64) (generation uint64, err error) {
-	if term <= c.retired || (c.phase != stopped && term <= c.term) {
+	if term <= c.retiredTerm || (c.phase != stopped && term <= c.term) {
 		return 0, fmt.Errorf("start the oracle in term %d: %w", term, ErrSuperseded)
 	}
 	c.generation++
@@ -121,7 +121,7 @@ func (c *Core) Abort(generation uint64) {
 // started again, which is safe because it then loads a bound above all timestamps handed out before.
 func (c *Core) Stop(term uint64) {
 	if term > 0 {
-		c.retired = max(c.retired, term-1)
+		c.retiredTerm = max(c.retiredTerm, term-1)
 	}
 	if c.phase == stopped || c.term > term {
 		return
@@ -142,7 +142,7 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 		return 0, false
 	}
 	physical, logical := c.next(int64(count), nowMs)
-	// The last millisecond below the bound is reserved for the versions of saves.
+	// Extend draws Save.At from the same sequence of timestamps. The last millisecond is kept for that.
 	if physical >= c.bound-1 {
 		fault.Reached("oracle-save-late")
 		return 0, false
@@ -151,9 +151,9 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 	return proto.MakeTimestamp(physical, logical), true
 }
 
-// next returns the start of the next block of count timestamps. The block normally starts at nowMs. It directly follows
-// the previous block instead (I3) if nowMs has not passed that block, as after a failover, or if nowMs has reached the
-// bound because a save is late.
+// next returns the start of the next block of count timestamps. The block starts at nowMs if that lies between the
+// previous block and the bound. Otherwise it directly follows the previous block (I3). That happens for calls in the same
+// millisecond, after a failover, and when a save is late.
 func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 	physical, logical = c.physical, c.logical
 	fault.Sometimes("oracle-clock-behind", nowMs < physical)
@@ -167,19 +167,20 @@ func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 }
 
 // nextBound returns the bound to save at nowMs.
-func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.physical+roomMs) }
+func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.physical+headroomMs) }
 
 // Extend returns the next save if one is due and none is in flight. A save is due when the bound is within half a
-// window of nowMs, or within half of roomMs of the next timestamp. The caller sets force to make it due at once, when
-// the list of members that is saved with the bound has changed.
+// window of nowMs, or within half of headroomMs of the next timestamp. The caller sets force to make it due at once,
+// when the list of members that is saved with the bound has changed.
 func (c *Core) Extend(nowMs int64, force bool) (Save, bool) {
 	if c.phase != serving || c.saving {
 		return Save{}, false
 	}
-	if !force && c.bound > max(nowMs+c.windowMs/2, c.physical+roomMs/2) {
+	if !force && c.bound > max(nowMs+c.windowMs/2, c.physical+headroomMs/2) {
 		return Save{}, false
 	}
-	// Only callers' timestamps must be below the saved bound (I1). The version of a save may be at or above it.
+	// Save.At is always below the new bound. After very many failed saves it may reach the old bound. That does not
+	// break I1, because Save.At is never handed out.
 	physical, logical := c.next(1, nowMs)
 	c.physical, c.logical, c.saving = physical, logical+1, true
 	return Save{

@@ -172,7 +172,7 @@ func TestServesOnlyAfterItsBoundIsSaved(t *testing.T) {
 	if _, ok := c.Take(1, 100); ok {
 		t.Fatal("timestamp taken before the bound was saved")
 	}
-	if s.BoundMs != 5001+roomMs || s.At != proto.MakeTimestamp(5001, 0) {
+	if s.BoundMs != 5001+headroomMs || s.At != proto.MakeTimestamp(5001, 0) {
 		t.Fatalf("first save %+v", s)
 	}
 	if err := c.Saved(s); err != nil {
@@ -255,7 +255,7 @@ func TestManyFailoversKeepTimestampsNearTheTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		first, ok := c.Take(1, now)
-		if !ok || first.Physical() > now+DefaultWindowMs+roomMs {
+		if !ok || first.Physical() > now+DefaultWindowMs+headroomMs {
 			t.Fatalf("term %d: %v %v at %d", term, first, ok, now)
 		}
 		now, bound = now+100, s.BoundMs

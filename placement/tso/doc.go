@@ -21,7 +21,7 @@
 //
 // How the cluster's time is kept:
 //
-//  1. Every heartbeat carries a Reading of its node's clocks (Oracle.Hear).
+//  1. Every heartbeat carries a Reading of its node's clocks (Oracle.AddReading).
 //  2. Oracle.Run steers the Clock towards the readings (timekeeper.steer).
 //  3. Heartbeat responses carry Oracle.Time, which each node keeps in memory.
 //  4. A new oracle continues from the time that its node remembers (timekeeper.begin).
@@ -33,23 +33,21 @@
 //
 //	I1. Every timestamp handed out has a physical part below a bound whose save was acknowledged.
 //	I2. An incarnation starts above the bound that it loaded, and serves only after its own first bound was saved.
-//	I3. Within an incarnation every block lies above all earlier ones. Right after a failover the time may be below the
-//	    old bound; timestamps stay above it.
+//	I3. Within an incarnation every block lies above all earlier ones. Right after a failover the cluster's time may be
+//	    below the old bound, but timestamps stay above that bound.
 //	I4. The outcome of a load or save counts only for the incarnation that started it: each carries its generation. A
 //	    late outcome of an older incarnation changes nothing.
 //	I5. A block is handed out only after this node is known to have led the system range, in the oracle's term, at a
 //	    moment after the block was taken. Otherwise the block is discarded.
-//	I6. (Batcher) A timestamp never goes to a request that arrived after the call was sent. Nothing is cached.
+//	I6. (Batcher) A request gets its timestamps from a call to the oracle that was sent after the request arrived.
+//	    Nothing is cached.
 //	I7. While a minority of the members' clocks is wrong, the time stays within the span of the correct ones. Without
 //	    readings from a majority it advances by elapsed time alone.
 //	I8. The Clock advances by 0.9 to 1.1 seconds per elapsed second, and never goes back. It jumps forward only after
 //	    a full stop or at an administrator's request (Oracle.Correct).
 //	I9. Nodes never remember an uncertain time (see Oracle.Time).
 //
-// Correctness across leaders requires two properties of the Saver. First, once a load in a newer term has returned, no
-// save from an older term may take effect. Second, within a term, the save with the greater version (Save.At) must win,
-// even if it is applied first. A multi-version store provides the second property by writing the record at that
-// version.
+// Correctness across leaders also depends on the contract of Saver.
 //
 // Goroutines and locks: Core, Clock and timekeeper have neither; a simulator drives them directly. Oracle.mu guards
 // them and is never held across Saver or Confirm calls. Oracle.Run is one loop that extends the bound and follows the

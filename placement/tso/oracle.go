@@ -54,32 +54,32 @@ type Config struct {
 	// WaitersMax is how many requests may wait for a higher bound: 10,000 by default. Further ones are refused as
 	// throttled.
 	WaitersMax int
-	// HeardWithin is how long a node's reading remains valid: 10 s by default. It must span several heartbeats.
-	HeardWithin time.Duration
+	// ReadingTTL is how long a node's reading remains valid: 10 s by default. It must span several heartbeats.
+	ReadingTTL time.Duration
 	// MonotonicMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	MonotonicMs func() int64
 	// Self returns the reading of this node's own clocks.
 	Self func() Reading
-	// Members returns the nodes whose clocks determine the cluster's time, or nil while they are unknown. It may block
-	// for a lock.
+	// Members returns the nodes whose clocks determine the cluster's time, or nil while they are unknown. It may take
+	// locks, because the oracle holds none during the call.
 	Members func() []proto.NodeID
 	// Confirm returns nil if this node is known to have led the system range in this term at some moment after the call
 	// began. Otherwise Timestamps returns its error.
 	Confirm func(ctx context.Context, system proto.RangeID, term uint64) error
 	// Logger receives failed saves and jumps of the time. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Wait schedules the waits of requests for a higher bound, and of Run between its checks. Default wait.Real.
+	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
 	Wait wait.Scheduler
 }
 
-// DefaultConfig sets every field but MonotonicMs, Self, Members and Confirm.
+// DefaultConfig returns the defaults. The caller must add MonotonicMs, Self, Members and Confirm.
 func DefaultConfig() Config {
 	return Config{
 		WindowMs:    DefaultWindowMs,
 		ExtendEvery: 50 * time.Millisecond,
 		SaveTimeout: 2 * time.Second,
 		WaitersMax:  10_000,
-		HeardWithin: 10 * time.Second,
+		ReadingTTL:  10 * time.Second,
 	}
 }
 
@@ -90,8 +90,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("tso: window of %d ms is below 10 ms", c.WindowMs)
 	case c.ExtendEvery <= 0 || c.ExtendEvery.Milliseconds() > c.WindowMs/4:
 		return fmt.Errorf("tso: ExtendEvery must be positive and at most a quarter of WindowMs")
-	case c.SaveTimeout <= 0 || c.WaitersMax <= 0 || c.HeardWithin <= 0:
-		return fmt.Errorf("tso: SaveTimeout, WaitersMax and HeardWithin must be positive")
+	case c.SaveTimeout <= 0 || c.WaitersMax <= 0 || c.ReadingTTL <= 0:
+		return fmt.Errorf("tso: SaveTimeout, WaitersMax and ReadingTTL must be positive")
 	case c.MonotonicMs == nil || c.Self == nil || c.Members == nil || c.Confirm == nil:
 		return fmt.Errorf("tso: MonotonicMs, Self, Members and Confirm are required")
 	}
@@ -125,14 +125,15 @@ func New(cfg Config, saver Saver) (*Oracle, error) {
 	cfg.Wait = wait.Or(cfg.Wait)
 	o := &Oracle{cfg: cfg, saver: saver, wake: make(chan struct{}, 1)}
 	o.mu.core = NewCore(cfg.WindowMs)
-	o.mu.time.readings = newReadings(cfg.HeardWithin.Microseconds())
+	o.mu.time.readings = newReadings(cfg.ReadingTTL.Microseconds())
 	o.mu.changed = make(chan struct{})
 	return o, nil
 }
 
 // Start begins to serve for a term of leadership. It loads the saved bound, saves its own, and returns when the
 // oracle serves. After an error or a Stop the oracle does not serve and may be started again, even in the same term.
-// Start fails with ErrSuperseded if Stop is called meanwhile, or if term is below one that was started or stopped.
+// Start fails with ErrSuperseded if Stop is called meanwhile, if the oracle is already running in this term or a later
+// one, or if a later term was stopped.
 func (o *Oracle) Start(ctx context.Context, term uint64) error {
 	o.mu.Lock()
 	generation, err := o.mu.core.Start(term)
@@ -210,8 +211,8 @@ func (o *Oracle) Serving() (term uint64, ok bool) {
 // bound is saved. It fails with ErrNotServing, with ThrottledError if too many requests are waiting, with
 // InvalidArgumentError for a bad count, or with an error from Config.Confirm or the context.
 func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Timestamp, err error) {
-	if count == 0 || count > CountMax {
-		return 0, rpcerr.Invalid("count", fmt.Sprintf("must be 1 to %d", CountMax))
+	if err := checkCount(int64(count)); err != nil {
+		return 0, err
 	}
 	for waited := false; ; waited = true {
 		first, term, changed, err := o.take(count, waited)
@@ -234,15 +235,22 @@ func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Time
 	}
 }
 
+func checkCount(count int64) error {
+	if count < 1 || count > CountMax {
+		return rpcerr.Invalid("count", fmt.Sprintf("must be 1 to %d", CountMax))
+	}
+	return nil
+}
+
 // take allocates a block, and returns the term in which the oracle serves. If the block does not fit below the bound,
-// take counts the caller as a waiter and returns a channel that closes when it should try again. waited says that the
-// caller is already counted.
+// take counts the caller as a waiter and returns a channel that closes when it should try again. isWaiter is true if
+// the previous call counted the caller as a waiter.
 func (o *Oracle) take(
-	count uint32, waited bool,
+	count uint32, isWaiter bool,
 ) (first proto.Timestamp, term uint64, changed <-chan struct{}, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if waited {
+	if isWaiter {
 		o.mu.waiters--
 	}
 	term, _, ok := o.mu.core.Serving()

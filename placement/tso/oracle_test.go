@@ -299,7 +299,7 @@ func TestFirstTimestampAfterAFullStop(t *testing.T) {
 			saver := &memSaver{rec: record{bound: yesterday}, members: []proto.NodeID{1, 2, 3}}
 			o := newOracle(t, saver, always)
 			for _, node := range c.heard {
-				o.Hear(Reading{Node: node, WallMs: today})
+				o.AddReading(Reading{Node: node, WallMs: today})
 			}
 			if err := o.Start(t.Context(), 1); err != nil {
 				t.Fatal(err)
@@ -368,8 +368,8 @@ func TestCorrectedTimeOutlivesTheOracle(t *testing.T) {
 		if c, err := o.Correct(t.Context()); !errors.Is(err, ErrFewClocks) {
 			t.Fatalf("one clock of three: %+v, %v", c, err)
 		}
-		o.Hear(Reading{Node: 3, WallMs: behind + hour})
-		if c, err := o.Correct(t.Context()); err != nil || c != (Correction{From: behind, To: behind + hour}) {
+		o.AddReading(Reading{Node: 3, WallMs: behind + hour})
+		if c, err := o.Correct(t.Context()); err != nil || c != (Correction{FromMs: behind, ToMs: behind + hour}) {
 			t.Fatalf("an hour behind: %+v, %v", c, err)
 		}
 		if first, err := start(2).Timestamps(t.Context(), 1); err != nil || first.Physical() < behind+hour {

@@ -23,45 +23,47 @@ type Reading struct {
 
 // clockSample is a reading, stored as offsets from the receiving node's monotonic clock, in microseconds.
 type clockSample struct {
-	at      int64 // when it arrived, by the monotonic clock
-	wall    int64 // the node's wall clock minus the monotonic clock
-	cluster int64 // the cluster's time that the node remembers, minus the monotonic clock
-	knows   bool  // cluster is set
+	receivedAt int64 // when it arrived, by the monotonic clock
+	wall       int64 // the node's wall clock minus the monotonic clock
+	cluster    int64 // the cluster's time that the node remembers, minus the monotonic clock
+	hasCluster bool  // the node remembers a cluster time
 }
 
 // readings are the newest readings of all nodes that reported lately.
 type readings struct {
-	lifeUs int64 // how long a reading remains valid
+	ttlUs  int64 // how long a reading remains valid
 	byNode map[proto.NodeID]clockSample
 }
 
-func newReadings(lifeUs int64) readings {
-	return readings{lifeUs: lifeUs, byNode: map[proto.NodeID]clockSample{}}
+func newReadings(ttlUs int64) readings {
+	return readings{ttlUs: ttlUs, byNode: map[proto.NodeID]clockSample{}}
 }
+
+func (r *readings) expired(s clockSample, mono int64) bool { return mono-s.receivedAt > r.ttlUs }
 
 // put stores a reading that arrived at the monotonic time mono, and deletes expired ones.
 func (r *readings) put(x Reading, mono int64) {
 	for node, h := range r.byNode {
-		if mono-h.at > r.lifeUs {
+		if r.expired(h, mono) {
 			delete(r.byNode, node)
 		}
 	}
 	if x.WallMs <= 0 {
 		return
 	}
-	h := clockSample{at: mono, wall: min(x.WallMs, timeMaxMs)*usPerMs - mono}
+	h := clockSample{receivedAt: mono, wall: min(x.WallMs, timeMaxMs)*usPerMs - mono}
 	if x.ClusterMs > 0 {
-		h.cluster, h.knows = min(x.ClusterMs, timeMaxMs)*usPerMs-mono, true
+		h.cluster, h.hasCluster = min(x.ClusterMs, timeMaxMs)*usPerMs-mono, true
 	}
 	r.byNode[x.Node] = h
 }
 
-// known returns the median of the times that members remember from an oracle, and how many members remember one. For
-// an even count it takes the earlier of the two middle times.
-func (r *readings) known(members []proto.NodeID, mono int64) (time int64, count int) {
+// rememberedTime returns the median of the times that members remember from an oracle, and how many members remember
+// one. For an even count it takes the earlier of the two middle times.
+func (r *readings) rememberedTime(members []proto.NodeID, mono int64) (time int64, count int) {
 	var times []int64
 	for _, node := range members {
-		if h, here := r.byNode[node]; here && h.knows && mono-h.at <= r.lifeUs {
+		if h, ok := r.byNode[node]; ok && h.hasCluster && !r.expired(h, mono) {
 			times = append(times, h.cluster+mono)
 		}
 	}
@@ -74,24 +76,24 @@ func (r *readings) known(members []proto.NodeID, mono int64) (time int64, count 
 
 // estimate is the time according to the members' wall clocks.
 type estimate struct {
-	// low and high bound the time even if any minority of the members' clocks is wrong. At least one correct clock is
-	// >= low, and at least one is <= high.
+	// [low, high] is the interval in which the cluster's time should lie. A minority of wrong clocks cannot push its
+	// start above all correct clocks, or its end below them all.
 	low, high int64
 	// median is the median of the reported clocks. For an even count it is the earlier of the two middle ones.
 	median int64
-	// all is true when every member reported its clock.
-	all bool
+	// allReported is true when every member reported its clock.
+	allReported bool
 }
 
 // estimate computes the time from the members' clocks. ok is false unless a majority of the members reported lately.
 func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok bool) {
 	var clocks []int64
 	for _, node := range members {
-		if h, here := r.byNode[node]; here && mono-h.at <= r.lifeUs {
+		if h, ok := r.byNode[node]; ok && !r.expired(h, mono) {
 			clocks = append(clocks, h.wall+mono)
 		}
 	}
-	n, wrong := len(clocks), (len(members)-1)/2
+	n, wrongMax := len(clocks), (len(members)-1)/2
 	if n <= len(members)/2 {
 		return estimate{}, false
 	}
@@ -99,9 +101,9 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	middle := (n - 1) / 2
 	// A jump forward cannot be undone, so the lower limit is stricter: it holds even if exactly half of the clocks are
 	// ahead. That can happen when a member is lost, and two wrong clocks out of five become two out of four.
-	ahead := len(members) / 2
+	aheadMax := len(members) / 2
 	return estimate{
-		low: clocks[min(middle, n-ahead-1)], high: clocks[max(n/2, wrong)],
-		median: clocks[middle], all: n == len(members),
+		low: clocks[min(middle, n-aheadMax-1)], high: clocks[max(n/2, wrongMax)],
+		median: clocks[middle], allReported: n == len(members),
 	}, true
 }

@@ -13,9 +13,9 @@ func (o *Oracle) mono() int64 { return o.cfg.MonotonicMs() * usPerMs }
 // nowLocked returns the cluster's time in milliseconds at the monotonic reading mono.
 func (o *Oracle) nowLocked(mono int64) int64 { return o.mu.time.clock.At(mono) / usPerMs }
 
-// Hear stores a node's reading, even while the oracle is not serving. After a full stop, nodes that look for the
+// AddReading stores a node's reading, even while the oracle is not serving. After a full stop, nodes that look for the
 // placement driver send their readings to every node, so a new oracle knows their clocks when it starts.
-func (o *Oracle) Hear(r Reading) {
+func (o *Oracle) AddReading(r Reading) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.time.readings.put(r, o.mono())
@@ -27,13 +27,13 @@ func (o *Oracle) Hear(r Reading) {
 // steer adjusts the time to the nodes' clocks.
 func (o *Oracle) steer() {
 	members := o.cfg.Members()
-	if from, to := o.steerWith(members); to-from > jumpNotedMs {
+	if from, to := o.steerWith(members); to-from > loggedJumpMs {
 		o.cfg.Logger.Info("the cluster's time was set forward", "from_ms", from, "to_ms", to)
 	}
 }
 
-// jumpNotedMs is the smallest jump that is logged.
-const jumpNotedMs = 1000
+// loggedJumpMs is the size above which a jump of the time is logged.
+const loggedJumpMs = 1000
 
 func (o *Oracle) steerWith(members []proto.NodeID) (from, to int64) {
 	o.mu.Lock()
@@ -50,7 +50,7 @@ func (o *Oracle) steerWith(members []proto.NodeID) (from, to int64) {
 	return from, o.nowLocked(mono)
 }
 
-// Time returns the cluster's time in milliseconds since 1970. certain is false after a full stop of the cluster until
+// Time returns the cluster's time in milliseconds since 1970. After a full stop, the time is not certain until
 // enough nodes have reported their clocks: the time may still jump, and nodes must not remember it. ok is false
 // unless the oracle serves.
 func (o *Oracle) Time() (ms int64, certain, ok bool) {
@@ -60,24 +60,25 @@ func (o *Oracle) Time() (ms int64, certain, ok bool) {
 	return o.nowLocked(o.mono()), o.mu.time.certain, ok
 }
 
-// Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. The map says how far each recently
-// reported clock is ahead of the time; behind is how far the time is behind the clocks of a majority. Negative values
-// mean the opposite. certain has the same meaning as in Time.
-func (o *Oracle) Offsets() (of map[proto.NodeID]int64, behind int64, certain bool) {
+// Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. offsets[n] is node n's clock minus
+// the cluster's time. lag is the majority's time minus the cluster's time. See Time for the last result.
+func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	of, behind = o.mu.time.offsets(o.mono())
-	for node := range of {
-		of[node] /= usPerMs
+	offsets, lag = o.mu.time.offsets(o.mono())
+	for node := range offsets {
+		offsets[node] /= usPerMs
 	}
-	return of, behind / usPerMs, o.mu.time.certain
+	return offsets, lag / usPerMs, o.mu.time.certain
 }
 
-// latestMax bounds how far Latest is ahead of the cluster's time, so that a badly wrong clock cannot move it further.
-const latestMax = 365 * 24 * 3600 * 1000
+// latestAheadMaxMs bounds how far Latest is ahead of the cluster's time, so that a badly wrong clock cannot move it
+// further.
+const latestAheadMaxMs = 365 * 24 * 3600 * 1000
 
 // Latest returns an upper limit for the true time, in milliseconds since 1970, that holds even if any minority of the
-// clocks is wrong. It is at most latestMax after the cluster's time. Use it for periods that must not end too early.
+// clocks is wrong. It is at most latestAheadMaxMs after the cluster's time. Use it for periods that must not end too
+// early.
 func (o *Oracle) Latest() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,14 +92,14 @@ func (o *Oracle) Latest() int64 {
 			latest = max(latest, h.wall+mono)
 		}
 	}
-	return min(max(now, latest/usPerMs), now+latestMax)
+	return min(max(now, latest/usPerMs), now+latestAheadMaxMs)
 }
 
 // Correction is the result of Correct, in milliseconds.
 type Correction struct {
-	From, To int64 // the cluster's time before and after
-	Ahead    int64 // how far the time is now ahead of the clocks' median, or 0
-	Drift    int64 // how long the clocks need to catch up with the time
+	FromMs, ToMs int64 // the cluster's time before and after
+	AheadMs      int64 // how far the time is now ahead of the clocks' median, or 0
+	CatchUpMs    int64 // how long until the slowed cluster time matches the wall clocks
 }
 
 // Correct sets the time forward to the median of the nodes' clocks. It returns once the saved bound is above the new
@@ -113,22 +114,22 @@ func (o *Oracle) Correct(ctx context.Context) (Correction, error) {
 		return Correction{}, ErrNotServing
 	}
 	mono := o.mono()
-	c := Correction{From: o.nowLocked(mono)}
-	ahead, ok := o.mu.time.correct(mono)
+	c := Correction{FromMs: o.nowLocked(mono)}
+	ahead, ok := o.mu.time.jumpToMedian(mono)
 	if !ok {
 		o.mu.Unlock()
 		return Correction{}, ErrFewClocks
 	}
-	c.To, c.Ahead = o.nowLocked(mono), max(0, ahead/usPerMs)
-	c.Drift = c.Ahead * driftPart
+	c.ToMs, c.AheadMs = o.nowLocked(mono), max(0, ahead/usPerMs)
+	c.CatchUpMs = c.AheadMs * slewDivisor
 	o.mu.Unlock()
 	for {
 		o.mu.Lock()
-		_, now, ok := o.mu.core.Serving()
-		saved, changed := o.mu.core.bound > c.To, o.mu.changed
+		_, currentGeneration, ok := o.mu.core.Serving()
+		saved, changed := o.mu.core.bound > c.ToMs, o.mu.changed
 		o.mu.Unlock()
 		switch {
-		case !ok || now != generation:
+		case !ok || currentGeneration != generation:
 			return Correction{}, ErrNotServing
 		case saved:
 			return c, nil

@@ -2,12 +2,12 @@ package tso
 
 import "github.com/vipkv/vipkv/proto"
 
-// agreeUs is the largest difference between correct clocks. After a full stop the time stays uncertain while the
+// clockSkewMaxUs is the largest difference between correct clocks. After a full stop the time stays uncertain while the
 // reported clocks differ by more and some members have not reported.
-const agreeUs = 10 * 1000 * usPerMs
+const clockSkewMaxUs = 10 * 1000 * usPerMs
 
-// timekeeper keeps the cluster's time by the clocks that all nodes report. Callers pass mono, the monotonic clock in
-// microseconds. It never reads a wall clock.
+// timekeeper derives the cluster's time from the clocks that all nodes report. Callers pass mono, the monotonic clock
+// in microseconds. It never reads a wall clock.
 type timekeeper struct {
 	clock    Clock
 	readings readings       // collected even while the oracle is not serving
@@ -17,19 +17,19 @@ type timekeeper struct {
 	certain bool
 }
 
-// begin starts the time of a new oracle. It starts at the time that this node remembers, but not below floor, which
-// an earlier oracle had reached. members are the cluster's nodes as far as they are known.
+// begin starts the time of a new oracle. It starts at the time that this node remembers, or at floor if that is later.
+// floor is a time that an earlier oracle had reached. members are the cluster's nodes as far as they are known.
 func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.NodeID) {
 	t.members, t.certain = members, self.ClusterMs > 0
 	t.readings.put(self, mono)
-	t.clock = Clock{time: max(0, floor, self.ClusterMs*usPerMs), mono: mono}
+	t.clock = Clock{time: max(0, floor, min(self.ClusterMs, timeMaxMs)*usPerMs), mono: mono}
 	t.steer(mono)
 }
 
 // steer adjusts the time to the readings. Callers repeat it several times a second.
 func (t *timekeeper) steer(mono int64) {
 	e, majority := t.readings.estimate(t.members, mono)
-	known, count := t.readings.known(t.members, mono)
+	remembered, count := t.readings.rememberedTime(t.members, mono)
 	switch {
 	case t.certain && majority:
 		t.clock.Aim(mono, e.low, e.high)
@@ -37,21 +37,22 @@ func (t *timekeeper) steer(mono int64) {
 		now := t.clock.At(mono)
 		t.clock.Aim(mono, now, now)
 	case 2*count > len(t.members):
-		t.clock.Forward(mono, known)
+		t.clock.Forward(mono, remembered)
 		t.certain = true
 	// If only a minority remembers a time, that time is clamped to the span of the wall clocks.
 	case majority && count > 0:
-		t.clock.Forward(mono, min(max(known, e.low), e.high))
+		t.clock.Forward(mono, min(max(remembered, e.low), e.high))
 		t.certain = true
 	case majority:
 		t.clock.Forward(mono, e.low)
-		t.certain = e.all || e.high-e.low <= agreeUs
+		t.certain = e.allReported || e.high-e.low <= clockSkewMaxUs
 	}
 }
 
-// correct sets the time forward to the median of the clocks, at an administrator's request, and returns how far the
-// time is then ahead of the median. If no majority of the members reported lately, it changes nothing and ok is false.
-func (t *timekeeper) correct(mono int64) (ahead int64, ok bool) {
+// jumpToMedian sets the time forward to the median of the clocks, at an administrator's request, and returns how far
+// the time is then ahead of the median. If no majority of the members reported lately, it changes nothing and ok is
+// false.
+func (t *timekeeper) jumpToMedian(mono int64) (ahead int64, ok bool) {
 	e, ok := t.readings.estimate(t.members, mono)
 	if !ok {
 		return 0, false
@@ -62,16 +63,15 @@ func (t *timekeeper) correct(mono int64) (ahead int64, ok bool) {
 	return t.clock.At(mono) - e.median, true
 }
 
-// offsets returns how far each node's wall clock is ahead of the cluster's time, and how far the time is behind the
-// clocks of a majority. Negative values mean the opposite.
-func (t *timekeeper) offsets(mono int64) (of map[proto.NodeID]int64, behind int64) {
+// offsets implements Oracle.Offsets, in microseconds.
+func (t *timekeeper) offsets(mono int64) (offsets map[proto.NodeID]int64, lag int64) {
 	now := t.clock.At(mono)
-	of = make(map[proto.NodeID]int64, len(t.readings.byNode))
+	offsets = make(map[proto.NodeID]int64, len(t.readings.byNode))
 	for node, h := range t.readings.byNode {
-		of[node] = h.wall + mono - now
+		offsets[node] = h.wall + mono - now
 	}
 	if e, ok := t.readings.estimate(t.members, mono); ok {
-		behind = min(max(now, e.low), e.high) - now
+		lag = min(max(now, e.low), e.high) - now
 	}
-	return of, behind
+	return offsets, lag
 }

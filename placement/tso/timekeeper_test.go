@@ -30,11 +30,19 @@ func TestOneMemoryDoesNotMoveTheTime(t *testing.T) {
 // outvote the one correct clock that has reported so far.
 func TestHalfOfTheClocksCannotSetTheTimeForward(t *testing.T) {
 	const trueMs = 1_000_000
-	k := timekeeper{readings: newReadings(agreeUs)}
+	k := timekeeper{readings: newReadings(clockSkewMaxUs)}
 	k.readings.put(Reading{Node: 2, WallMs: 5 * trueMs}, 0)
 	k.readings.put(Reading{Node: 3, WallMs: 9 * trueMs}, 0)
 	k.begin(0, 0, Reading{Node: 4, WallMs: trueMs}, []proto.NodeID{2, 3, 4, 5})
 	if got := k.clock.At(0) / usPerMs; got != trueMs {
 		t.Errorf("the time is %d, want %d", got, trueMs)
+	}
+}
+
+func TestOwnRememberedTimeIsCapped(t *testing.T) {
+	k := timekeeper{readings: newReadings(10 * usPerSecond)}
+	k.begin(0, 0, Reading{Node: 1, ClusterMs: 8 * timeMaxMs}, nil)
+	if got := k.clock.At(0) / usPerMs; got != timeMaxMs {
+		t.Errorf("the time starts at %d ms, want %d", got, int64(timeMaxMs))
 	}
 }
