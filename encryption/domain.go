@@ -106,7 +106,7 @@ type subkeyID struct {
 type subkey struct {
 	id           subkeyID
 	aead         cipher.AEAD
-	header       [headerLength]byte // header for uncompressed envelopes; zero for a subkey that only opens
+	header       [headerLength]byte // for uncompressed envelopes; zero for a subkey that only opens
 	sealingSince time.Time          // when it began to seal; zero for a subkey that only opens
 	seals        atomic.Int64       // how many values it has sealed
 	lastUsed     uint64             // guarded by Domain.mu: the tick of the last use

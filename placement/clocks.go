@@ -58,8 +58,8 @@ func (c *clocks) problemOf(node proto.NodeID) string {
 func (c *clocks) problem() string {
 	switch {
 	case c.uncertain:
-		return "the cluster's time is not certain yet after a full restart: too few nodes have reported " +
-			"their clocks, or the clocks differ"
+		return "the cluster's time is not certain yet after a full restart: too few nodes have " +
+			"reported their clocks, or the clocks differ"
 	case c.lagMs > toleratedOffsetMs:
 		return fmt.Sprintf("the cluster's time is %s the nodes' clocks and catches up by 0.1 s a "+
 			"second: if the clocks are right, run vipkv cluster correct-clock", formatOffset(-c.lagMs))

@@ -210,7 +210,8 @@ func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 		d.mu.Unlock()
 		return false, nil
 	}
-	nodes, ranges := smallestKeys(a.dirtyNodes, d.cfg.FlushMax), smallestKeys(a.dirtyRanges, d.cfg.FlushMax)
+	nodes := smallestKeys(a.dirtyNodes, d.cfg.FlushMax)
+	ranges := smallestKeys(a.dirtyRanges, d.cfg.FlushMax)
 	recs := make([]*internalpb.NodeRecord, len(nodes))
 	for i, id := range nodes {
 		recs[i] = a.dirtyNodes[id]

@@ -40,7 +40,8 @@ func (d *Driver) Heartbeat(
 	if boot < m.bootEpoch || (boot == m.bootEpoch && req.GetSequence() <= m.sequence && m.reported) {
 		return resp, nil // a newer heartbeat has overtaken this one
 	}
-	if req.GetChangesOnly() && (!m.reported || boot != m.bootEpoch || req.GetSequence() != m.sequence+1) {
+	if req.GetChangesOnly() &&
+		(!m.reported || boot != m.bootEpoch || req.GetSequence() != m.sequence+1) {
 		resp.WantsAll = true
 		return resp, nil
 	}
@@ -48,7 +49,8 @@ func (d *Driver) Heartbeat(
 	if !m.reported || m.wantsDrain != draining {
 		a.needsPlan = true
 	}
-	m.reported, m.lastHeartbeatMs, m.bootEpoch, m.sequence = true, d.cfg.NowMs(), boot, req.GetSequence()
+	m.reported, m.lastHeartbeatMs = true, d.cfg.NowMs()
+	m.bootEpoch, m.sequence = boot, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()
 	m.lowDisk = req.GetLowDisk()
@@ -83,7 +85,7 @@ func (d *Driver) Heartbeat(
 
 // applyReports stores the ranges of a heartbeat, and updates the set of ranges that the member leads.
 func (a *activation) applyReports(m *member, req *internalpb.HeartbeatRequest) {
-	notLed := map[proto.RangeID]struct{}{} // ranges that the member may have led, and does not lead now
+	notLed := map[proto.RangeID]struct{}{} // ranges that the member no longer leads
 	if !req.GetChangesOnly() {
 		maps.Copy(notLed, m.ledRanges)
 		m.ledRanges = map[proto.RangeID]struct{}{}
@@ -153,7 +155,9 @@ func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 
 // removedOrphans returns those of the orphans that were removed from their ranges (I3). An orphan is a replica that has
 // long been without a leader.
-func (a *activation) removedOrphans(orphans []*internalpb.OrphanReplica) []*internalpb.OrphanReplica {
+func (a *activation) removedOrphans(
+	orphans []*internalpb.OrphanReplica,
+) []*internalpb.OrphanReplica {
 	var out []*internalpb.OrphanReplica
 	for _, o := range orphans {
 		r := a.ranges.byID[proto.RangeID(o.GetRangeId())]

@@ -232,8 +232,8 @@ func (s *placementServer) Heartbeat(
 	if err := attest(ctx, req); err != nil {
 		return nil, err
 	}
-	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()), WallMs: req.ClockMs,
-		ClusterMs: req.ClusterMs})
+	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()),
+		WallMs: req.ClockMs, ClusterMs: req.ClusterMs})
 	resp, err := s.driver.Heartbeat(ctx, req)
 	if now, certain, ok := s.oracle.Time(); ok && err == nil {
 		resp.ClusterMs, resp.ClusterMsProvisional = now, !certain

@@ -102,7 +102,9 @@ func (p *Planner) Step(r *Range) *internalpb.AdminRangeRequest {
 }
 
 func (p *Planner) find(id proto.RangeID) (int, bool) {
-	return slices.BinarySearchFunc(p.ops, id, func(o *operator, id proto.RangeID) int { return cmp.Compare(o.rangeID, id) })
+	return slices.BinarySearchFunc(p.ops, id, func(o *operator, id proto.RangeID) int {
+		return cmp.Compare(o.rangeID, id)
+	})
 }
 
 // busy reports whether a range has an operator or is backing off after a timeout.

@@ -152,8 +152,8 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 }
 
 // next returns the start of the next block of count timestamps. The block starts at nowMs if that lies between the
-// previous block and the bound. Otherwise it directly follows the previous block (I3). That happens for calls in the same
-// millisecond, after a failover, and when a save is late.
+// previous block and the bound. Otherwise it directly follows the previous block (I3). That happens for calls in the
+// same millisecond, after a failover, and when a save is late.
 func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 	physical, logical = c.physical, c.logical
 	fault.Sometimes("oracle-clock-behind", nowMs < physical)

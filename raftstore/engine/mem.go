@@ -62,7 +62,8 @@ func (d *MemDisk) Crash(keepSteps int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if keepSteps < 0 || keepSteps > len(d.stored.log)-d.stored.synced {
-		panic(fmt.Sprintf("crash keeps %d of %d unsynced steps", keepSteps, len(d.stored.log)-d.stored.synced))
+		panic(fmt.Sprintf("crash keeps %d of %d unsynced steps",
+			keepSteps, len(d.stored.log)-d.stored.synced))
 	}
 	n := 0
 	for _, f := range d.stored.log[d.stored.synced : d.stored.synced+keepSteps] {

@@ -36,7 +36,7 @@ type pebbleEngine struct {
 	ballast       *ballast      // immutable after open
 	fail          failure       // the first fatal error (I5)
 	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
-	detachedCalls atomic.Int64  // calls of runDetached in progress; their goroutines may outlive the caller
+	detachedCalls atomic.Int64  // running goroutines of runDetached, which may outlive their callers
 	closed        atomic.Bool   // Close was called
 	closing       chan struct{} // closed when Close begins to close Pebble
 
