@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -14,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -23,6 +25,9 @@ const (
 	batchTimeout = 5 * time.Second
 	// batchStreamsMax bounds the appends of one command, and so the time for which it holds the latches of its streams.
 	batchStreamsMax = 500
+	// batchWaitsMax is the number of locked streams for which one call waits at a time. Each range gets a part of it, in
+	// proportion to its appends and rounded up.
+	batchWaitsMax = 256
 )
 
 // batchItem is one append of a BatchAppend.
@@ -49,7 +54,8 @@ func (g *Gateway) BatchAppend(
 	}
 	key := func(i *batchItem) []byte { return keys.StreamHead(tenant, i.append.Stream) }
 	err := coordinator.AtOnce(ctx, g.cfg.Commits, items, key, func(here []*batchItem) error {
-		return g.appendInRange(ctx, here, req.RequestId)
+		waits := (batchWaitsMax*len(here) + len(items) - 1) / len(items)
+		return g.appendInRange(ctx, here, req.RequestId, waits)
 	})
 	if errors.Is(err, errBatchFailed) { // other errors come from range lookups
 		return nil, status.Error(codes.Internal, err.Error())
@@ -67,8 +73,9 @@ var errBatchFailed = errors.New("a command of a batch failed")
 
 // appendInRange executes the items that have no outcome yet. Within a batch, an append is refused if a transaction has
 // locked its stream. appendInRange then sends it again alone, because a single append waits for the lock.
+// waits bounds the single appends in flight.
 func (g *Gateway) appendInRange(
-	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
+	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId, waits int,
 ) error {
 	open := slices.DeleteFunc(slices.Clone(items), func(i *batchItem) bool { return i.outcome != nil })
 	for part := range slices.Chunk(open, batchStreamsMax) {
@@ -76,15 +83,26 @@ func (g *Gateway) appendInRange(
 			return err
 		}
 	}
-	for _, i := range items {
+	locked := slices.DeleteFunc(slices.Clone(items), func(i *batchItem) bool {
 		t := i.outcome.GetError().GetThrottled()
-		if locked := t != nil && t.RetryAfterMs == 0; locked && ctx.Err() == nil {
-			if err := g.appendPart(ctx, []*batchItem{i}, id); err != nil {
-				return err
+		return t == nil || t.RetryAfterMs != 0
+	})
+	var taken atomic.Int32 // the workers have taken locked[:taken]
+	workers := make([]func(), min(waits, len(locked)))
+	errs := make([]error, len(workers))
+	for w := range workers {
+		workers[w] = func() {
+			for errs[w] == nil && ctx.Err() == nil {
+				n := int(taken.Add(1))
+				if n > len(locked) {
+					return
+				}
+				errs[w] = g.appendPart(ctx, locked[n-1:n], id)
 			}
 		}
 	}
-	return nil
+	wait.All(g.cfg.Wait, workers...)
+	return cmp.Or(errs...)
 }
 
 // appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart if the items turn out to lie

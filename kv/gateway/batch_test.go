@@ -103,3 +103,16 @@ func TestBatchDecryptsFewConflictingRecords(t *testing.T) {
 	}
 	s.checkBatch(r, "StreamConflict Throttled Throttled")
 }
+
+// Each stream has the intent of another failed coordinator. The batch had time for the recovery of only a few of them.
+func TestBatchAppendOutlastsManyFailedCoordinators(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams = 2*batchWaitsMax + 1
+		s, r := newOneStore(t), batchTo(strings.Repeat("s", streams))
+		for i, a := range r.Appends {
+			a.Stream = fmt.Append(nil, i)
+			s.abandon(keys.StreamHead(storeTenant, a.Stream), false, &vipkvpb.CommitRequest{Appends: r.Appends[i : i+1]})
+		}
+		s.checkBatch(r, "1"+strings.Repeat(" 1", streams-1))
+	})
+}
