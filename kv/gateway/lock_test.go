@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
@@ -106,6 +107,41 @@ func TestDeadlockNamesItsCycle(t *testing.T) {
 		got := <-ends + <-ends + <-ends + <-ends
 		if took := time.Since(began); got != "3>a 1>b 2>c " || took > 200*time.Millisecond {
 			t.Errorf("%q after %s", got, took)
+		}
+	})
+}
+
+// While the greatest number of calls wait for a lock, its owner can take another lock, commit and release.
+func TestLockWaitersDoNotThrottleTheOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		control := testControl(t, func(c *admission.Config) { c.RequestsMax, c.DeadlineMax = 8, time.Minute })
+		// admitted starts a call that lasts for a second.
+		admitted := func(method string, request any) bool {
+			ended := make(chan error, 1)
+			go func() {
+				call := admission.Call{Method: "/vipkv.v1.KV/" + method, Credential: "tenant7"}
+				ended <- control.Do(t.Context(), call, func(_ context.Context, s *admission.Share) error {
+					err := price(s, request)
+					if err == nil {
+						time.Sleep(time.Second)
+					}
+					return err
+				})
+			}()
+			synctest.Wait()
+			return len(ended) == 0
+		}
+		for range 2 { // the second round shows that the first has released its charges
+			for i := range 6 {
+				if got := admitted("Lock", &vipkvpb.LockRequest{}); got != (i < 4) {
+					t.Errorf("waiter %d is admitted: %v", i, got)
+				}
+			}
+			if !admitted("Lock", &vipkvpb.LockRequest{Holds: [][]byte{{'k'}}}) ||
+				!admitted("Commit", &vipkvpb.CommitRequest{}) || !admitted("Lock", &vipkvpb.LockRequest{Release: true}) {
+				t.Error("a call of the owner is refused")
+			}
+			time.Sleep(2 * time.Second)
 		}
 	})
 }

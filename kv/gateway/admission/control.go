@@ -88,6 +88,7 @@ type Config struct {
 	// RequestsMax, ReceivedBytesMax, UnsentBytesMax and ConnectionsMax bound the resources of all tenants together:
 	// calls in progress, bytes of requests, bytes of answers not yet sent, and connections. ConnectionsMax also bounds
 	// the pipes, up to 2,048. One tenant gets at most half of each resource. Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
+	// RequestsMax applies separately to each of the two kinds of waits for locks (Share.WaitForLock).
 	RequestsMax                      int
 	ReceivedBytesMax, UnsentBytesMax int64
 	ConnectionsMax                   int
@@ -130,6 +131,7 @@ func New(cfg Config) *Control {
 	c := &Control{cfg: cfg, rules: authz.Rules(), usage: newUsage(),
 		tenants: newPool(amounts{places: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
+			firstLocks: int64(cfg.RequestsMax), furtherLocks: int64(cfg.RequestsMax),
 			pipes: int64(min(cfg.ConnectionsMax, pipesMax))}),
 		operators: newPool(amounts{places: 512, received: 16 << 20, unsent: 64 << 20,
 			connections: 1024, pipes: 1024}),
@@ -220,6 +222,8 @@ func (c *Control) throttled(r resource) error {
 	switch r {
 	case places:
 		return rpcerr.Throttled("too many requests are in progress", 50*time.Millisecond)
+	case firstLocks, furtherLocks:
+		return rpcerr.Throttled("too many calls wait for locks", 50*time.Millisecond)
 	case received:
 		return rpcerr.Throttled("too many bytes of requests are in progress", 200*time.Millisecond)
 	case unsent:

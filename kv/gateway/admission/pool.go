@@ -16,11 +16,13 @@ type party struct {
 type resource int
 
 const (
-	places      resource = iota // calls in progress
-	received                    // bytes of requests that are being received or executed
-	unsent                      // bytes of answers not yet sent
-	connections                 // connections on which a call has authenticated
-	pipes                       // streams that carry other calls
+	places       resource = iota // calls in progress
+	received                     // bytes of requests that are being received or executed
+	unsent                       // bytes of answers not yet sent
+	connections                  // connections on which a call has authenticated
+	pipes                        // streams that carry other calls
+	firstLocks                   // calls that wait for the first advisory lock of a transaction
+	furtherLocks                 // calls that wait for a lock while they hold others
 	resources
 )
 
@@ -35,6 +37,8 @@ func (r resource) String() string {
 		return "answer_bytes"
 	case pipes:
 		return "pipes"
+	case firstLocks, furtherLocks:
+		return "lock_waits"
 	}
 	return "connections"
 }

@@ -23,7 +23,7 @@ type Share struct {
 
 	owner            // the party that pays for the call, and its pool
 	entered bool     // the call holds a place
-	place   resource // the resource that the call counts as: places or pipes
+	place   resource // the resource that the call counts as: places, pipes, or a wait for a lock
 	message int64    // bytes charged for the newest message received
 	turn    bool     // the call holds one of its party's turns (see Begin)
 
@@ -98,6 +98,22 @@ func (s *Share) takePlace(by owner) error {
 	if !by.pool.take(by.party, unsent, 0) {
 		return s.control.throttled(unsent)
 	}
+	return nil
+}
+
+// WaitForLock makes the call count as a wait for an advisory lock, and frees its place. Otherwise the waiting calls
+// could take all places, and the lock's owner could neither commit nor release the lock. For the same reason, callers
+// that hold other locks already have a limit of their own.
+func (s *Share) WaitForLock(holdsOthers bool) error {
+	r := firstLocks
+	if holdsOthers {
+		r = furtherLocks
+	}
+	if !s.pool.take(s.party, r, 1) {
+		return s.control.throttled(r)
+	}
+	s.pool.add(s.party, s.place, -1)
+	s.place = r
 	return nil
 }
 
