@@ -188,7 +188,9 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 		}
 		c.removed.Add(w.Removed() - before)
 		took := c.monotonicMs() - begun
-		c.truncate(ctx, id, w) // not counted in took, because it mostly waits for other ranges
+		if !c.truncate(ctx, id, w.Truncations()) { // mostly waits, so it needs no rest
+			w.Unfinished()
+		}
 		if done && took == 0 {
 			break // the range was idle, so there is no need to rest
 		}
@@ -199,21 +201,56 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 	return nil
 }
 
-// truncate deletes the leftover stream records that the walk's last step has found. If this fails for one stream, it
-// skips that tenant's remaining streams until the next round.
-func (c *collector) truncate(ctx context.Context, id proto.RangeID, w *mvcc.Walk) {
-	failed := proto.SystemTenant // means none: the system tenant has no streams
-	for _, plan := range w.Truncations() {
+// truncate removes the garbage of the streams that a step has found, and reports whether all of it is gone. If a
+// stream's tail fails, truncate leaves that tenant's other streams to the next round. A failure in a range with older
+// records concerns only one stream.
+func (c *collector) truncate(
+	ctx context.Context, id proto.RangeID, plans []*mvcc.TruncatePlan,
+) (finished bool) {
+	finished = true
+	failed := proto.SystemTenant // has no streams
+	for _, plan := range plans {
 		first, _ := plan.Next()
 		if first.Request.Tenant == failed {
 			continue
 		}
-		if err := c.system.router.Run(ctx, plan, route.Own); err != nil {
+		if err := c.runTruncation(ctx, plan); err != nil {
 			c.warn(ctx, "the garbage of a stream was not removed", id, err)
-			w.Unfinished()
-			failed = first.Request.Tenant
+			if finished = false; !plan.FloorMoved() {
+				failed = first.Request.Tenant
+			}
 		}
 	}
+	return finished
+}
+
+// truncatePatience bounds each command of a truncation. The command may go to a range without a quorum, and all other
+// garbage of this node waits meanwhile.
+const truncatePatience = time.Second
+
+// runTruncation sends the commands of a plan, each with a time limit of its own.
+func (c *collector) runTruncation(ctx context.Context, plan *mvcc.TruncatePlan) (err error) {
+	for _, more := plan.Next(); more && err == nil; _, more = plan.Next() {
+		limited, cancel := c.wait.WithTimeout(ctx, truncatePatience)
+		err = c.system.router.Run(limited, &nextCommand{Plan: plan}, route.Own)
+		cancel()
+	}
+	return err
+}
+
+// nextCommand is a plan that consists of the next command of another plan.
+type nextCommand struct {
+	route.Plan
+	taken bool
+}
+
+// Next implements route.Plan.
+func (p *nextCommand) Next() (mvcc.Step, bool) {
+	if p.taken {
+		return mvcc.Step{}, false
+	}
+	p.taken = true
+	return p.Plan.Next()
 }
 
 // rest returns how long the collector rests after a step that took this many milliseconds.

@@ -2,13 +2,21 @@ package member
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/vipkv/vipkv/kv/route"
+	"github.com/vipkv/vipkv/kv/route/routetest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -89,4 +97,37 @@ func TestWalkReadsWhatIsNew(t *testing.T) {
 	if r.items > 100 {
 		t.Errorf("the walk read %d items of 50,003 for 3 that are new", r.items)
 	}
+}
+
+// The old records of the stream "a" lie in a range without a leader. The collector waited for ten seconds, and then
+// skipped the tenant's other streams.
+func TestRangeWithoutAQuorumDoesNotStallCollection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &routetest.Ranges{Locations: []*internalpb.RangeLocation{routetest.Range(2, "", "", 1, 1)}}
+		f.Run = func(_ proto.StoreID, cmd *mvcc.Command) error {
+			f.Answer = &mvcc.Response{Message: &vipkvpb.TruncateResponse{}}
+			if !cmd.Continued {
+				f.Answer.ResumeKey = []byte{7: 9}
+			} else if string(cmd.Message.(*vipkvpb.TruncateRequest).Stream) == "a" {
+				return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{}}
+			}
+			return nil
+		}
+		cfg := route.DefaultConfig()
+		cfg.Ranges = f
+		c := &collector{system: SystemKV{router: route.New(cfg)}, wait: wait.Real{}, log: slog.New(slog.DiscardHandler)}
+		var plans []*mvcc.TruncatePlan
+		for _, name := range []string{"a", "b"} {
+			plan, err := mvcc.NewTruncatePlan(7, &vipkvpb.TruncateRequest{Stream: []byte(name), BeforeSeq: 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			plans = append(plans, plan)
+		}
+		began := time.Now()
+		finished := c.truncate(t.Context(), 2, plans)
+		if _, left := plans[1].Next(); finished || left || time.Since(began) > time.Second {
+			t.Errorf("after %s: finished %v, the second stream has garbage left: %v", time.Since(began), finished, left)
+		}
+	})
 }
