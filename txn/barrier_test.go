@@ -43,10 +43,10 @@ func TestBarriers(t *testing.T) {
 	step(1, set("b", 1<<62, day), "future")
 	step(1, set("b", at, 7*day), "7 days")
 	step(1, set("", at, day), "owner")
-	step(1, set("b", at, 2*minute), "2, safe at 0 min") // older than the history, but held by a
+	step(250, set("b", at, 2*minute), "2, safe at 0 min") // older than the history, but held by a
 	step(minute, set("b", at, day), "2, safe at 0 min")
 	step(10*minute, release("c", at), "1, safe at 0 min") // a has expired
-	step(1, release("b", at), "0, safe at 18 min")
+	step(250, release("b", at), "0, safe at 18 min")
 	step(minute, set("a", at, day), "BelowSafePoint")
 	at = uint64(proto.MakeTimestamp(baseMillis+34*minute, 0))
 	for i := range 16 {
@@ -54,4 +54,16 @@ func TestBarriers(t *testing.T) {
 	}
 	step(1000, set("more", at, minute), "TooLarge")
 	step(minute, set("more", at, minute), "1, safe")
+
+	// A delayed SetBarrier does not bring back a released barrier, even if the release has overtaken it.
+	step(250, release("more", at), "0, safe")
+	step(250, release("overtaken", at), "0, safe")
+	for i := range 254 {
+		step(250, release(fmt.Sprint(i), at), "0, safe")
+	}
+	step(10*minute, set("more", at, day), "has released")
+	step(1, set("overtaken", at, day), "has released")
+	step(1, set("more", at+1, day), "1, safe")
+	step(250, release("more", at+1), "0, safe") // displaces the oldest release
+	step(250, set("more", at, day), "1, safe")
 }

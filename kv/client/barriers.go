@@ -30,8 +30,8 @@ func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl ti
 		}})
 }
 
-// ReleaseBarrier removes a barrier, if it exists. Do not set the same barrier again afterwards: a delayed attempt of
-// this call would remove it.
+// ReleaseBarrier removes a barrier, if it exists. The same owner cannot set a barrier at that timestamp again, because
+// the cluster could not tell such a call from a delayed attempt of an earlier one.
 func (c *Client) ReleaseBarrier(ctx context.Context, owner string, at uint64) error {
 	req := &vipkvpb.ReleaseBarrierRequest{Owner: owner, At: at}
 	return c.do(ctx, call{name: "release barrier", writes: true,

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -22,6 +23,9 @@ const (
 	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // from a barrier's timestamp to its expiry
 	barrierGapMillis  = 250                  // minimum time between changes to a tenant's barriers
 	barrierRetryNanos = barrierGapMillis * 1e6
+	// maxReleased bounds the released barriers that a record remembers. At one write in barrierGapMillis, they cover
+	// more than the minute for which a node works on a call.
+	maxReleased = 256
 )
 
 // SafePoint returns the safe point of a tenant at the timestamp now. The barriers must have been read at now or later.
@@ -84,7 +88,7 @@ func (e *eval) barriers(
 	if r.Set != nil {
 		err = e.setBarrier(record, r.Set)
 	} else if r.Release != nil {
-		record.Barriers = slices.DeleteFunc(record.Barriers, isBarrier(r.Release.Owner, r.Release.At))
+		releaseBarrier(record, r.Release)
 	}
 	if err == nil && !gproto.Equal(record, was) {
 		err = e.writeBarriers(key, &last, record)
@@ -95,6 +99,23 @@ func (e *eval) barriers(
 
 func isBarrier(owner string, at uint64) func(*vipkvpb.Barrier) bool {
 	return func(b *vipkvpb.Barrier) bool { return b.Owner == owner && b.At == at }
+}
+
+func barrierHash(owner string, at uint64) uint64 {
+	d := newDigester('b')
+	d.bytes([]byte(owner))
+	d.number(at)
+	return binary.BigEndian.Uint64(d.sum())
+}
+
+// releaseBarrier removes a barrier from the record and remembers the release. It also remembers the release of a
+// barrier that does not exist, because the first SetBarrier may still be on its way.
+func releaseBarrier(record *internalpb.BarriersRecord, r *vipkvpb.ReleaseBarrierRequest) {
+	record.Barriers = slices.DeleteFunc(record.Barriers, isBarrier(r.Owner, r.At))
+	if hash := barrierHash(r.Owner, r.At); !slices.Contains(record.Released, hash) {
+		record.Released = append(record.Released, hash)
+		record.Released = record.Released[max(0, len(record.Released)-maxReleased):]
+	}
 }
 
 // setBarrier adds a barrier to the record, or renews it. It refuses a barrier below the tenant's safe point (I10).
@@ -110,6 +131,8 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 		return rpcerr.Invalid("ttl_ms", "must end within 7 days after the barrier's timestamp")
 	case i >= 0:
 		record.Barriers[i].ExpiresMs = max(record.Barriers[i].ExpiresMs, now+r.TtlMs)
+	case slices.Contains(record.Released, barrierHash(r.Owner, r.At)):
+		return rpcerr.Invalid("owner", "has released its barrier at this timestamp; use another name")
 	case len(record.Barriers) >= maxBarriers:
 		return rpcerr.TooLarge("list of barriers", len(record.Barriers)+1, maxBarriers)
 	default:
@@ -125,7 +148,8 @@ func (e *eval) writeBarriers(key []byte, last *found, record *internalpb.Barrier
 	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
 		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
 	}
-	h := header{kind: kindPut, start: e.Now, expiry: e.Now.Physical()}
+	// When the record expires, all released barriers are below the safe point.
+	h := header{kind: kindPut, start: e.Now, expiry: e.Now.Physical() + e.HistoryMillis + 1}
 	for _, b := range record.Barriers {
 		h.expiry = max(h.expiry, b.ExpiresMs)
 	}

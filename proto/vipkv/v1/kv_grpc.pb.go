@@ -73,7 +73,8 @@ type KVClient interface {
 	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
 	// have 16 barriers, and change them four times a second.
 	SetBarrier(ctx context.Context, in *SetBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
-	// ReleaseBarrier removes a barrier, if it exists.
+	// ReleaseBarrier removes a barrier, if it exists. SetBarrier then refuses the same owner and timestamp with
+	// InvalidArgument, so that a delayed call cannot bring the barrier back. The last 256 releases are remembered.
 	ReleaseBarrier(ctx context.Context, in *ReleaseBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
 	// Barriers returns the tenant's safe point and barriers.
 	Barriers(ctx context.Context, in *BarriersRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
@@ -300,7 +301,8 @@ type KVServer interface {
 	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
 	// have 16 barriers, and change them four times a second.
 	SetBarrier(context.Context, *SetBarrierRequest) (*BarriersResponse, error)
-	// ReleaseBarrier removes a barrier, if it exists.
+	// ReleaseBarrier removes a barrier, if it exists. SetBarrier then refuses the same owner and timestamp with
+	// InvalidArgument, so that a delayed call cannot bring the barrier back. The last 256 releases are remembered.
 	ReleaseBarrier(context.Context, *ReleaseBarrierRequest) (*BarriersResponse, error)
 	// Barriers returns the tenant's safe point and barriers.
 	Barriers(context.Context, *BarriersRequest) (*BarriersResponse, error)

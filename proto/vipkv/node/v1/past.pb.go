@@ -190,11 +190,13 @@ func (x *TenantBarriersRequest) GetRelease() *v1.ReleaseBarrierRequest {
 	return nil
 }
 
-// BarriersRecord has the barriers of a tenant, in the system range. It expires with the last of them.
+// BarriersRecord has the barriers of a tenant, in the system range. It expires with the last of them, but not
+// before the safe point has passed the released ones.
 type BarriersRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Barriers      []*v1.Barrier          `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`
+	Released      []uint64               `protobuf:"fixed64,3,rep,packed,name=released,proto3" json:"released,omitempty"` // hashes of the last 256 released barriers, the oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,6 +245,13 @@ func (x *BarriersRecord) GetBarriers() []*v1.Barrier {
 	return nil
 }
 
+func (x *BarriersRecord) GetReleased() []uint64 {
+	if x != nil {
+		return x.Released
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_past_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_past_proto_rawDesc = "" +
@@ -257,10 +266,11 @@ const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\x15TenantBarriersRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
 	"\x03set\x18\x02 \x01(\v2\x1b.vipkv.v1.SetBarrierRequestR\x03set\x129\n" +
-	"\arelease\x18\x03 \x01(\v2\x1f.vipkv.v1.ReleaseBarrierRequestR\arelease\"W\n" +
+	"\arelease\x18\x03 \x01(\v2\x1f.vipkv.v1.ReleaseBarrierRequestR\arelease\"s\n" +
 	"\x0eBarriersRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
-	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriersB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriers\x12\x1a\n" +
+	"\breleased\x18\x03 \x03(\x06R\breleasedB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_past_proto_rawDescOnce sync.Once
