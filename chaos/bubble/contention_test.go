@@ -78,7 +78,7 @@ func increment(ctx context.Context, cl *client.Client, by string, numbers []int)
 	_, err := cl.TxnWith(ctx, o, func(tx *client.Tx) error {
 		for _, key := range keys {
 			if by == "add" {
-				tx.Numbers = append(tx.Numbers, client.NumberChange{Key: key, N: 1})
+				tx.Add(key, 1)
 				continue
 			}
 			item, err := tx.Get(ctx, key)

@@ -180,7 +180,7 @@ func ofTransactions() []Mutant {
 			Killers: []string{history},
 			Focus:   "list-append",
 			Edits: []Edit{
-				{"kv/client.Tx.Get", "; ok {",
+				{"kv/client.Tx.get", "; ok {",
 					"; ok && !MUTANT {"},
 			},
 		},

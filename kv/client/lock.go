@@ -55,6 +55,11 @@ func (tx *Tx) lockAfterConflict() {
 			keys = append(keys, m.Key)
 		}
 	}
+	for _, n := range tx.Numbers {
+		if _, read := tx.read[string(n.Key)]; read {
+			keys = append(keys, n.Key)
+		}
+	}
 	if len(tx.locks.keys)+len(keys) <= conflictLocksMax {
 		_ = tx.locks.add(keys...) // cannot fail: conflictLocksMax < locksMax
 	}

@@ -26,9 +26,9 @@ const (
 	batchGetMax = 1000
 )
 
-// Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its writes
-// only when it commits. It must not be used by several goroutines at the same time, nor after the function passed to
-// Txn has returned. Changes that the caller adds to Numbers are committed too, but reads do not show them.
+// Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its
+// writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
+// that got it has returned.
 type Tx struct {
 	c       *Client
 	at      uint64            // timestamp of the reads; 0: nothing was read yet
@@ -36,7 +36,10 @@ type Tx struct {
 	scanned []Unchanged       // spans that were read
 	Transaction
 	writes map[string]int // index of each key's mutation
-	locks  *locks
+	// changes has the changes of each key's number since its last mutation, in order. They move here from Numbers
+	// before each read or write (indexNumbers), and back before the commit (foldNumbers).
+	changes map[string][]NumberChange
+	locks   *locks
 }
 
 // Begin returns a timestamp that is later than every write acknowledged before the call. All reads at this timestamp
@@ -122,6 +125,9 @@ func (c *Client) attemptTxn(
 // commit sends the writes, with the reads as conditions. A transaction without writes sends nothing, because all its
 // reads were made at one timestamp.
 func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
+	if err := tx.foldNumbers(ctx); err != nil {
+		return Written{}, err
+	}
 	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
 	}
@@ -184,6 +190,16 @@ func (tx *Tx) hasRead(key []byte) bool {
 
 // Get returns the value of a key, or ErrNotFound.
 func (tx *Tx) Get(ctx context.Context, key []byte) (Item, error) {
+	tx.indexNumbers()
+	item, err := tx.get(ctx, key)
+	if err != nil && !errors.Is(err, ErrNotFound) || tx.changes[string(key)] == nil {
+		return item, err
+	}
+	return tx.changed(key, item, err == nil)
+}
+
+// get returns the value of a key before the changes in tx.changes, or ErrNotFound.
+func (tx *Tx) get(ctx context.Context, key []byte) (Item, error) {
 	if i, ok := tx.writes[string(key)]; ok {
 		if tx.Mutations[i].Delete {
 			return Item{}, ErrNotFound
@@ -211,8 +227,10 @@ func (tx *Tx) Put(key, value []byte) { tx.Write(Mutation{Key: key, Value: value}
 // Delete removes a key. The key need not exist.
 func (tx *Tx) Delete(key []byte) { tx.Write(Mutation{Key: key, Delete: true}) }
 
-// Write adds a mutation to the transaction. It replaces an earlier mutation of the same key.
+// Write makes a mutation. It replaces all earlier changes of the same key.
 func (tx *Tx) Write(m Mutation) {
+	tx.indexNumbers()
+	delete(tx.changes, string(m.Key))
 	if i, ok := tx.writes[string(m.Key)]; ok {
 		tx.Mutations[i] = m
 		return
@@ -251,7 +269,7 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 		}()
 		for item, err := range tx.merged(ctx, o) {
 			if !yield(item, err) || err != nil {
-				if seen = start; err == nil {
+				if seen = start; item.Key != nil {
 					seen = append(bytes.Clone(item.Key), 0)
 				}
 				return
@@ -263,18 +281,26 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 // merged returns the stored items of a span together with the transaction's own writes.
 func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		var own []string // the transaction's written keys in the span that are not yielded yet
-		for key := range tx.writes {
-			if key >= string(o.Start) && (len(o.End) == 0 || key < string(o.End)) {
-				own = append(own, key)
+		own := tx.ownKeys(o.Start, o.End) // those that are not yielded yet
+		// show yields a key as the transaction sees it. item is the stored one, if the key exists.
+		show := func(item Item, exists bool) bool {
+			if i, written := tx.writes[string(item.Key)]; written {
+				item, exists = tx.Mutations[i].item(), !tx.Mutations[i].Delete
+			} else if !item.Expires.IsZero() { // an Unchanged condition does not detect expiry
+				tx.read[string(item.Key)] = item.Version
 			}
+			switch {
+			case tx.changes[string(item.Key)] == nil:
+				return !exists || yield(item, nil)
+			case o.KeysOnly:
+				return yield(item, nil)
+			}
+			return yield(tx.changed(item.Key, item, exists))
 		}
-		slices.Sort(own)
-		// yieldOwn yields the transaction's own writes with keys below before. If before is nil, it yields all the
-		// rest.
-		yieldOwn := func(before []byte) bool {
-			for ; len(own) > 0 && (before == nil || own[0] < string(before)); own = own[1:] {
-				if m := tx.Mutations[tx.writes[own[0]]]; !m.Delete && !yield(m.item(), nil) {
+		// yieldOwn yields the transaction's new keys before a stored key, or all if that is nil.
+		yieldOwn := func(stored []byte) bool {
+			for ; len(own) > 0 && (stored == nil || own[0] <= string(stored)); own = own[1:] {
+				if own[0] != string(stored) && !show(Item{Key: []byte(own[0])}, false) {
 					return false
 				}
 			}
@@ -288,16 +314,7 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 			}
 			tx.at = page.At
 			for _, item := range page.Items {
-				if !yieldOwn(item.Key) {
-					return
-				}
-				if _, changed := tx.writes[string(item.Key)]; changed {
-					continue // yieldOwn yields the new value, if there is one
-				}
-				if !item.Expires.IsZero() { // an Unchanged condition does not detect expiry
-					tx.read[string(item.Key)] = item.Version
-				}
-				if !yield(item, nil) {
+				if !yieldOwn(item.Key) || !show(item, true) {
 					return
 				}
 			}
@@ -307,4 +324,18 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 			}
 		}
 	}
+}
+
+// ownKeys returns the keys in [start, end) that the transaction changes, in order.
+func (tx *Tx) ownKeys(start, end []byte) (own []string) {
+	tx.indexNumbers()
+	for _, keys := range []iter.Seq[string]{maps.Keys(tx.writes), maps.Keys(tx.changes)} {
+		for key := range keys {
+			if key >= string(start) && (len(end) == 0 || key < string(end)) {
+				own = append(own, key)
+			}
+		}
+	}
+	slices.Sort(own)
+	return slices.Compact(own)
 }

@@ -1,0 +1,121 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Add adds to the number in a key, as Client.Add does. Later reads of the transaction show the result. Add does not
+// read the key, so other changes of the key do not make the transaction run again. If the value is no number or the
+// result does not fit into 64 bits, such a read or the commit fails with *rpcerr.NotNumberError.
+func (tx *Tx) Add(key []byte, by int64) {
+	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: by})
+}
+
+// SetMax raises the number in a key to n, if it is smaller. Otherwise it is like Add. A transaction that calls both for
+// one key reads the key when it commits.
+func (tx *Tx) SetMax(key []byte, n int64) {
+	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: n, SetMax: true})
+}
+
+// indexNumbers moves tx.Numbers to tx.changes.
+func (tx *Tx) indexNumbers() {
+	for _, n := range tx.Numbers {
+		if tx.changes == nil {
+			tx.changes = map[string][]NumberChange{}
+		}
+		tx.changes[string(n.Key)] = append(tx.changes[string(n.Key)], n)
+	}
+	tx.Numbers = nil
+}
+
+// changed returns the item of a key after the transaction's changes of its number. It has no version yet. After an
+// error, only its key is set.
+func (tx *Tx) changed(key []byte, before Item, exists bool) (Item, error) {
+	_, now, err := changeValue(before.Value, exists, tx.changes[string(key)])
+	if err != nil {
+		return Item{Key: key}, err
+	}
+	return Item{Key: key, Value: strconv.AppendInt(nil, now, 10), Expires: before.Expires}, nil
+}
+
+// foldNumbers leaves one mutation or one element of tx.Numbers for each key, as a Commit requires.
+func (tx *Tx) foldNumbers(ctx context.Context) error {
+	tx.indexNumbers()
+	for _, name := range slices.Sorted(maps.Keys(tx.changes)) {
+		key, changes := []byte(name), tx.changes[name]
+		i, written := tx.writes[name]
+		if one, ok := combine(changes); ok && !written {
+			tx.Numbers = append(tx.Numbers, one)
+			continue
+		}
+		before, err := tx.get(ctx, key)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return err
+		}
+		was, now, err := changeValue(before.Value, err == nil, changes)
+		switch {
+		case err != nil:
+			return err
+		case written:
+			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, now, 10), false
+		case now >= was: // unlike a put, a NumberChange keeps the key's time to live
+			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: now, SetMax: true})
+		case now-was < 0:
+			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: now - was})
+		default:
+			return notNumber("the change is too large for 64 bits")
+		}
+	}
+	return nil
+}
+
+// combine returns one change with the effect of all changes on any number. ok is false if there is none.
+func combine(changes []NumberChange) (one NumberChange, ok bool) {
+	one = changes[0]
+	if slices.ContainsFunc(changes, func(c NumberChange) bool { return c.SetMax != one.SetMax }) {
+		return one, false
+	}
+	one.N, ok = changeNumber(one.N, changes[1:])
+	return one, ok
+}
+
+// changeValue returns the number in a value before and after the changes, by the rules of KV.Add and KV.SetMax.
+func changeValue(value []byte, exists bool, changes []NumberChange) (was, now int64, err error) {
+	if exists {
+		was, err = strconv.ParseInt(string(value), 10, 64)
+		if err != nil || len(value) > len("-9223372036854775808") {
+			return 0, 0, notNumber("the value of the key is not a whole number")
+		}
+	}
+	now, ok := changeNumber(was, changes)
+	if !ok {
+		return 0, 0, notNumber("the result is too large for 64 bits")
+	}
+	return was, now, nil
+}
+
+// changeNumber applies changes to n. ok is false after an overflow.
+func changeNumber(n int64, changes []NumberChange) (_ int64, ok bool) {
+	for _, c := range changes {
+		switch {
+		case c.SetMax:
+			n = max(n, c.N)
+		case (n+c.N >= n) != (c.N >= 0):
+			return 0, false
+		default:
+			n += c.N
+		}
+	}
+	return n, true
+}
+
+func notNumber(reason string) error {
+	return &rpcerr.NotNumberError{NotNumber: &vipkvpb.NotNumber{Reason: reason}}
+}
