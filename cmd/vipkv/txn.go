@@ -24,8 +24,9 @@ a step. With the single argument "-", the steps are read from standard input, on
   delete KEY
   delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
-  lock KEY             wait for other transactions that lock KEY; done before all other steps
-  abort                end without writing anything
+  lock KEY             take turns with other transactions that lock KEY, from the first step on
+  commit               optional, as the last step
+  abort                end without an effect
 
 A key with spaces is written in quotes, as in Go. This moves 5 from one account to another:
 
@@ -109,6 +110,9 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 			continue
 		}
 		step, err := parseStep(strings.TrimLeft(line, " \t"))
+		if n := len(steps); n > 0 && steps[n-1].verb == "commit" {
+			err = errors.New("commit must be the last step")
+		}
 		if err != nil {
 			return nil, fmt.Errorf("step %d, %q: %w", i+1, line, err)
 		}
@@ -135,9 +139,9 @@ func parseStep(line string) (s txnStep, err error) {
 	}
 	s.key, s.value = []byte(key), value
 	switch s.verb {
-	case "abort":
+	case "abort", "commit":
 		if hasKey {
-			err = errors.New("abort takes no arguments")
+			err = fmt.Errorf("%s takes no arguments", s.verb)
 		}
 	case "get", "delete", "delete-prefix", "scan", "lock":
 		if !hasKey || hasValue {
@@ -182,7 +186,8 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 			}
 			seen = append(seen, item)
 		case "add":
-			if err := addTo(ctx, tx, s); err != nil {
+			tx.Add(s.key, s.by)
+			if _, err := tx.Get(ctx, s.key); err != nil { // an error of the commit would not name the key
 				return nil, keyError(s.key, err)
 			}
 		case "scan":
@@ -197,26 +202,6 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 		}
 	}
 	return seen, nil
-}
-
-func addTo(ctx context.Context, tx *client.Tx, s txnStep) error {
-	item, err := tx.Get(ctx, s.key)
-	if errors.Is(err, client.ErrNotFound) {
-		item.Value, err = []byte("0"), nil
-	}
-	if err != nil {
-		return err
-	}
-	was, err := strconv.ParseInt(string(item.Value), 10, 64)
-	if err != nil {
-		return fmt.Errorf("the value %s is not a whole number", quote(item.Value))
-	}
-	now := was + s.by
-	if (now > was) != (s.by > 0) && s.by != 0 {
-		return fmt.Errorf("%d and %d are too large to be added", was, s.by)
-	}
-	tx.Put(s.key, strconv.AppendInt(nil, now, 10))
-	return nil
 }
 
 func (a *app) printTxn(w client.Written, seen []client.Item, appends []client.Append) error {

@@ -36,6 +36,8 @@ func TestTxn(t *testing.T) {
 			"a/1  15\nstream s: ok, 1 to 2\nstream t: ok, 1 to 1\n", ""},
 		{"", []string{"append s x", "--json"}, exitOK, `"first_seq":3,"last_seq":3,"stream":"s"`, ""},
 		{"", []string{"append s"}, exitUsage, "", "takes a stream and a body"},
+		{"", []string{"put c 1", "commit"}, exitOK, "ok, version", ""},
+		{"", []string{"commit", "put c 2"}, exitUsage, "", "must be the last step"},
 		{"", []string{"get"}, exitUsage, "", "takes one key"},
 		{"", []string{"put a"}, exitUsage, "", "takes a key and a value"},
 		{"", []string{`delete-prefix "a"b`}, exitUsage, "", "closing quote"},
