@@ -27,13 +27,14 @@ const (
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
-	name   string        // for errors
-	key    []byte        // routing key; nil: any node
-	writes bool          // the operation may change data (I2)
-	once   bool          // must not be retried once it may have been executed
-	sent   identified    // the request, if it has a request id; attempt fills in a missing id
-	extra  time.Duration // extends the timeouts of the call and of each attempt
-	invoke invoke
+	name    string        // for errors
+	key     []byte        // routing key; nil: any node
+	writes  bool          // an unanswered attempt may have changed something (I2)
+	once    bool          // must not be retried once it may have been executed
+	resumed bool          // an earlier call with the same message had an unknown outcome
+	sent    identified    // the message of a write with a request id; the client fills in an empty id
+	extra   time.Duration // added to the time of the call and of each attempt
+	invoke  invoke
 }
 
 // identified is a message with a request id.
@@ -69,7 +70,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extra)
 	defer cancel()
-	p := progress{tried: make(map[string]int)}
+	p := progress{tried: make(map[string]int), unknown: op.resumed}
 	p.ownID = op.sent != nil && len(op.sent.GetRequestId().GetId()) == 0
 	for {
 		if c.gate.Take(ctx, user{}) != nil {

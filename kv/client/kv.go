@@ -208,7 +208,7 @@ func (c *Client) number(
 	return res.Value, c.clock.written(res), nil
 }
 
-// Commit executes t as a whole or not at all.
+// Commit executes t as a whole or not at all. If the outcome is unknown, the error is an *UnresolvedError.
 //
 // If one of t's appends has client ids that its stream already contains, nothing is written. Commit still succeeds,
 // with Written.Duplicate set, in two cases:
@@ -255,20 +255,7 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	case len(t.Unchanged) > 0:
 		route = routeOfKey(t.Unchanged[0].Start)
 	}
-	var res *vipkvpb.CommitResponse
-	err := c.do(ctx, call{name: "commit", key: route, writes: true, sent: req, extra: t.extraTime(),
-		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, req, opts...)
-			return err
-		}})
-	if err != nil {
-		return Written{}, err
-	}
-	w := c.clock.written(res)
-	for _, a := range res.Appended {
-		w.Appended = append(w.Appended, appended(a))
-	}
-	return w, nil
+	return (&commitCall{c: c, req: req, route: route, extra: t.extraTime()}).send(ctx, false)
 }
 
 // extraTime returns by how much the timeouts of a large Commit are extended (see Options.Timeout). Without it, such a

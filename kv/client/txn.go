@@ -62,7 +62,7 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
 // (see TxnOptions.Lock).
 //
-// After an AmbiguousError, the transaction may have been committed.
+// After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve finds that out.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
 	return c.TxnWith(ctx, TxnOptions{}, f)
 }

@@ -1,0 +1,58 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// UnresolvedError is the error of a Commit or Txn whose outcome was still unknown when the call ended. It wraps an
+// *rpcerr.AmbiguousError, and refers to the keys and values of the transaction, which the caller must not change.
+type UnresolvedError struct {
+	cause  error
+	commit *commitCall
+}
+
+func (e *UnresolvedError) Error() string { return e.cause.Error() }
+func (e *UnresolvedError) Unwrap() error { return e.cause }
+
+// Resolve sends the commit again with its request id, through the same client. If the transaction was committed,
+// Resolve returns its result. Otherwise Resolve commits it now, if its conditions still hold. After another
+// *UnresolvedError the outcome is still unknown; any other error proves that the transaction has no effect. The
+// cluster remembers a request for ten minutes, so later calls cannot resolve it.
+func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
+	return e.commit.send(ctx, true)
+}
+
+// commitCall is a Commit that is ready to be sent.
+type commitCall struct {
+	c     *Client
+	req   *vipkvpb.CommitRequest
+	route []byte        // call.key
+	extra time.Duration // call.extra
+}
+
+// send carries out the commit. resumed is true if an earlier call of send had an unknown outcome.
+func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
+	var res *vipkvpb.CommitResponse
+	err := m.c.do(ctx, call{
+		name: "commit", key: m.route, writes: true, sent: m.req, extra: m.extra, resumed: resumed,
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, m.req, opts...)
+			return err
+		}})
+	if err != nil {
+		if isAmbiguous(err) {
+			err = &UnresolvedError{err, m}
+		}
+		return Written{}, err
+	}
+	w := m.c.clock.written(res)
+	for _, a := range res.Appended {
+		w.Appended = append(w.Appended, appended(a))
+	}
+	return w, nil
+}
