@@ -71,6 +71,7 @@ type Coordinator struct {
 		recovering map[transactionID]bool // transactions that Recover is working on
 		background map[proto.TenantID]int // transactions that are settled in the background
 		inAll      int                    // the sum of background
+		stalled    int                    // large transactions that are settled in the background
 		stopped    bool                   // Drain was called
 	}
 }

@@ -32,8 +32,8 @@
 // those it has locked. So there is no deadlock.
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
-// two rounds, and is settled before the answer. Until its primary key has an intent, reads can ignore its other intents
-// (Coordinator.Push).
+// two rounds, and is settled before the answer, unless a range stalls (transaction.commitLarge). Until its primary key
+// has an intent, reads can ignore its other intents (Coordinator.Push).
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
 // node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round transaction

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -16,7 +18,16 @@ const (
 	// batchBytes. A transaction with several batches is large.
 	batchKeys  = 2048
 	batchBytes = 1 << 20
+	// A committed transaction has stalled if none of its intents has become a version for stallTime. Up to stalledMax of
+	// them go on after their calls have returned. Each holds up to 4 MiB of keys, for which no tenant is charged.
+	stallTime  = 250 * time.Millisecond
+	stalledMax = 8
 )
+
+// progress counts the keys of one attempt at a large transaction.
+type progress struct {
+	committed atomic.Uint32 // intents that have become versions; after a split, some count twice
+}
 
 // cut divides the indexes of t.locks into batches, in the order of the keys. sizes has the bytes of each intent.
 func (t *transaction) cut(sizes []int) (batches [][]int) {
@@ -60,6 +71,41 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 		}
 	}
 	return err
+}
+
+// commitLarge turns the other intents of a large transaction into versions, after the commit of its primary key. It
+// waits for the end, so that a caller cannot write intents faster than they are settled. If the work stalls, it goes on
+// in the background: the caller must learn of the commit even if a range has become unavailable.
+func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
+	c, s, others := t.c, t.settler, t.others // the goroutine must not keep t and its values in memory
+	ctx, cancel := c.outlive(ctx)
+	done := make(chan struct{})
+	var ended, detached bool // guarded by c.mu
+	c.settling.Add(1)
+	c.cfg.Wait.Go(func() {
+		defer c.settling.Done()
+		defer close(done)
+		defer cancel()
+		s.commitOthers(ctx, commit, others)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if ended = true; detached {
+			c.mu.stalled--
+		}
+	})
+	for waits := true; waits; {
+		before := s.progress.committed.Load()
+		pause, stop := c.cfg.Wait.WithTimeout(context.WithoutCancel(ctx), stallTime)
+		_ = c.cfg.Wait.Await(pause, done) // ended tells the two outcomes apart
+		stop()
+		c.mu.Lock()
+		if !ended && s.progress.committed.Load() == before && c.mu.stalled < stalledMax {
+			c.mu.stalled++
+			detached = true
+		}
+		waits = !ended && !detached
+		c.mu.Unlock()
+	}
 }
 
 // Push reports whether the transaction that wrote an intent is certain not to commit at or below the given timestamp,

@@ -94,6 +94,7 @@ func TestReadsPushALargeTransaction(t *testing.T) {
 			time.AfterFunc(after, func() { reads[2*i+1] = string(w.snapshot([]string{"c"})[0].Value) })
 		}
 		_, err := c.Commit(t.Context(), tenant, padded(write(2, "abc", "2"), "b", 2))
+		time.Sleep(2 * time.Second) // such slow ranges are settled after the answer
 		synctest.Wait()
 		if got := strings.Join(reads[:], ""); err != nil || got != "112222" {
 			t.Errorf("read %q, %v", got, err)
@@ -119,9 +120,38 @@ func TestGetMissesNoRenewedValueAfterAPush(t *testing.T) {
 		read := make(chan string, 1)
 		time.AfterFunc(200*time.Millisecond, func() { read <- w.read("c") })
 		resp, err := c.Commit(t.Context(), tenant, padded(write(2, "abc", "2"), "b", 2))
+		time.Sleep(2 * time.Second) // such slow ranges are settled after the answer
 		after := proto.Timestamp(resp.GetVersion()).Physical() - proto.Timestamp(was).Physical()
 		if got := <-read; err != nil || got == "" {
 			t.Errorf("read %q from a key that was renewed after %d of 600 ms: %v", got, after, err)
+		}
+		w.checkClean()
+	})
+}
+
+// A range becomes unavailable just after the commit. The caller waited for it, and the intents in the following ranges
+// stayed until readers met them.
+func TestUnavailableRangeDoesNotHoldUpALargeCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, r := newWorld(t), write(1, "abc", "1")
+		for i := range 2100 { // "c" is not in the first batch
+			r.Mutations = append(r.Mutations, &vipkvpb.Mutation{Key: fmt.Appendf(nil, "b%04d", i)})
+		}
+		c := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {
+			if s, ok := cmd.Message.(*internalpb.SettleRequest); ok && s.Keys[0][1] == 'b' {
+				time.Sleep(10 * time.Second)
+				return errDead
+			}
+			return nil
+		}})
+		began := time.Now()
+		_, err := c.Commit(t.Context(), tenant, r)
+		if got := w.read("c"); err != nil || got != "1" || time.Since(began) > time.Second/2 {
+			t.Errorf("read %q after %s: %v", got, time.Since(began), err)
+		}
+		time.Sleep(10 * time.Second)
+		if got := w.read("b"); got != "1" { // one reader resolves all that are left
+			t.Errorf("read %q from the range that is back", got)
 		}
 		w.checkClean()
 	})

@@ -17,11 +17,12 @@ import (
 
 // settler commits or aborts the intents of one transaction. Both the transaction's own coordinator and Recover use it.
 type settler struct {
-	c       *Coordinator
-	tenant  proto.TenantID
-	start   proto.Timestamp // start timestamp, which identifies the transaction
-	primary []byte          // primary key, without the tenant prefix (keys.Routing)
-	bytes   int             // approximate size of all keys and values; 0: unknown
+	c        *Coordinator
+	tenant   proto.TenantID
+	start    proto.Timestamp // start timestamp, which identifies the transaction
+	primary  []byte          // primary key, without the tenant prefix (keys.Routing)
+	bytes    int             // approximate size of all keys and values; 0: unknown
+	progress *progress       // nil, except in the coordinator of a large transaction
 }
 
 func (s *settler) send(
@@ -52,6 +53,7 @@ func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
 }
 
 // settle sends r.Step (check, commit, abort or forget) to all ranges that hold r.Keys, and merges their responses.
+// Each range gets one batch of keys at a time. A range that fails does not hold up the others.
 func (s *settler) settle(
 	ctx context.Context, r *internalpb.SettleRequest,
 ) (*internalpb.SettleResponse, error) {
@@ -60,15 +62,20 @@ func (s *settler) settle(
 	key := func(k []byte) []byte { return keys.FromRouting(s.tenant, k) }
 	send := func(part [][]byte) error {
 		for len(part) > 0 {
+			batch := part[:min(len(part), batchKeys)]
 			resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.SettleRequest{
 				Step: r.Step, Start: uint64(s.start), Version: r.Version,
-				Keys: part, Primary: r.Primary, Bytes: uint64(s.bytes),
+				Keys: batch, Primary: r.Primary, Bytes: uint64(s.bytes),
 			}})
 			if err != nil {
 				return err
 			}
 			a := mvcc.AnswerOf[*internalpb.SettleResponse](resp)
-			part = part[len(part)-int(a.GetLeft()):]
+			done := len(batch) - int(a.GetLeft())
+			part = part[done:]
+			if s.progress != nil && r.Step == internalpb.SettleRequest_STEP_COMMIT && !a.GetAborted() {
+				s.progress.committed.Add(uint32(done))
+			}
 			mu.Lock()
 			out.Committed = max(out.Committed, a.GetCommitted())
 			out.Written = max(out.Written, a.GetWritten())
@@ -79,14 +86,8 @@ func (s *settler) settle(
 		}
 		return nil
 	}
-	// Sort the keys so that each batch touches few ranges.
 	sorted := slices.SortedFunc(slices.Values(r.Keys), bytes.Compare)
-	for batch := range slices.Chunk(sorted, batchKeys) {
-		if err := AtOnce(ctx, s.c, batch, key, send); err != nil {
-			return out, err
-		}
-	}
-	return out, nil
+	return out, AtOnce(ctx, s.c, sorted, key, send)
 }
 
 // settlePrimary sends a step to the range of the primary key, which decides the outcome. commit is the commit
@@ -175,8 +176,7 @@ func (c *Coordinator) recover(
 	if !slices.ContainsFunc(left, func(k []byte) bool { return bytes.Equal(k, here) }) {
 		left = append(left, here) // a late prewrite has left this intent
 	}
-	// Settle the key that the command is waiting for first, so that an unavailable range in an earlier batch cannot
-	// delay it.
+	// Settle the key that the command is waiting for first, so that the other batches of its range do not delay it.
 	if len(left) > batchKeys {
 		step := internalpb.SettleRequest_STEP_ABORT
 		if ended.Committed != 0 {

@@ -129,6 +129,9 @@ func (t *transaction) commit(
 	if len(t.locks) == 0 {
 		return &vipkvpb.CommitResponse{Version: uint64(t.start)}, t.check(ctx, t.start, false)
 	}
+	if t.large() {
+		t.progress = &progress{}
+	}
 	stopHeartbeats := t.startHeartbeats(ctx)
 	commit, err := t.prewrite(ctx, inOrder)
 	if err == nil {
@@ -141,11 +144,15 @@ func (t *transaction) commit(
 	if err != nil {
 		return t.abort(ctx, err)
 	}
-	t.inBackground(ctx, func(ctx context.Context) {
-		if !t.oneRound || t.commitPrimary(ctx, commit) == nil {
-			t.commitOthers(ctx, commit, t.others)
-		}
-	})
+	if t.large() {
+		t.commitLarge(ctx, commit)
+	} else {
+		t.inBackground(ctx, func(ctx context.Context) {
+			if !t.oneRound || t.commitPrimary(ctx, commit) == nil {
+				t.commitOthers(ctx, commit, t.others)
+			}
+		})
+	}
 	for _, a := range t.answers.appended {
 		a.Version = uint64(commit)
 	}
