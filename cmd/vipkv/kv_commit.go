@@ -90,6 +90,7 @@ func newCommit(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			t.Progress = a.commitProgress()
 			w, err := cl.Commit(c.Context(), t)
 			if err != nil {
 				return err
@@ -208,4 +209,14 @@ func strictJSON(b []byte, v any) error {
 		return fmt.Errorf("unexpected data follows the JSON document")
 	}
 	return nil
+}
+
+// commitProgress returns a function that notes every tenth report of a large commit: about one a second.
+func (a *app) commitProgress() func(client.Progress) {
+	reports := 0
+	return func(p client.Progress) {
+		if reports++; reports%10 == 0 && !a.json {
+			a.note(fmt.Sprintf("%d keys: %d prepared, %d committed", p.Total, p.Prepared, p.Committed))
+		}
+	}
 }

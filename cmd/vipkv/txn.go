@@ -76,6 +76,7 @@ func newTxn(a *app) *cobra.Command {
 			var seen []client.Item
 			var appends []client.Append
 			written, err := cl.TxnWith(c.Context(), o, func(tx *client.Tx) (err error) {
+				tx.Progress = a.commitProgress()
 				seen, err = runSteps(c.Context(), tx, steps)
 				appends = tx.Appends
 				return err

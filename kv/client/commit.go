@@ -29,10 +29,11 @@ func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
 
 // commitCall is a Commit that is ready to be sent.
 type commitCall struct {
-	c     *Client
-	req   *vipkvpb.CommitRequest
-	route []byte        // call.key
-	extra time.Duration // call.extra
+	c      *Client
+	req    *vipkvpb.CommitRequest
+	route  []byte         // call.key
+	extra  time.Duration  // call.extra
+	report func(Progress) // may be nil
 }
 
 // send carries out the commit. resumed is true if an earlier call of send had an unknown outcome.
@@ -41,6 +42,9 @@ func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 	err := m.c.do(ctx, call{
 		name: "commit", key: m.route, writes: true, sent: m.req, extra: m.extra, resumed: resumed,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			if m.report != nil {
+				defer m.watch(ctx, conn)()
+			}
 			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, m.req, opts...)
 			return err
 		}})
@@ -55,4 +59,33 @@ func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 		w.Appended = append(w.Appended, appended(a))
 	}
 	return w, nil
+}
+
+// Progress counts the keys and streams of a large transaction. After a conflict or a failure, the counts start again.
+type Progress struct {
+	Total     int
+	Prepared  int // locked, with their new values stored
+	Committed int // unlocked again, with their new values visible
+}
+
+// progressEvery is the pause between two calls of KV.Progress.
+const progressEvery = 100 * time.Millisecond
+
+// watch reports the progress of an attempt on conn, as a best effort. Its goroutine has ended when stop returns.
+func (m *commitCall) watch(ctx context.Context, conn connection) (stop func()) {
+	w, ended := m.c.opts.World.Wait, make(chan struct{})
+	ctx, cancel := context.WithCancel(ctx)
+	w.Go(func() {
+		defer close(ended)
+		req := &vipkvpb.ProgressRequest{RequestId: m.req.RequestId}
+		for w.Sleep(ctx, progressEvery) == nil {
+			if p, err := vipkvpb.NewKVClient(conn).Progress(ctx, req); err == nil && p.Total > 0 {
+				m.report(Progress{int(p.Total), int(p.Prepared), int(p.Committed)})
+			}
+		}
+	})
+	return func() {
+		cancel()
+		_ = w.Await(context.WithoutCancel(ctx), ended) // this context never ends
+	}
 }

@@ -50,9 +50,9 @@
 //     only to loopback addresses. The same rules hold for endpoints that a server names.
 //   - I4. The route cache is a hint: a wrong route costs a hop, never a wrong answer. Routes do not overlap.
 //
-// Goroutines and locks. The package starts no goroutine of its own; gRPC and package pipe own those of the connections
-// until Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O. A Client is safe for concurrent
-// use.
+// Goroutines and locks. The package starts a goroutine only for Transaction.Progress; gRPC and package pipe own those
+// of the connections until Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O. A Client is safe
+// for concurrent use.
 //
 // How to test it: go test ./kv/client. Package clienttest has an in-memory server that follows the comments in
 // proto/vipkv/v1, with fault injection.

@@ -240,6 +240,13 @@ func (g *Gateway) Commit(
 	return execute[*vipkvpb.CommitResponse](ctx, g, req)
 }
 
+// Progress implements vipkvpb.KVServer.
+func (g *Gateway) Progress(
+	ctx context.Context, req *vipkvpb.ProgressRequest,
+) (*vipkvpb.ProgressResponse, error) {
+	return g.cfg.Commits.Progress(principal(ctx).Tenant(), req.RequestId), nil
+}
+
 // Versions implements vipkvpb.KVServer.
 func (g *Gateway) Versions(
 	ctx context.Context, req *vipkvpb.VersionsRequest,

@@ -375,9 +375,11 @@ func TestLargestTransaction(t *testing.T) {
 		t.Fatalf("one byte too many: %v", err)
 	}
 	last.Value = last.Value[1:]
+	var got client.Progress
+	all.Progress = func(p client.Progress) { got = p }
 	w, err := acme.Commit(ctx, all)
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || got.Total != count || got.Prepared == 0 {
+		t.Fatalf("%v, after the progress %+v", err, got)
 	}
 	found := 0
 	for item, err := range acme.Scan(ctx, client.ScanOptions{KeysOnly: true}) {

@@ -48,7 +48,7 @@ func methods(pkg protoreflect.FullName) (names []string) {
 // list, so that its permission is a decision.
 func TestRules(t *testing.T) {
 	reads := map[string]string{
-		"KV": "Get BatchGet Scan Begin Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
+		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
 		"Admin": "GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile",
 	}
 	writes := map[string]string{

@@ -68,11 +68,12 @@ type Coordinator struct {
 
 	mu struct {
 		sync.Mutex
-		recovering map[transactionID]bool // transactions that Recover is working on
-		background map[proto.TenantID]int // transactions that are settled in the background
-		inAll      int                    // the sum of background
-		stalled    int                    // large transactions that are settled in the background
-		stopped    bool                   // Drain was called
+		recovering map[transactionID]bool   // transactions that Recover is working on
+		background map[proto.TenantID]int   // transactions that are settled in the background
+		inAll      int                      // the sum of background
+		large      map[requestKey]*progress // large transactions whose callers wait
+		stalled    int                      // large transactions that are settled in the background
+		stopped    bool                     // Drain was called
 	}
 }
 
@@ -85,6 +86,7 @@ func New(cfg Config) *Coordinator {
 	c := &Coordinator{cfg: cfg}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.mu.recovering, c.mu.background = map[transactionID]bool{}, map[proto.TenantID]int{}
+	c.mu.large = map[requestKey]*progress{}
 	return c
 }
 

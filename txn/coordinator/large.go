@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -23,11 +22,6 @@ const (
 	stallTime  = 250 * time.Millisecond
 	stalledMax = 8
 )
-
-// progress counts the keys of one attempt at a large transaction.
-type progress struct {
-	committed atomic.Uint32 // intents that have become versions; after a split, some count twice
-}
 
 // cut divides the indexes of t.locks into batches, in the order of the keys. sizes has the bytes of each intent.
 func (t *transaction) cut(sizes []int) (batches [][]int) {

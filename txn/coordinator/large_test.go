@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -154,5 +155,29 @@ func TestUnavailableRangeDoesNotHoldUpALargeCommit(t *testing.T) {
 			t.Errorf("read %q from the range that is back", got)
 		}
 		w.checkClean()
+	})
+}
+
+// Progress counts the batches of a large transaction, for its own tenant and until the call returns.
+func TestLargeTransactionReportsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, r := newWorld(t), padded(write(1, "", ""), "a", 3)
+		var c *coordinator.Coordinator
+		var seen []string
+		look := func(*mvcc.Command) error {
+			p := c.Progress(tenant, r.RequestId)
+			seen = append(seen, fmt.Sprintf("%d+%d/%d", p.Prepared, p.Committed, p.Total))
+			if c.Progress(tenant+1, r.RequestId).Total != 0 {
+				t.Error("another tenant sees the transaction")
+			}
+			return nil
+		}
+		c = w.coordinator(intercepted{w, look})
+		_, err := c.Commit(t.Context(), tenant, r)
+		_ = look(nil)
+		const want = "0+0/24 8+0/24 16+0/24 24+0/24 24+1/24 24+9/24 24+17/24 24+24/24 0+0/0"
+		if got := strings.Join(seen, " "); err != nil || got != want {
+			t.Errorf("%s, %v", got, err)
+		}
 	})
 }

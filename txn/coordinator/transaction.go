@@ -130,7 +130,7 @@ func (t *transaction) commit(
 		return &vipkvpb.CommitResponse{Version: uint64(t.start)}, t.check(ctx, t.start, false)
 	}
 	if t.large() {
-		t.progress = &progress{}
+		defer t.reportProgress()()
 	}
 	stopHeartbeats := t.startHeartbeats(ctx)
 	commit, err := t.prewrite(ctx, inOrder)
@@ -290,6 +290,9 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		}
 		if p.ExpiresMs != 0 && (a.expires == 0 || p.ExpiresMs < a.expires) {
 			a.expires = p.ExpiresMs
+		}
+		if t.progress != nil {
+			t.progress.prepared.Add(uint32(len(part)))
 		}
 		a.written = max(a.written, proto.Timestamp(p.Written))
 		a.notDuplicate = a.notDuplicate || primary

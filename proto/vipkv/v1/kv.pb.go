@@ -1670,6 +1670,111 @@ func (x *CommitResponse) GetAppended() []*AppendResponse {
 	return nil
 }
 
+type ProgressRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // of the Commit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressRequest) Reset() {
+	*x = ProgressRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressRequest) ProtoMessage() {}
+
+func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
+func (*ProgressRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ProgressRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+// ProgressResponse counts keys and streams. After a conflict, the counts start again at 0.
+type ProgressResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Total         uint32                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`         // 0: this node does not work on such a Commit now, which says nothing about its outcome
+	Prepared      uint32                 `protobuf:"varint,2,opt,name=prepared,proto3" json:"prepared,omitempty"`   // locked, with their new values stored
+	Committed     uint32                 `protobuf:"varint,3,opt,name=committed,proto3" json:"committed,omitempty"` // unlocked again, with their new values visible
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressResponse) Reset() {
+	*x = ProgressResponse{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressResponse) ProtoMessage() {}
+
+func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
+func (*ProgressResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ProgressResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *ProgressResponse) GetPrepared() uint32 {
+	if x != nil {
+		return x.Prepared
+	}
+	return 0
+}
+
+func (x *ProgressResponse) GetCommitted() uint32 {
+	if x != nil {
+		return x.Committed
+	}
+	return 0
+}
+
 // Barrier holds a tenant's safe point at or below a timestamp. Owner and timestamp together identify it.
 type Barrier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1682,7 +1787,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1799,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1812,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Barrier) GetOwner() string {
@@ -1742,7 +1847,7 @@ type SetBarrierRequest struct {
 
 func (x *SetBarrierRequest) Reset() {
 	*x = SetBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1859,7 @@ func (x *SetBarrierRequest) String() string {
 func (*SetBarrierRequest) ProtoMessage() {}
 
 func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1872,7 @@ func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBarrierRequest.ProtoReflect.Descriptor instead.
 func (*SetBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetBarrierRequest) GetOwner() string {
@@ -1801,7 +1906,7 @@ type ReleaseBarrierRequest struct {
 
 func (x *ReleaseBarrierRequest) Reset() {
 	*x = ReleaseBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1918,7 @@ func (x *ReleaseBarrierRequest) String() string {
 func (*ReleaseBarrierRequest) ProtoMessage() {}
 
 func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1931,7 @@ func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReleaseBarrierRequest) GetOwner() string {
@@ -1851,7 +1956,7 @@ type BarriersRequest struct {
 
 func (x *BarriersRequest) Reset() {
 	*x = BarriersRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1968,7 @@ func (x *BarriersRequest) String() string {
 func (*BarriersRequest) ProtoMessage() {}
 
 func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1981,7 @@ func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersRequest.ProtoReflect.Descriptor instead.
 func (*BarriersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 // BarriersResponse is the state after the call.
@@ -1890,7 +1995,7 @@ type BarriersResponse struct {
 
 func (x *BarriersResponse) Reset() {
 	*x = BarriersResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +2007,7 @@ func (x *BarriersResponse) String() string {
 func (*BarriersResponse) ProtoMessage() {}
 
 func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +2020,7 @@ func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersResponse.ProtoReflect.Descriptor instead.
 func (*BarriersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BarriersResponse) GetSafePoint() uint64 {
@@ -1942,7 +2047,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2059,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2072,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -1995,7 +2100,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2112,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2125,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -2058,7 +2163,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2175,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2188,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -2141,7 +2246,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2258,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2271,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -2208,7 +2313,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2325,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2338,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -2259,7 +2364,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2376,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2389,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -2304,7 +2409,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2421,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2434,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2357,7 +2462,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2474,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2487,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2416,7 +2521,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2428,7 +2533,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2441,7 +2546,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2587,7 +2692,14 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
-	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"N\n" +
+	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"E\n" +
+	"\x0fProgressRequest\x122\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"b\n" +
+	"\x10ProgressResponse\x12\x14\n" +
+	"\x05total\x18\x01 \x01(\rR\x05total\x12\x1a\n" +
+	"\bprepared\x18\x02 \x01(\rR\bprepared\x12\x1c\n" +
+	"\tcommitted\x18\x03 \x01(\rR\tcommitted\"N\n" +
 	"\aBarrier\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x1d\n" +
@@ -2640,7 +2752,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xcc\b\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\x94\t\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -2652,7 +2764,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
 	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Lock\x12\x15.vipkv.v1.LockRequest\x1a\x16.vipkv.v1.LockResponse\x12;\n" +
-	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12E\n" +
+	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
+	"\bProgress\x12\x19.vipkv.v1.ProgressRequest\x1a\x1a.vipkv.v1.ProgressResponse\"\x03\x90\x02\x01\x12E\n" +
 	"\n" +
 	"SetBarrier\x12\x1b.vipkv.v1.SetBarrierRequest\x1a\x1a.vipkv.v1.BarriersResponse\x12M\n" +
 	"\x0eReleaseBarrier\x12\x1f.vipkv.v1.ReleaseBarrierRequest\x1a\x1a.vipkv.v1.BarriersResponse\x12F\n" +
@@ -2673,7 +2786,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -2701,24 +2814,26 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*Mutation)(nil),              // 23: vipkv.v1.Mutation
 	(*CommitRequest)(nil),         // 24: vipkv.v1.CommitRequest
 	(*CommitResponse)(nil),        // 25: vipkv.v1.CommitResponse
-	(*Barrier)(nil),               // 26: vipkv.v1.Barrier
-	(*SetBarrierRequest)(nil),     // 27: vipkv.v1.SetBarrierRequest
-	(*ReleaseBarrierRequest)(nil), // 28: vipkv.v1.ReleaseBarrierRequest
-	(*BarriersRequest)(nil),       // 29: vipkv.v1.BarriersRequest
-	(*BarriersResponse)(nil),      // 30: vipkv.v1.BarriersResponse
-	(*VersionsRequest)(nil),       // 31: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),      // 32: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),         // 33: vipkv.v1.StoredVersion
-	(*Lock)(nil),                  // 34: vipkv.v1.Lock
-	(*Lockable)(nil),              // 35: vipkv.v1.Lockable
-	(*LocksRequest)(nil),          // 36: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),         // 37: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),         // 38: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),        // 39: vipkv.v1.LocateResponse
-	(*RequestId)(nil),             // 40: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 41: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 42: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 43: vipkv.v1.RangeRoute
+	(*ProgressRequest)(nil),       // 26: vipkv.v1.ProgressRequest
+	(*ProgressResponse)(nil),      // 27: vipkv.v1.ProgressResponse
+	(*Barrier)(nil),               // 28: vipkv.v1.Barrier
+	(*SetBarrierRequest)(nil),     // 29: vipkv.v1.SetBarrierRequest
+	(*ReleaseBarrierRequest)(nil), // 30: vipkv.v1.ReleaseBarrierRequest
+	(*BarriersRequest)(nil),       // 31: vipkv.v1.BarriersRequest
+	(*BarriersResponse)(nil),      // 32: vipkv.v1.BarriersResponse
+	(*VersionsRequest)(nil),       // 33: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),      // 34: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),         // 35: vipkv.v1.StoredVersion
+	(*Lock)(nil),                  // 36: vipkv.v1.Lock
+	(*Lockable)(nil),              // 37: vipkv.v1.Lockable
+	(*LocksRequest)(nil),          // 38: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),         // 39: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),         // 40: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),        // 41: vipkv.v1.LocateResponse
+	(*RequestId)(nil),             // 42: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 43: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),        // 44: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),            // 45: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -2726,63 +2841,66 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	40, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	40, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	40, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
-	40, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	40, // 9: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	42, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	42, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	42, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	42, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	42, // 9: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	21, // 10: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	23, // 11: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	40, // 12: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	42, // 12: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	22, // 13: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	41, // 14: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	42, // 15: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	26, // 16: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
-	34, // 17: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	33, // 18: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	35, // 19: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	35, // 20: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	34, // 21: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	43, // 22: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	1,  // 23: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 24: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 25: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 26: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 27: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 28: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	18, // 29: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	19, // 30: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 31: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 32: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	24, // 33: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	27, // 34: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	28, // 35: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	29, // 36: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	31, // 37: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	36, // 38: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	38, // 39: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 40: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 41: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 42: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 43: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 44: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 45: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	20, // 46: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	20, // 47: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 48: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	17, // 49: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	25, // 50: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	30, // 51: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	30, // 52: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	30, // 53: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	32, // 54: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	37, // 55: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	39, // 56: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	40, // [40:57] is the sub-list for method output_type
-	23, // [23:40] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	43, // 14: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	44, // 15: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	42, // 16: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	28, // 17: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	36, // 18: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	35, // 19: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	37, // 20: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	37, // 21: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	36, // 22: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	45, // 23: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	1,  // 24: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 25: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 26: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 27: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 28: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 29: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	18, // 30: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	19, // 31: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 32: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 33: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	24, // 34: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	26, // 35: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	29, // 36: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	30, // 37: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	31, // 38: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	33, // 39: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	38, // 40: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	40, // 41: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 42: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 43: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 44: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 45: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 46: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 47: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	20, // 48: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	20, // 49: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 50: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	17, // 51: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	25, // 52: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	27, // 53: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	32, // 54: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	32, // 55: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	32, // 56: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	34, // 57: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	39, // 58: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	41, // 59: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	42, // [42:60] is the sub-list for method output_type
+	24, // [24:42] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -2803,7 +2921,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,7 @@ const (
 	KV_Begin_FullMethodName          = "/vipkv.v1.KV/Begin"
 	KV_Lock_FullMethodName           = "/vipkv.v1.KV/Lock"
 	KV_Commit_FullMethodName         = "/vipkv.v1.KV/Commit"
+	KV_Progress_FullMethodName       = "/vipkv.v1.KV/Progress"
 	KV_SetBarrier_FullMethodName     = "/vipkv.v1.KV/SetBarrier"
 	KV_ReleaseBarrier_FullMethodName = "/vipkv.v1.KV/ReleaseBarrier"
 	KV_Barriers_FullMethodName       = "/vipkv.v1.KV/Barriers"
@@ -69,6 +70,9 @@ type KVClient interface {
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// Progress reports how far a Commit has got that this node carries out in batches: one above 4 MiB, or one over several
+	// ranges above about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
+	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
 	// SetBarrier keeps the tenant's plain keys readable at a timestamp, and at all later ones, for a time. To renew a
 	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
 	// have 16 barriers, and change them four times a second.
@@ -206,6 +210,16 @@ func (c *kVClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *kVClient) Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProgressResponse)
+	err := c.cc.Invoke(ctx, KV_Progress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) SetBarrier(ctx context.Context, in *SetBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BarriersResponse)
@@ -297,6 +311,9 @@ type KVServer interface {
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
+	// Progress reports how far a Commit has got that this node carries out in batches: one above 4 MiB, or one over several
+	// ranges above about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
+	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
 	// SetBarrier keeps the tenant's plain keys readable at a timestamp, and at all later ones, for a time. To renew a
 	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
 	// have 16 barriers, and change them four times a second.
@@ -356,6 +373,9 @@ func (UnimplementedKVServer) Lock(context.Context, *LockRequest) (*LockResponse,
 }
 func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
+}
+func (UnimplementedKVServer) Progress(context.Context, *ProgressRequest) (*ProgressResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Progress not implemented")
 }
 func (UnimplementedKVServer) SetBarrier(context.Context, *SetBarrierRequest) (*BarriersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetBarrier not implemented")
@@ -594,6 +614,24 @@ func _KV_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_Progress_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProgressRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Progress(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Progress_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Progress(ctx, req.(*ProgressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_SetBarrier_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetBarrierRequest)
 	if err := dec(in); err != nil {
@@ -752,6 +790,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Commit",
 			Handler:    _KV_Commit_Handler,
+		},
+		{
+			MethodName: "Progress",
+			Handler:    _KV_Progress_Handler,
 		},
 		{
 			MethodName: "SetBarrier",
