@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/txntest"
 )
 
 // countingReader counts the items at which its iterators stop.
@@ -62,8 +63,9 @@ func putVersions(t *testing.T, e engine.Engine, ts proto.Timestamp, numbers ...i
 	}
 }
 
-// In a large range with few writes since the last walk, a walk reads little.
-func TestWalkReadsWhatIsNew(t *testing.T) {
+// inTables returns an engine whose tables have a version of 50,000 keys, and the writes of more.
+func inTables(t *testing.T, more *storage.Batch) engine.Engine {
+	t.Helper()
 	o := engine.Options{FS: engine.MemFS()}
 	e, err := engine.OpenPebble("/store", o)
 	if err != nil {
@@ -74,12 +76,49 @@ func TestWalkReadsWhatIsNew(t *testing.T) {
 		numbers[n] = n
 	}
 	putVersions(t, e, 100, numbers...)
+	if err := e.Commit(more, true); err != nil {
+		t.Fatal(err)
+	}
 	if err := e.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if e, err = engine.OpenPebble("/store", o); err != nil { // and all is in tables
 		t.Fatal(err)
 	}
+	return e
+}
+
+// After a restart, the intents of a range are found without a scan of its versions.
+func TestIntentsAreFoundWithoutAScan(t *testing.T) {
+	evaluate := func(r storage.Reader, request mvcc.Request) *mvcc.Result {
+		cmd, err := mvcc.Parse(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res, err := mvcc.Evaluate(&mvcc.Env{Reader: r, Sealer: txntest.Sealer{}, Tenant: 7, Now: 300}, cmd)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res
+	}
+	empty := txntest.NewEngine(nil).NewView()
+	defer empty.Close()
+	part := &vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{Key: []byte("key000007")}, {Key: []byte("key040000")}}}
+	prewrite := &internalpb.PrewriteRequest{Start: 200, Primary: []byte("kp"), Part: part}
+	e := inTables(t, evaluate(empty, mvcc.Request{Tenant: 7, Message: prewrite}).Batch)
+	defer e.Close()
+	view := e.NewView()
+	defer view.Close()
+	r := &countingReader{Reader: view}
+	res := evaluate(r, mvcc.Request{Tenant: 7, Message: &vipkvpb.LocksRequest{}})
+	if locks := mvcc.AnswerOf[*vipkvpb.LocksResponse](res.Response).Locks; len(locks) != 2 || r.items > 1000 {
+		t.Errorf("found %d of 2 intents, and read %d items of 50,002", len(locks), r.items)
+	}
+}
+
+// In a large range with few writes since the last walk, a walk reads little.
+func TestWalkReadsWhatIsNew(t *testing.T) {
+	e := inTables(t, &storage.Batch{})
 	defer e.Close()
 	putVersions(t, e, 300, 7, 20_000, 40_000)
 	view := e.NewView()
