@@ -24,9 +24,9 @@ a step. With the single argument "-", the steps are read from standard input, on
   delete KEY
   delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
-  lock KEY             take turns with other transactions that lock KEY, from the first step on
+  lock KEY             wait for other transactions that lock KEY; done before all other steps
   commit               optional, as the last step
-  abort                end without an effect
+  abort                end without writing anything
 
 A key with spaces is written in quotes, as in Go. This moves 5 from one account to another:
 

@@ -29,11 +29,11 @@ const (
 type call struct {
 	name    string        // for errors
 	key     []byte        // routing key; nil: any node
-	writes  bool          // an unanswered attempt may have changed something (I2)
+	writes  bool          // the operation may change data (I2)
 	once    bool          // must not be retried once it may have been executed
 	resumed bool          // an earlier call with the same message had an unknown outcome
-	sent    identified    // the message of a write with a request id; the client fills in an empty id
-	extra   time.Duration // added to the time of the call and of each attempt
+	sent    identified    // the request, if it has a request id; attempt fills in a missing id
+	extra   time.Duration // extends the timeouts of the call and of each attempt
 	invoke  invoke
 }
 

@@ -28,7 +28,7 @@ const (
 
 // Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its
 // writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
-// that got it has returned.
+// passed to Txn has returned.
 type Tx struct {
 	c       *Client
 	at      uint64            // timestamp of the reads; 0: nothing was read yet
@@ -227,7 +227,7 @@ func (tx *Tx) Put(key, value []byte) { tx.Write(Mutation{Key: key, Value: value}
 // Delete removes a key. The key need not exist.
 func (tx *Tx) Delete(key []byte) { tx.Write(Mutation{Key: key, Delete: true}) }
 
-// Write makes a mutation. It replaces all earlier changes of the same key.
+// Write adds a mutation to the transaction. It replaces all earlier changes of the same key.
 func (tx *Tx) Write(m Mutation) {
 	tx.indexNumbers()
 	delete(tx.changes, string(m.Key))

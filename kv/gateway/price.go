@@ -14,8 +14,8 @@ const expectedBatchBytes = 512 << 10
 // outcomeBytes is the approximate size of the answer to one append of a batch.
 const outcomeBytes = 64
 
-// price charges the answer of a request before the work on it begins. It limits a page according to the bytes that the
-// tenant may still use; the caller continues from the end of the page, as always.
+// price charges the expected size of a request's answer before the request is executed. For a paged read, it may also
+// lower the page size to fit the tenant's remaining budget. The client then simply needs more pages.
 // A request for a lock is charged as a wait.
 func price(s *admission.Share, request any) error {
 	switch r := request.(type) {

@@ -188,7 +188,7 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Times
 		}
 		c.removed.Add(w.Removed() - before)
 		took := c.monotonicMs() - begun
-		if !c.truncate(ctx, id, w.Truncations()) { // mostly waits, so it needs no rest
+		if !c.truncate(ctx, id, w.Truncations()) { // not counted in took, because it mostly waits
 			w.Unfinished()
 		}
 		if done && took == 0 {
@@ -208,7 +208,7 @@ func (c *collector) truncate(
 	ctx context.Context, id proto.RangeID, plans []*mvcc.TruncatePlan,
 ) (finished bool) {
 	finished = true
-	failed := proto.SystemTenant // has no streams
+	failed := proto.SystemTenant // means none: the system tenant has no streams
 	for _, plan := range plans {
 		first, _ := plan.Next()
 		if first.Request.Tenant == failed {
