@@ -33,7 +33,7 @@ func (c *clock) wall() int64 {
 func (s *store) wallMs() int64 {
 	truth := s.c.truth.nowMs()
 	switch wall := s.clock.wall() / ms; {
-	case !s.clock.wrong || !s.c.complete:
+	case !s.clock.wrong || !s.c.formed:
 		return min(max(wall, truth-clockOffMS), truth+clockOffMS)
 	case s.clock.stopped != 0:
 		return s.clock.stopped

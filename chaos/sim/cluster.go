@@ -1,12 +1,10 @@
 package sim
 
 import (
-	"fmt"
+	"cmp"
+	"errors"
 	"maps"
 	"slices"
-	"strings"
-
-	"go.etcd.io/raft/v3"
 
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/workload"
@@ -30,71 +28,23 @@ type cluster struct {
 	net       *network
 	stores    []*store
 	clients   []*simClient
-	workloads []workload.Workload
 	oracle    *oracle
 	truth     *truth
 	operator  *operator
 	nemesis   *nemesis
 	history   []history.Op
-	count     counters
-	verdicts  map[string]int // by verdictName
+	counts    Counts
 	codec     *encryption.Codec
 	joined    proto.StoreID // stores up to this id have joined the cluster
 	clientIDs int           // newest number of a client
-	complete  bool          // all initial stores have joined
+	busy      int           // operations and scripts in progress
+	formed    bool          // all initial stores have joined
 	stopped   bool          // clients begin no new operations
 	missing   int           // replacements for lost stores that have not started yet
 }
 
-// counters count the events of a run, so that tests can tell whether the run exercised anything. The method named
-// describes each field.
-type counters struct {
-	ok, failed, unknown             int
-	crashes, faults                 int
-	leaders, splits, changes, moves int
-	offers, installs, removed       int
-	compared, matched               int
-	collects, rounds                int
-	exits, lost, rotFound           int
-	verdicts                        [replica.Unknown + 1]int
-}
-
-// number is the name and the value of a counter.
-type number struct {
-	name string
-	n    int
-}
-
-func (c *counters) named() []number {
-	return []number{
-		{"operations that succeed", c.ok}, {"operations that fail", c.failed},
-		{"operations of unknown outcome", c.unknown},
-		{"faults", c.faults}, {"crashes", c.crashes}, {"ends after a failed write", c.exits},
-		{"stores lost for good", c.lost}, {"flipped bits found at boot", c.rotFound},
-		{"leaders", c.leaders}, {"splits", c.splits}, {"changes of membership", c.changes}, {"moves", c.moves},
-		{"range snapshots offered", c.offers}, {"range snapshots installed", c.installs},
-		{"replicas removed", c.removed}, {"comparisons of replicas", c.compared},
-		{"comparisons of log entries", c.matched},
-		{"collections of garbage", c.collects}, {"completed rounds of scripts", c.rounds},
-		{"commands applied", c.verdicts[replica.Applied]},
-		{"commands of an earlier term", c.verdicts[replica.NotLeader]},
-		{"commands of an earlier epoch", c.verdicts[replica.StaleEpoch]},
-		{"commands refused: queue full", c.verdicts[replica.QueueFull]},
-		{"commands refused permanently", c.verdicts[replica.Refused]},
-		{"commands of unknown outcome", c.verdicts[replica.Unknown]},
-	}
-}
-
-func (c *counters) String() string {
-	var parts []string
-	for _, n := range c.named() {
-		parts = append(parts, fmt.Sprintf("%d %s", n.n, n.name))
-	}
-	return strings.Join(parts, ", ")
-}
-
 func newCluster(o *Options, log func(string, ...any)) *cluster {
-	c := &cluster{k: &kernel{seed: o.Seed, log: log}, o: o}
+	c := &cluster{k: &kernel{seed: o.Seed, log: log}, o: o, counts: Counts{}}
 	c.net = newNetwork(c.k, o)
 	c.oracle = newOracle(c)
 	c.truth, c.operator = &truth{c: c, marks: [][]byte{[]byte(workload.BodyMark)}}, newOperator(c)
@@ -103,6 +53,14 @@ func newCluster(o *Options, log func(string, ...any)) *cluster {
 	}
 	c.nemesis = newNemesis(c)
 	return c
+}
+
+// count counts an event for the report.
+func (c *cluster) count(event string) { c.counts.add(happened, event, 1) }
+
+// remaining lists the stores that are not lost.
+func (c *cluster) remaining() []*store {
+	return slices.DeleteFunc(slices.Clone(c.stores), func(s *store) bool { return s.lost })
 }
 
 // close ends all processes.
@@ -117,41 +75,19 @@ func (c *cluster) close() {
 	}
 }
 
-func (c *cluster) store(id proto.StoreID) *store {
-	if id < 1 || int(id) > len(c.stores) {
-		return nil
-	}
-	return c.stores[id-1]
-}
+func (c *cluster) store(id proto.StoreID) *store { return c.stores[id-1] }
 
 // bootstrap makes a new cluster of the first store, as a node does, and starts all stores.
-func (c *cluster) bootstrap() (err error) {
-	if c.codec, err = encryption.NewCodec(); err != nil {
-		return err
-	}
-	e, err := engine.OpenMem(c.stores[0].disk, engine.Options{})
-	if err != nil {
-		return err
-	}
-	system, err := c.domain(proto.SystemTenant)
-	if err != nil {
-		return err
-	}
-	first, _, err := member.Bootstrap(e, system, nodeInfo(1, 1))
-	if err != nil {
-		return err
-	}
+func (c *cluster) bootstrap() {
+	c.codec = must(encryption.NewCodec())
+	e := must(engine.OpenMem(c.stores[0].disk, engine.Options{}))
+	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), nodeInfo(1, 1))
+	mustSucceed(err)
 	id := engine.Identity{ClusterID: first.Cluster, StoreID: first.Store, NodeID: first.Node}
-	if err := engine.WriteIdentity(e, id); err != nil {
-		return err
-	}
-	if err := e.Close(); err != nil {
-		return err
-	}
+	mustSucceed(errors.Join(engine.WriteIdentity(e, id), e.Close()))
 	for _, s := range c.stores {
 		s.boot()
 	}
-	return nil
 }
 
 // proposalDelay draws the time between evaluating a command and proposing it. Now and then it is long enough for
@@ -166,29 +102,6 @@ func (c *cluster) proposalDelay(s *store) int64 {
 	return tail(s.r, 0, 500*us)
 }
 
-func (c *cluster) raftLog(id proto.StoreID) raft.Logger { return &raftLogger{c.k, int(id)} }
-
-// raftLogger drops raft's messages below errors and turns its fatal errors into panics, which end the run.
-type raftLogger struct {
-	k     *kernel
-	store int
-}
-
-func (l *raftLogger) Debug(...any)            {}
-func (l *raftLogger) Debugf(string, ...any)   {}
-func (l *raftLogger) Info(...any)             {}
-func (l *raftLogger) Infof(string, ...any)    {}
-func (l *raftLogger) Warning(...any)          {}
-func (l *raftLogger) Warningf(string, ...any) {}
-func (l *raftLogger) Error(v ...any)          { l.k.note("store %d raft: %s", l.store, fmt.Sprint(v...)) }
-func (l *raftLogger) Errorf(f string, v ...any) {
-	l.k.note("store %d raft: %s", l.store, fmt.Sprintf(f, v...))
-}
-func (l *raftLogger) Fatal(v ...any)            { panic("raft: " + fmt.Sprint(v...)) }
-func (l *raftLogger) Fatalf(f string, v ...any) { panic("raft: " + fmt.Sprintf(f, v...)) }
-func (l *raftLogger) Panic(v ...any)            { panic("raft: " + fmt.Sprint(v...)) }
-func (l *raftLogger) Panicf(f string, v ...any) { panic("raft: " + fmt.Sprintf(f, v...)) }
-
 // leaders lists, for each range, the status of the replica that leads in the newest term.
 func (c *cluster) leaders() []leaderStatus {
 	best := map[proto.RangeID]leaderStatus{}
@@ -196,18 +109,14 @@ func (c *cluster) leaders() []leaderStatus {
 		if !s.up || s.paused {
 			continue
 		}
-		for _, id := range s.ranges() {
-			st := s.status[id]
+		for id, st := range s.status {
 			if st.Leads && st.Descriptor != nil && (best[id].store == nil || best[id].Term < st.Term) {
 				best[id] = leaderStatus{st, s}
 			}
 		}
 	}
-	var out []leaderStatus
-	for _, id := range slices.Sorted(maps.Keys(best)) {
-		out = append(out, best[id])
-	}
-	return out
+	byRange := func(a, b leaderStatus) int { return cmp.Compare(a.Range, b.Range) }
+	return slices.SortedFunc(maps.Values(best), byRange)
 }
 
 type leaderStatus struct {

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -75,17 +78,37 @@ func (s *store) writeFailed(what string, err error) {
 }
 
 func (s *store) install(in *replica.Install) error {
-	tables, ok := s.snaps.take(in.Snapshot)
-	if !ok {
+	got := s.inbound[in.Snapshot]
+	delete(s.inbound, in.Snapshot) // the engine removes the files
+	if got == nil || !got.received {
 		return fmt.Errorf("install of range %d: its tables are gone", in.Range)
 	}
 	if err := s.engine.IngestAndExcise(context.Background(), engine.Ingest{
-		Tables: tables, Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd}, Local: &in.Local,
+		Tables: got.tables, Local: &in.Local,
+		Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd},
 	}); err != nil {
 		return fmt.Errorf("install of range %d: %w", in.Range, err)
 	}
-	s.c.count.installs++
+	s.c.count("range snapshots installed")
 	s.c.nemesis.moment(s, "installed")
 	s.c.k.note("store %d installed a snapshot of range %d", s.id, in.Range)
 	return nil
+}
+
+// rows yields the keys and values of the store's engine in [lower, upper). They are valid until the next ones.
+func (s *store) rows(lower, upper []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(key, value []byte) bool) {
+		it := must(s.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper}))
+		for ok := it.SeekGE(lower); ok && yield(it.Item()); {
+			ok = it.Next()
+		}
+		mustSucceed(it.Close())
+	}
+}
+
+// parseData returns the replicated key and the timestamp of a row of data.
+func parseData(row []byte) ([]byte, proto.Timestamp) {
+	key, ts, err := keys.ParseData(row)
+	mustSucceed(err)
+	return key, ts
 }

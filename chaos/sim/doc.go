@@ -34,9 +34,9 @@
 //  4. nemesis injects a plan of faults until Options.Duration (faults_*.go: processes and clocks, network, disks,
 //     ranges). The operator splits and moves ranges as the driver does. Each entry of the plan draws from a seed of
 //     its own. A fault that would destroy the last majority of a range is refused (cluster.mayLose).
-//  5. The liveness phase: all faults are undone, and the cluster must converge within healMax (oracle.converged,
-//     truth.settled).
-//  6. finalReads reads all data through clients, and the cluster converges again. oracle.final compares all replicas,
+//  5. The liveness phase: all faults are undone, and the cluster must converge within healMax (oracle.unsettled,
+//     truth.unsettled).
+//  6. Clients read all data, and the cluster converges again. oracle.final compares all replicas,
 //     truth.final searches the disks, and cluster.judge checks the history.
 //
 // # Invariants
@@ -70,17 +70,12 @@
 //
 // # How to test it
 //
-//	go test ./chaos/sim -run TestSeeds -seeds=200            many seeds; a failure prints how to
-//	    replay it
-//	go test ./chaos/sim -run TestSeeds -seed=17 -v           one seed, with a log of its events
-//	    ... -seed=17 -shrink -out=DIR                        looks for a smaller plan that fails
-//	    alike, and writes it to DIR
-//	go test ./chaos/sim -run TestSeeds -plan=FILE -v         runs a plan; testdata/plans has plans
-//	    that once found a bug, for TestPlans
-//	make sim SEEDS=1000                                      one process per core, one table: faults
-//	    by class, operations, probes reached and missed
-//	make mutants                                             the seeded bugs of chaos/mutants,
-//	    each of which one of its Killers must find
+//	go test ./chaos/sim -run TestSeeds -seeds=200   many seeds; a failure prints how to replay it
+//	    ... -seed=17 -v                  one seed, with a log of its events
+//	    ... -seed=17 -shrink -out=DIR    writes a smaller plan that fails in the same way to DIR
+//	    ... -plan=FILE -v                runs a plan; those in testdata/plans once found a bug
+//	make sim SEEDS=1000                  one process per core; a table of faults, operations and probes
+//	make mutants                         the seeded bugs of chaos/mutants, which the checkers must find
 //
 // With the tag chaos, each run turns on a quarter of the quirks (unusual but legal behaviours; see proto/fault), so a
 // seed gives a different run than without the tag.

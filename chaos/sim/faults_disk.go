@@ -30,11 +30,7 @@ func (n *injection) applyStall() {
 	d := between(n.r, 50*ms, 3*sec)
 	s.applyStall = n.c.k.now + d
 	if n.r.IntN(2) == 0 {
-		n.c.k.after(between(n.r, d/2, d+10*ms), 0, "crash", func() {
-			if !n.stopped {
-				n.crash(s)
-			}
-		})
+		n.after(between(n.r, d/2, d+10*ms), "crash", func() { n.crash(s) })
 	}
 }
 
@@ -42,8 +38,7 @@ func (n *injection) applyStall() {
 // fit, and restarts until its disk has room.
 func (n *injection) diskFull() {
 	s := n.store()
-	if s.front == nil || !s.front.joined {
-		n.noEffect("the store has not joined yet")
+	if !n.possible(s.front != nil && s.front.joined, "the store has not joined yet") {
 		return
 	}
 	room := 0
@@ -76,8 +71,7 @@ var errDisk = errors.New("input/output error")
 // diskError makes one of the next writes or syncs of a store fail. The process exits and restarts.
 func (n *injection) diskError() {
 	s := n.store()
-	if s.front == nil || !s.front.joined {
-		n.noEffect("the store has not joined yet")
+	if !n.possible(s.front != nil && s.front.joined, "the store has not joined yet") {
 		return
 	}
 	s.disk.FailAfter(1+n.r.IntN(30), errDisk)
@@ -87,22 +81,14 @@ func (n *injection) diskError() {
 // the store if nothing else did. The store is then lost.
 func (n *injection) rot() {
 	s := n.store()
-	if why := n.c.mayLose(s); why != "" {
-		n.noEffect(why)
-		return
-	}
-	if !s.disk.Rot(n.r.IntN) {
-		n.noEffect("the disk has no durable data")
+	n.idle = n.c.mayLose(s)
+	if n.idle != "" || !n.possible(s.disk.Rot(n.r.IntN), "the disk has no durable data") {
 		return
 	}
 	s.rotten = true
 	n.c.k.note("store %d: a bit flips", s.id)
 	if n.r.IntN(2) == 0 {
-		n.c.k.after(between(n.r, 0, 5*sec), 0, "crash", func() {
-			if !n.stopped {
-				n.crash(s)
-			}
-		})
+		n.after(between(n.r, 0, 5*sec), "crash", func() { n.crash(s) })
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
 func netFaults() []faultClass {
@@ -12,7 +11,7 @@ func netFaults() []faultClass {
 		{"cut", 2, (*injection).cut},
 		{"cut-pair", 3, (*injection).cutPair},
 		{"isolate", 3, (*injection).isolate},
-		{"strand", 5, (*injection).strand},
+		{"strand", 5, atLeader((*injection).strand)},
 		{"halves", 1, (*injection).halves},
 		{"clog", 2, (*injection).clog},
 		{"swizzle", 3, (*injection).swizzle},
@@ -38,12 +37,9 @@ func (n *injection) blockFor(d int64, links [][2]int) {
 }
 
 func (n *injection) cut() {
-	a, b := n.store(), n.store()
-	if a == b {
-		n.noEffect("a store has no link to itself")
-		return
+	if a, b := n.store(), n.store(); n.possible(a != b, "a store has no link to itself") {
+		n.block([][2]int{{int(a.id), int(b.id)}})
 	}
-	n.block([][2]int{{int(a.id), int(b.id)}})
 }
 
 // cutPair cuts the links between two stores, in one or both directions; all others reach both. If possible, the
@@ -59,17 +55,11 @@ func (n *injection) cutPair() {
 	if len(leaders) > 0 {
 		a = leaders[n.r.IntN(len(leaders))].store
 	}
-	if a == b {
-		n.noEffect("a store has no link to itself")
+	if !n.possible(a != b, "a store has no link to itself") {
 		return
 	}
 	links := [][2]int{{int(a.id), int(b.id)}, {int(b.id), int(a.id)}}
-	switch n.r.IntN(4) {
-	case 0:
-		links = links[:1]
-	case 1:
-		links = links[1:]
-	}
+	links = oneOf(n.r, links[:1], links[1:], links, links)
 	d := between(n.r, 3*sec, 10*sec)
 	if n.r.IntN(2) == 0 {
 		n.quiet = n.c.k.now + d
@@ -90,16 +80,7 @@ func (n *injection) victim() *store {
 func (n *injection) isolate() {
 	s := n.victim()
 	in, out := n.r.IntN(3) > 0, n.r.IntN(3) > 0
-	var links [][2]int
-	for _, o := range n.c.stores {
-		if o != s && in {
-			links = append(links, [2]int{int(o.id), int(s.id)})
-		}
-		if o != s && (out || !in) {
-			links = append(links, [2]int{int(s.id), int(o.id)})
-		}
-	}
-	n.block(links)
+	n.block(n.links(func(from, to *store) bool { return to == s && in || from == s && (out || !in) }))
 }
 
 // strand cuts a leader off from its followers in both directions, long enough for them to elect another one;
@@ -108,14 +89,12 @@ func (n *injection) isolate() {
 //
 // The leader's clock usually runs so slowly that its followers elect a new leader before it steps down: its
 // answers must be correct even then. Half of the time no other fault begins meanwhile.
-func (n *injection) strand() {
-	l, ok := n.leader()
-	if !ok {
-		n.noEffect("no range has a leader")
-		return
-	}
+func (n *injection) strand(l leaderStatus) {
 	s := l.store
-	links := n.linksTo(s, l.Descriptor)
+	links := n.links(func(from, to *store) bool {
+		return from == s && replicaOn(l.Descriptor, to.id) != nil ||
+			to == s && replicaOn(l.Descriptor, from.id) != nil
+	})
 	if n.r.IntN(2) == 0 {
 		s = n.mostLeaders()
 		links = n.linksOf(s)
@@ -141,31 +120,17 @@ func (n *injection) mostLeaders() (most *store) {
 	return most
 }
 
-// linksTo lists the links between a store and the other stores with replicas of a range, in both directions.
-func (n *injection) linksTo(s *store, d *internalpb.Descriptor) (links [][2]int) {
-	for _, p := range d.Replicas {
-		if o := int(p.StoreId); o != int(s.id) {
-			links = append(links, [2]int{int(s.id), o}, [2]int{o, int(s.id)})
-		}
-	}
-	return links
-}
-
 // halves partitions the stores into two random groups.
 func (n *injection) halves() {
-	side := make([]bool, len(n.c.stores))
-	for i := range side {
-		side[i] = n.r.IntN(2) == 0
-	}
-	var links [][2]int
-	for i, a := range n.c.stores {
-		for j, b := range n.c.stores {
-			if side[i] != side[j] {
-				links = append(links, [2]int{int(a.id), int(b.id)})
-			}
-		}
-	}
-	n.block(links)
+	half := n.someStores()
+	n.block(n.links(func(from, to *store) bool {
+		return slices.Contains(half, from) != slices.Contains(half, to)
+	}))
+}
+
+// someStores picks each store with a chance of one half.
+func (n *injection) someStores() []*store {
+	return slices.DeleteFunc(slices.Clone(n.c.stores), func(*store) bool { return n.r.IntN(2) > 0 })
 }
 
 // clog delays messages to and from a store, and then delivers them all.
@@ -185,32 +150,26 @@ func (n *injection) clog() {
 // swizzle stops the links of some stores one store after the other, and restores them in another order
 // (FoundationDB's swizzle-clog).
 func (n *injection) swizzle() {
-	var some []*store
-	for _, s := range n.c.stores {
-		if n.r.IntN(2) == 0 {
-			some = append(some, s)
-		}
-	}
-	if len(some) == 0 {
-		n.noEffect("no store was chosen")
-		return
-	}
-	wait := int64(0)
+	some, wait := n.someStores(), int64(0)
+	n.possible(len(some) > 0, "no store was chosen")
 	for _, s := range some {
 		wait += between(n.r, 10*ms, 400*ms)
-		n.c.k.after(wait, 0, "swizzle", func() {
-			if !n.stopped {
-				n.block(n.linksOf(s))
-			}
-		})
+		n.after(wait, "swizzle", func() { n.block(n.linksOf(s)) })
 	}
 }
 
 // linksOf lists the links between a store and all others, in both directions.
-func (n *injection) linksOf(s *store) (links [][2]int) {
-	for _, o := range n.c.stores {
-		if o != s {
-			links = append(links, [2]int{int(s.id), int(o.id)}, [2]int{int(o.id), int(s.id)})
+func (n *injection) linksOf(s *store) [][2]int {
+	return n.links(func(from, to *store) bool { return from == s || to == s })
+}
+
+// links lists the links between stores that match.
+func (n *injection) links(match func(from, to *store) bool) (links [][2]int) {
+	for _, from := range n.c.stores {
+		for _, to := range n.c.stores {
+			if from != to && match(from, to) {
+				links = append(links, [2]int{int(from.id), int(to.id)})
+			}
 		}
 	}
 	return links
@@ -251,13 +210,11 @@ func (n *injection) slowNet() {
 // replay delivers old raft messages again.
 func (n *injection) replay() {
 	old := n.c.net.old
-	if len(old) == 0 {
-		n.noEffect("no message was sent")
+	if !n.possible(len(old) > 0, "no message was sent") {
 		return
 	}
 	for range 1 + n.r.IntN(20) {
 		m := old[n.r.IntN(len(old))]
-		n.c.net.duplicated++
 		n.c.k.after(between(n.r, 0, 2*sec), m.to, "replay", func() { m.deliver(m.data) })
 	}
 }

@@ -50,8 +50,7 @@ func (n *injection) crashAll() {
 // transfers succeeded.
 func (n *injection) retire() {
 	s := n.store()
-	if !s.up || s.paused {
-		n.noEffect("the store is not running")
+	if !n.possible(s.up && !s.paused, "the store is not running") {
 		return
 	}
 	for _, id := range s.ranges() {
@@ -69,12 +68,11 @@ func (n *injection) retire() {
 
 func (n *injection) pause() {
 	s := n.store()
-	if !s.up || s.paused {
-		n.noEffect("the store is not running")
+	if !n.possible(s.up && !s.paused, "the store is not running") {
 		return
 	}
 	boot := s.boots
-	s.pause()
+	s.paused = true
 	n.later(between(n.r, 200*ms, 4*sec), func() {
 		if s.up && s.boots == boot {
 			s.resume()
@@ -85,11 +83,9 @@ func (n *injection) pause() {
 // wipe destroys a store's disk. A new store with a new id replaces it.
 func (n *injection) wipe() {
 	s := n.store()
-	if why := n.c.mayLose(s); why != "" {
-		n.noEffect(why)
-		return
+	if n.idle = n.c.mayLose(s); n.idle == "" {
+		n.c.lose(s, "its disk is gone")
 	}
-	n.c.lose(s, "its disk is gone")
 }
 
 // clockJump moves a store's wall clock forwards or back, by up to ten minutes.
@@ -103,11 +99,8 @@ func (n *injection) clockJump() {
 
 // clockWrong makes one of the clocks marked wrong jump by hours or years, or stop for a while.
 func (n *injection) clockWrong() {
-	wrong := slices.DeleteFunc(slices.Clone(n.c.stores), func(s *store) bool {
-		return s.lost || !s.clock.wrong
-	})
-	if len(wrong) == 0 {
-		n.noEffect("no remaining store may have a wrong clock")
+	wrong := slices.DeleteFunc(n.c.remaining(), func(s *store) bool { return !s.clock.wrong })
+	if !n.possible(len(wrong) > 0, "no remaining store may have a wrong clock") {
 		return
 	}
 	s := wrong[n.r.IntN(len(wrong))]

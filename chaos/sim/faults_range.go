@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -9,57 +11,39 @@ import (
 // operations, but they make other faults hit a cluster in transition.
 func rangeFaults() []faultClass {
 	return []faultClass{
-		{"lag", 4, (*injection).lag},
-		{"transfer", 4, (*injection).transfer},
-		{"ping-pong", 6, (*injection).pingPong},
-		{"split", 4, (*injection).split},
-		{"split-crash", 2, (*injection).splitCrash},
-		{"split-behind", 2, (*injection).splitBehind},
-		{"move", 4, (*injection).move},
+		{"lag", 4, atLeader((*injection).lag)},
+		{"transfer", 4, atLeader((*injection).transfer)},
+		{"ping-pong", 6, atLeader((*injection).pingPong)},
+		{"split", 4, atLeader((*injection).split)},
+		{"split-crash", 2, atLeader((*injection).splitCrash)},
+		{"split-behind", 2, atLeader((*injection).splitBehind)},
+		{"move", 4, atLeader((*injection).move)},
 	}
 }
 
 // lag cuts a follower off from its leader and stalls its applies. A range snapshot for the follower must then wait for
 // the stalled applies too.
-func (n *injection) lag() {
-	l, ok := n.leader()
-	if !ok {
-		n.noEffect("no range has a leader")
-		return
-	}
+func (n *injection) lag(l leaderStatus) {
 	s := n.c.store(n.other(l))
 	d := between(n.r, 300*ms, 2*sec)
 	n.c.k.after(between(n.r, 0, 200*ms), 0, "lag", func() {
 		s.applyStall = n.c.k.now + d + between(n.r, 0, 3*sec)
 	})
-	n.c.net.link(int(l.store.id), int(s.id)).cut++
-	n.later(d, func() { n.c.net.link(int(l.store.id), int(s.id)).cut-- })
+	n.blockFor(d, [][2]int{{int(l.store.id), int(s.id)}})
 }
 
-func (n *injection) transfer() {
-	if l, ok := n.leader(); ok {
-		n.transferTo(l, 0)
-	}
-}
+func (n *injection) transfer(l leaderStatus) { n.transferTo(l, 0) }
 
 // transferTo transfers leadership to the replica on store to, or to a random replica if to is 0.
 func (n *injection) transferTo(l leaderStatus, to proto.StoreID) {
-	r := l.Descriptor.Replicas[n.r.IntN(len(l.Descriptor.Replicas))]
-	for _, p := range l.Descriptor.Replicas {
-		if proto.StoreID(p.StoreId) == to {
-			r = p
-		}
-	}
-	l.store.with(l.Range, func(c *replica.Core) { c.TransferLeader(l.Range, proto.ReplicaID(r.ReplicaId)) })
+	r := cmp.Or(replicaOn(l.Descriptor, to), oneOf(n.r, l.Descriptor.Replicas...))
+	id := proto.ReplicaID(r.ReplicaId)
+	l.store.with(l.Range, func(c *replica.Core) { c.TransferLeader(l.Range, id) })
 }
 
 // pingPong transfers leadership away and soon back. A command that was evaluated before the transfers is then proposed
 // to the same leader in a later term.
-func (n *injection) pingPong() {
-	l, ok := n.leader()
-	if !ok {
-		return
-	}
+func (n *injection) pingPong(l leaderStatus) {
 	home, id := l.store.id, l.Range
 	stall := between(n.r, 50*ms, 300*ms)
 	l.store.frontStall = n.c.k.now + stall
@@ -75,49 +59,29 @@ func (n *injection) pingPong() {
 	}
 }
 
-func (n *injection) split() {
-	if l, ok := n.leader(); ok {
-		n.c.operator.split(l)
-	}
-}
+func (n *injection) split(l leaderStatus) { n.c.operator.split(l) }
 
 // splitCrash splits a range and crashes one of its stores at about the time when it applies the split.
-func (n *injection) splitCrash() {
-	l, ok := n.leader()
-	if !ok || !n.c.operator.split(l) {
-		return
+func (n *injection) splitCrash(l leaderStatus) {
+	if n.c.operator.split(l) {
+		s := n.c.store(proto.StoreID(oneOf(n.r, l.Descriptor.Replicas...).StoreId))
+		n.after(between(n.r, 0, 60*ms), "crash", func() { n.crash(s) })
 	}
-	r := l.Descriptor.Replicas[n.r.IntN(len(l.Descriptor.Replicas))]
-	s := n.c.store(proto.StoreID(r.StoreId))
-	n.c.k.after(between(n.r, 0, 60*ms), 0, "crash", func() {
-		if !n.stopped {
-			n.crash(s)
-		}
-	})
 }
 
 // move moves a replica away from a store, which may be the leader's.
-func (n *injection) move() {
-	if l, ok := n.leader(); ok {
-		r := l.Descriptor.Replicas[n.r.IntN(len(l.Descriptor.Replicas))]
-		n.c.operator.move(l, proto.StoreID(r.StoreId))
-	}
+func (n *injection) move(l leaderStatus) {
+	n.c.operator.move(l, proto.StoreID(oneOf(n.r, l.Descriptor.Replicas...).StoreId))
 }
 
 // splitBehind splits a range while one replica applies late, and moves one of the halves off that replica's store
 // before the replica applies the split.
-func (n *injection) splitBehind() {
-	l, ok := n.leader()
-	if !ok {
-		n.noEffect("no range has a leader")
-		return
-	}
+func (n *injection) splitBehind(l leaderStatus) {
 	s := n.c.store(n.other(l))
 	late := between(n.r, 4*sec, 12*sec)
 	s.applyStall = n.c.k.now + late
 	key := l.Descriptor.End
-	if !n.c.operator.split(l) {
-		n.noEffect("the range can't be split")
+	if !n.possible(n.c.operator.split(l), "the range can't be split") {
 		return
 	}
 	left := n.r.IntN(3) == 0

@@ -21,7 +21,6 @@ import (
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
-	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -38,7 +37,6 @@ type front struct {
 	member   *member.Member
 	services services
 	joined   bool            // the store is a member, and its services run
-	serving  int             // RPCs in progress
 	answered map[uint64]bool // ids of the proposals and reads that have their answer
 	sealers  map[proto.TenantID]mvcc.Sealer
 	log      *slog.Logger
@@ -50,56 +48,43 @@ func newFront(s *store) *front {
 	f := &front{s: s, services: services{}, answered: map[uint64]bool{}, sealers: map[proto.TenantID]mvcc.Sealer{}}
 	f.proc = newProcess(s.c.k, s.r, s.after)
 	f.log = slog.New(&logHandler{f.proc, s})
-	config := s.c.o.coreConfig()
+	config := &s.c.o.Core
 	f.calls = raftstore.NewCalls(raftstore.CallsConfig{
 		Support: support.Config{
 			Store: s.id, Boot: s.r.Uint64(), Promise: int64(config.ElectionTicks) * s.c.o.TickNS * 4 / 5},
 		Send: s.send, Broadcast: s.broadcast, Clock: s.leaseClock(),
 		Store: s.id, Workers: coresPerStore, Engine: s.engine, Offer: f.offer,
-		AllocateRange: func(ctx context.Context) (proto.RangeID,
-			error) {
+		AllocateRange: func(ctx context.Context) (proto.RangeID, error) {
 			return f.member.AllocateRange(ctx)
 		},
 		SplitPoint: mvcc.SplitPoint,
 		SplitBytes: s.c.o.Upper.SplitBytes, SplitInterval: time.Second,
 		TransferTimeout: 2 * time.Duration(config.ElectionTicks) * time.Duration(s.c.o.TickNS),
-		Wait:            f.proc, Logger: f.log, Split: func() { s.c.count.splits++ },
+		Wait:            f.proc, Logger: f.log, Split: func() { s.c.count("splits") },
 	})
-	var err error
-	if f.member, err = member.Open(f.memberConfig()); err != nil {
-		s.c.k.fail("store %d: open a member: %w", s.id, err)
-		return f
-	}
-	id, err := engine.ReadIdentity(s.engine)
-	switch {
-	case errors.Is(err, engine.ErrNoIdentity):
+	f.member = must(member.Open(f.memberConfig()))
+	if id, err := engine.ReadIdentity(s.engine); errors.Is(err, engine.ErrNoIdentity) {
 		f.proc.Go(f.join)
-	case err != nil:
-		s.c.k.fail("store %d: %w", s.id, err)
-	default:
-		f.assemble(id)
+	} else {
+		f.assemble(must(id, err))
 	}
 	return f
 }
 
 func (f *front) memberConfig() member.Config {
 	s, o := f.s, &f.s.c.o.Upper
-	c := member.Config{
+	return member.Config{
 		Engine: s.engine, Address: address(s.port), Wait: f.proc, Oracle: o.oracle(), Placement: o.placement(),
 		Connect: func(to member.Place) (grpc.ClientConnInterface, error) {
 			return s.c.connect(f.proc, int(s.id), to.Addr)
 		},
-		NowMs: s.wallMs, Attempt: time.Duration(o.AttemptNS),
+		Seeds: s.c.addresses(), NowMs: s.wallMs, Attempt: time.Duration(o.AttemptNS),
 		MonotonicMs: func() int64 { return s.c.k.now / ms },
 		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
 		Draw:        f.draw, SealerFor: f.sealer,
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, Fetch: s.c.truth.fetch, History: time.Duration(o.HistoryNS),
 	}
-	for _, other := range s.c.stores {
-		c.Seeds = append(c.Seeds, address(other.port))
-	}
-	return c
 }
 
 func (f *front) draw(b []byte) {
@@ -107,8 +92,6 @@ func (f *front) draw(b []byte) {
 		b[i] = byte(f.s.r.Uint32())
 	}
 }
-
-func (f *front) self() *internalpb.NodeInfo { return nodeInfo(f.s.id, f.s.port) }
 
 func nodeInfo(id proto.StoreID, port int) *internalpb.NodeInfo {
 	return &internalpb.NodeInfo{NodeId: uint64(id), ClientAddress: address(port), PeerAddress: address(port)}
@@ -121,11 +104,9 @@ func (f *front) join() {
 	for s.id <= proto.StoreID(s.c.o.Stores) && s.c.joined != s.id-1 {
 		_ = f.proc.Sleep(context.Background(), 20*time.Millisecond)
 	}
-	info := f.self()
-	info.NodeId = 0
 	for {
 		ctx, cancel := f.proc.WithTimeout(context.Background(), 5*time.Second)
-		resp, err := f.member.Join(ctx, &internalpb.JoinRequest{Node: info})
+		resp, err := f.member.Join(ctx, &internalpb.JoinRequest{Node: nodeInfo(0, s.port)})
 		cancel()
 		if err != nil {
 			s.c.k.note("store %d: join: %v", s.id, err)
@@ -134,10 +115,7 @@ func (f *front) join() {
 		id := engine.Identity{StoreID: proto.StoreID(resp.StoreId), NodeID: proto.NodeID(resp.NodeId)}
 		copy(id.ClusterID[:], resp.ClusterId)
 		same := s.c.renumber(s, id.StoreID)
-		if err := engine.WriteIdentity(s.engine, id); err != nil {
-			s.c.k.fail("store %d: %w", s.id, err)
-			return
-		}
+		mustSucceed(engine.WriteIdentity(s.engine, id))
 		if !same { // the process was started with another store id, so it must restart
 			s.c.k.after(0, int(s.id), "restart", func() {
 				s.reboot()
@@ -156,11 +134,8 @@ func (f *front) assemble(id engine.Identity) {
 	s := f.s
 	f.joined = true
 	s.c.joined = max(s.c.joined, s.id)
-	if err := f.member.Assemble(f.calls, member.StoreInfo{Identity: id, Boot: uint64(s.boots)},
-		f.self()); err != nil {
-		s.c.k.fail("store %d: assemble: %w", s.id, err)
-		return
-	}
+	info := member.StoreInfo{Identity: id, Boot: uint64(s.boots)}
+	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id, s.port)))
 	ac := admission.DefaultConfig()
 	ac.Authenticator, ac.Active = tenants{}, func(context.Context, proto.TenantID) error { return nil }
 	ac.Logger, ac.Registerer, ac.Wait = f.log, prometheus.NewRegistry(), f.proc
@@ -170,11 +145,7 @@ func (f *front) assemble(id engine.Identity) {
 	g.Register(registrar{f.services, gateway.Unary(admission.New(ac))})
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })
 	for _, loop := range f.member.Loops() {
-		f.proc.Go(func() {
-			if err := loop(context.Background()); err != nil {
-				s.c.k.fail("store %d: a loop ended: %w", s.id, err)
-			}
-		})
+		f.proc.Go(func() { mustSucceed(loop(context.Background())) })
 	}
 }
 
@@ -190,39 +161,19 @@ func (f *front) offer(id proto.RangeID, event func(*replica.Core)) bool {
 // sealer implements SealerFor of txn. All processes derive the same keys for a tenant, but each has an
 // encryption.Domain of its own.
 func (f *front) sealer(_ context.Context, t proto.TenantID) (mvcc.Sealer, error) {
-	if f.s.c.o.Upper.InClear && t != proto.SystemTenant {
-		return clearSealer{}, nil
-	}
 	if f.sealers[t] == nil {
-		d, err := f.s.c.domain(t)
-		if err != nil {
-			return nil, err
-		}
-		f.sealers[t] = d
+		f.sealers[t] = f.s.c.domain(t)
 	}
 	return f.sealers[t], nil
 }
 
-// clearSealer stores values unencrypted. It is a deliberate bug, which truth.clear must find.
-type clearSealer struct{}
-
-// Seal implements mvcc.Sealer.
-func (clearSealer) Seal(dst []byte, _ storage.Meta, plain []byte) ([]byte, error) {
-	return append(dst, plain...), nil
-}
-
-// Open implements mvcc.Sealer.
-func (clearSealer) Open(dst []byte, _ storage.Meta, sealed []byte) ([]byte, error) {
-	return append(dst, sealed...), nil
-}
-
 // domain derives a tenant's keys from the seed of the run.
-func (c *cluster) domain(t proto.TenantID) (*encryption.Domain, error) {
+func (c *cluster) domain(t proto.TenantID) *encryption.Domain {
 	key := make([]byte, encryption.KeyLength)
 	binary.BigEndian.PutUint64(key, c.k.seed)
 	binary.BigEndian.PutUint32(key[8:], uint32(t))
-	return encryption.NewDomain(1+uint64(t), []encryption.DEK{{ID: 1, Key: key, Active: true}},
-		encryption.Options{Codec: c.codec, Now: func() time.Time { return wallTime(c.k.now) }})
+	return must(encryption.NewDomain(1+uint64(t), []encryption.DEK{{ID: 1, Key: key, Active: true}},
+		encryption.Options{Codec: c.codec, Now: func() time.Time { return wallTime(c.k.now) }}))
 }
 
 // checkAnswer fails the run if a proposal or read is answered twice.

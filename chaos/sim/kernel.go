@@ -33,7 +33,7 @@ func (h *eventHeap) push(e event) {
 	h.place(len(*h)-1, e)
 }
 
-// place puts e into the free place i, or as far above it as the order requires.
+// place stores e in the empty slot i, and sifts it up.
 func (h eventHeap) place(i int, e event) {
 	for ; i > 0 && e.before(&h[(i-1)/2]); i = (i - 1) / 2 {
 		h[i] = h[(i-1)/2]
@@ -125,6 +125,23 @@ func (k *kernel) broken(checker, format string, args ...any) {
 	}
 }
 
+// unexpected is the panic value of mustSucceed.
+type unexpected struct{ error }
+
+// mustSucceed ends the run if a step has failed that no fault can make fail, such as encoding a message. Run reports
+// the error with the stack.
+func mustSucceed(err error) {
+	if err != nil {
+		panic(unexpected{err})
+	}
+}
+
+// must is mustSucceed for a step with a result.
+func must[T any](result T, err error) T {
+	mustSucceed(err)
+	return result
+}
+
 // note writes a line to the log of the run, if it has one.
 func (k *kernel) note(format string, args ...any) {
 	if k.log != nil {
@@ -150,3 +167,6 @@ func tail(r *rand.Rand, lo, hi int64) int64 {
 }
 
 func chance(r *rand.Rand, p float64) bool { return r.Float64() < p }
+
+// oneOf draws one of the items.
+func oneOf[T any](r *rand.Rand, items ...T) T { return items[r.IntN(len(items))] }

@@ -15,27 +15,18 @@ const lostMax = 2
 // the range must keep a majority of its voters on stores with intact disks; in a joint configuration, of both the old
 // and the new voters. Then at least one copy of each committed entry remains, and the range can go on.
 func (c *cluster) mayLose(s *store) (why string) {
-	lost := 1
-	for _, o := range c.stores {
+	for _, o := range c.remaining() {
 		switch {
-		case o.lost:
-			lost++
 		case o.rotten: // the driver may still move any replica there
 			return fmt.Sprintf("store %d has damage that is not detected yet", o.id)
 		case !o.up || o.paused || !o.front.joined: // the configurations that it knows can't be seen
 			return fmt.Sprintf("store %d is not running", o.id)
 		}
 	}
-	switch {
-	case s.lost:
-		return fmt.Sprintf("store %d is lost already", s.id)
-	case lost > lostMax:
+	if len(c.stores)-len(c.remaining()) >= lostMax {
 		return "enough stores were lost"
 	}
-	for _, o := range c.stores {
-		if o.lost {
-			continue
-		}
+	for _, o := range c.remaining() {
 		for _, id := range o.ranges() {
 			if d := o.status[id].Descriptor; d != nil && !c.survives(d, s) {
 				return fmt.Sprintf("range %d would not survive it", id)
@@ -78,7 +69,7 @@ func (c *cluster) lose(s *store, why string) {
 	}
 	s.lost = true
 	s.status = nil
-	c.count.lost++
+	c.count("stores lost for good")
 	c.missing++
 	c.replace()
 }

@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"math/rand/v2"
 	"slices"
+	"sync"
 
 	"github.com/vipkv/vipkv/proto"
 )
@@ -14,19 +15,16 @@ type nemesis struct {
 	c       *cluster
 	stopped bool
 	quiet   int64          // no other fault of the plan begins before this time
-	undo    map[int]func() // how to undo the faults in progress
-	next    int            // number of the newest fault in undo
+	undo    []func()       // undoes each fault; a second call does nothing
 	plan    []Entry        // faults injected so far
 	moments map[string]int // number of calls of moment, by event and store
-	counts  map[string]int // faults by class
-	idle    map[string]int // faults that found nothing to break, or were not allowed, by class
 }
 
 // injection is one fault of the plan. All its random draws, also later ones, come from its own stream.
 type injection struct {
 	*nemesis
-	r     *rand.Rand
-	class string
+	r    *rand.Rand
+	idle string // why the fault had no effect; empty if it had one
 }
 
 // faultClass is a kind of fault that a run may have.
@@ -50,8 +48,7 @@ func classOf(name string) *faultClass {
 }
 
 func newNemesis(c *cluster) *nemesis {
-	n := &nemesis{c: c, undo: map[int]func(){}, moments: map[string]int{}, counts: map[string]int{},
-		idle: map[string]int{}}
+	n := &nemesis{c: c, moments: map[string]int{}}
 	r := c.k.rng("clocks", 0)
 	for _, i := range r.Perm(len(c.stores))[:(len(c.stores)-1)/2] {
 		c.stores[i].clock.wrong = true
@@ -69,66 +66,66 @@ func (n *nemesis) start() {
 	if !n.c.o.Planned {
 		plan = drawPlan(n.c.k, n.c.o)
 	}
-	classes := map[string]faultClass{}
-	for _, f := range faultClasses() {
-		classes[f.name] = f
-	}
 	for _, e := range plan {
 		if e.Class == momentClass {
 			continue
 		}
-		n.c.k.after(e.At-n.c.k.now, 0, "fault", func() {
-			if n.stopped {
-				return
-			}
+		n.after(e.At-n.c.k.now, "fault", func() {
 			n.record(e)
-			in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 0)), class: e.Class}
-			if n.c.k.now < n.quiet {
-				in.noEffect("an earlier fault must run undisturbed")
-				return
+			in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 0))}
+			if in.possible(n.c.k.now >= n.quiet, "an earlier fault must run undisturbed") {
+				classOf(e.Class).run(in)
 			}
-			f := classes[e.Class]
-			f.run(in)
+			in.count(e.Class)
 		})
 	}
 }
 
 func (n *nemesis) record(e Entry) {
 	n.plan = append(n.plan, e)
-	n.counts[e.Class]++
-	n.c.count.faults++
 	n.c.k.note("%s", e.String())
 }
 
-// noEffect records that the fault had no effect, and why.
-func (n *injection) noEffect(why string) {
-	n.idle[n.class]++
-	n.counts[n.class]--
-	n.c.count.faults--
-	n.c.k.note("%s does nothing: %s", n.class, why)
+// possible returns ok. If ok is false, it records that the fault has no effect, and the reason.
+func (n *injection) possible(ok bool, otherwise string) bool {
+	if !ok {
+		n.idle = otherwise
+	}
+	return ok
+}
+
+// count counts the fault for the report.
+func (n *injection) count(class string) {
+	if n.idle != "" {
+		n.c.counts.add(noEffect, class, 1)
+		n.c.k.note("%s does nothing: %s", class, n.idle)
+		return
+	}
+	n.c.counts.add(injected, class, 1)
+	n.c.count("faults")
+}
+
+// after schedules a further step of a fault. The step is skipped if the nemesis has stopped by then.
+func (n *nemesis) after(d int64, kind string, step func()) {
+	n.c.k.after(d, 0, kind, func() {
+		if !n.stopped {
+			step()
+		}
+	})
 }
 
 // later schedules mend, which undoes a fault, in d ns. It runs earlier if the nemesis stops before.
 func (n *nemesis) later(d int64, mend func()) {
-	n.next++
-	id := n.next
-	n.undo[id] = mend
-	n.c.k.after(d, 0, "mend", func() {
-		if undo := n.undo[id]; undo != nil {
-			delete(n.undo, id)
-			undo()
-		}
-	})
+	mend = sync.OnceFunc(mend)
+	n.undo = append(n.undo, mend)
+	n.c.k.after(d, 0, "mend", mend)
 }
 
 // stop undoes all faults. It restarts each store with a flipped bit, so that the damage is detected.
 func (n *nemesis) stop() {
 	n.stopped = true
-	for id := 1; id <= n.next; id++ {
-		if undo := n.undo[id]; undo != nil {
-			delete(n.undo, id)
-			undo()
-		}
+	for _, undo := range n.undo {
+		undo()
 	}
 	for _, s := range slices.Clone(n.c.stores) {
 		s.disk.FailAfter(0, nil)
@@ -150,12 +147,22 @@ func (n *injection) store() *store {
 	}
 }
 
+// leader picks a range that has a leader. It returns false if there is none.
 func (n *injection) leader() (leaderStatus, bool) {
 	all := n.c.leaders()
 	if len(all) == 0 {
 		return leaderStatus{}, false
 	}
-	return all[n.r.IntN(len(all))], true
+	return oneOf(n.r, all...), true
+}
+
+// atLeader applies a fault to a random range that has a leader.
+func atLeader(run func(*injection, leaderStatus)) func(*injection) {
+	return func(n *injection) {
+		if l, ok := n.leader(); n.possible(ok, "no range has a leader") {
+			run(n, l)
+		}
+	}
 }
 
 // moment is called when a rare event, named by what, begins or ends on a store. In runs with crashes, a crash follows
@@ -171,11 +178,12 @@ func (n *nemesis) moment(s *store, what string) {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(place)) // never fails
 	e := Entry{At: n.c.k.now, Class: momentClass, Seed: n.c.k.seed ^ h.Sum64(), Place: place}
-	in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 1)), class: momentClass}
+	in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 1))}
 	if !in.due(place) {
 		return
 	}
 	n.record(e)
+	in.count(momentClass)
 	life := s.life
 	n.c.k.after(between(in.r, 0, 3*ms), 0, "crash", func() {
 		if !n.stopped && s.life == life {

@@ -10,10 +10,10 @@ type network struct {
 	r     *rand.Rand
 	links map[[2]int]*link
 	// burst is the chance of loss on all links, in addition to Options.Loss.
-	burst                     float64
-	perByte                   int64     // ns per byte, in addition to the usual 10
-	old                       []message // recent raft messages, for replays
-	sent, dropped, duplicated uint64
+	burst   float64
+	perByte int64     // ns per byte, in addition to the usual 10
+	old     []message // recent raft messages, for replays
+	sent    uint64
 }
 
 // message is a raft message that was sent earlier.
@@ -56,7 +56,6 @@ func (n *network) send(from, to int, kind string, data []byte, deliver func([]by
 		loss += n.o.Loss
 	}
 	if l.cut > 0 || chance(n.r, loss) {
-		n.dropped++
 		return
 	}
 	if kind == "raft" {
@@ -64,16 +63,13 @@ func (n *network) send(from, to int, kind string, data []byte, deliver func([]by
 	}
 	copies := 1
 	if between && chance(n.r, n.o.Duplicate) {
-		n.duplicated++
 		copies = 2
 	}
 	for range copies {
 		n.k.after(n.delay(l, len(data)), to, kind, func() {
-			if l.cut > 0 { // the link was cut while the message was in flight
-				n.dropped++
-				return
+			if l.cut == 0 { // the link may have been cut while the message was in flight
+				deliver(data)
 			}
-			deliver(data)
 		})
 	}
 }

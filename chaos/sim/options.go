@@ -37,12 +37,7 @@ type Options struct {
 	Faults    []string // enabled fault classes
 	FaultGap  int64    // mean time between two faults
 
-	// Limits of the replica cores; see replica.Config.
-	Election, Heartbeat         int
-	MessageBytes, ApplyingBytes uint64
-	Inflight, CacheBytes        int
-	QueueCount                  int
-	TruncateEntries, LogEntries uint64
+	Core replica.Config // the timeouts and limits of the replica cores
 
 	Quirks []fault.Quirk // active quirks; none without the tag chaos
 
@@ -79,10 +74,8 @@ func DrawOptions(seed uint64) Options {
 		RangesMax: 2 + r.IntN(6),
 		FaultGap:  drawFaultGap(r),
 
-		Election:  []int{5, 10}[r.IntN(2)],
-		Heartbeat: 1 + r.IntN(2),
+		Core: drawCore(r),
 	}
-	drawLimits(r, &o)
 	o.Upper = drawUpper(seed)
 	o.ClockSpread = []int64{0, 10 * ms, sec, 3600 * sec}[r.IntN(4)]
 	o.Quirks = fault.Draw(seed)
@@ -104,23 +97,15 @@ func drawFaultGap(r *rand.Rand) int64 {
 	return between(r, 300, 2000) * ms
 }
 
-func drawLimits(r *rand.Rand, o *Options) {
-	d := replica.DefaultConfig()
-	o.MessageBytes = []uint64{1, 300, d.MessageBytesMax}[r.IntN(3)]
-	o.ApplyingBytes = []uint64{1, 500, d.ApplyingBytesMax, d.ApplyingBytesMax}[r.IntN(4)]
-	o.Inflight = []int{2, 16, d.InflightMessages}[r.IntN(3)]
-	o.CacheBytes = []int{0, 512, d.CacheBytesMax}[r.IntN(3)]
-	o.QueueCount = []int{3, d.QueueCountMax, d.QueueCountMax}[r.IntN(3)]
-	o.TruncateEntries = uint64(between(r, 4, 64))
-	o.LogEntries = o.TruncateEntries + uint64(between(r, 4, []int64{16, 60, 200}[r.IntN(3)]))
-}
-
-func (o *Options) coreConfig() replica.Config {
+func drawCore(r *rand.Rand) replica.Config {
 	c := replica.DefaultConfig()
-	c.ElectionTicks, c.HeartbeatTicks = o.Election, o.Heartbeat
-	c.MessageBytesMax, c.ApplyingBytesMax = o.MessageBytes, o.ApplyingBytes
-	c.InflightMessages, c.CacheBytesMax = o.Inflight, o.CacheBytes
-	c.QueueCountMax = o.QueueCount
-	c.TruncateEntries, c.LogEntriesMax = o.TruncateEntries, o.LogEntries
+	c.ElectionTicks, c.HeartbeatTicks = oneOf(r, 5, 10), oneOf(r, 1, 2)
+	c.MessageBytesMax = oneOf(r, 1, 300, c.MessageBytesMax)
+	c.ApplyingBytesMax = oneOf(r, 1, 500, c.ApplyingBytesMax, c.ApplyingBytesMax)
+	c.InflightMessages = oneOf(r, 2, 16, c.InflightMessages)
+	c.CacheBytesMax = oneOf(r, 0, 512, c.CacheBytesMax)
+	c.QueueCountMax = oneOf(r, 3, c.QueueCountMax, c.QueueCountMax)
+	c.TruncateEntries = uint64(between(r, 4, 64))
+	c.LogEntriesMax = c.TruncateEntries + uint64(between(r, 4, oneOf[int64](r, 16, 60, 200)))
 	return c
 }

@@ -2,11 +2,12 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
-	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -15,24 +16,32 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// oracle sees the state of all replicas and fails the run if a promise between them is broken. It checks:
+// oracle sees the state of all replicas and fails the run if they contradict each other. It checks:
 //
-//   - a term has one leader
+//   - a term has one leader, which has every entry that was committed before
+//   - committed entries are the same on all replicas, and a write has the term in which it was evaluated
 //   - while a store has a lease on a range, no other store leads its keys
 //   - replicas of a range are identical at the same applied index, as read back from their engines
-//   - no entry is truncated before it is applied, and the applied index never goes back while a process lives
+//   - no entry is truncated before it is applied, and the commit and applied indexes never go back while a process lives
 //   - a removed replica does not come back while its store's process lives
 //   - spans on a store do not overlap
 type oracle struct {
 	c       *cluster
 	leaders map[[2]uint64]proto.StoreID // the leader, by range and term
-	applied map[[2]uint64]uint64        // store, range: newest index since the last crash
-	hashes  map[[2]uint64]seen          // the first hash, by range and applied index
+	hashes  map[hashed]seen
 	removed map[replicaOfProcess]bool
-	log     *logOracle
 
-	answered map[proto.RangeID]uint64 // the greatest index that a leader has applied
-	probes   []uint64                 // for each call of probe, the commit index at that time
+	terms     map[proto.RangeID]uint64 // the greatest term with a leader
+	committed map[proto.RangeID]uint64 // the greatest commit index of any replica
+	answered  map[proto.RangeID]uint64 // the greatest index that a leader has applied
+	probes    []uint64                 // for each call of probe, the commit index at that time
+}
+
+// hashed identifies a log entry (checker LogMatching), or the state after it (ReplicaEquality).
+type hashed struct {
+	checker string
+	id      proto.RangeID
+	index   uint64
 }
 
 // seen is a hash, with the store on which it was first computed and the time.
@@ -54,20 +63,18 @@ type replicaOfProcess struct {
 }
 
 func newOracle(c *cluster) *oracle {
-	return &oracle{c: c, leaders: map[[2]uint64]proto.StoreID{}, applied: map[[2]uint64]uint64{},
-		hashes: map[[2]uint64]seen{}, removed: map[replicaOfProcess]bool{}, log: newLogOracle(c),
-		answered: map[proto.RangeID]uint64{}}
+	return &oracle{c: c, leaders: map[[2]uint64]proto.StoreID{}, hashes: map[hashed]seen{},
+		removed: map[replicaOfProcess]bool{}, terms: map[proto.RangeID]uint64{},
+		committed: map[proto.RangeID]uint64{}, answered: map[proto.RangeID]uint64{}}
 }
 
 // status checks a status that a replica on store s has published.
 func (o *oracle) status(s *store, st *replica.Status) {
-	place := [2]uint64{uint64(s.id), uint64(st.Range)}
+	was := cmp.Or(s.status[st.Range], &replica.Status{}) // empty after a boot
 	if st.Removed {
-		delete(o.applied, place)
-		o.log.forget(place)
-		o.c.count.removed++
-		if last := s.status[st.Range]; last != nil && last.Descriptor != nil {
-			o.removed[replicaOfProcess{s.front, st.Range, last.Replica}] = true
+		o.c.count("replicas removed")
+		if was.Descriptor != nil {
+			o.removed[replicaOfProcess{s.front, st.Range, was.Replica}] = true
 		}
 		return
 	}
@@ -75,7 +82,7 @@ func (o *oracle) status(s *store, st *replica.Status) {
 		o.c.k.broken(Tombstones, "store %d: replica %d of range %d was removed, and is back",
 			s.id, st.Replica, st.Range)
 	}
-	o.log.status(s, st)
+	o.checkLog(s, was, st)
 	o.c.k.mix(st.Applied)
 	o.c.k.mix(st.Term)
 	if st.Leads {
@@ -85,11 +92,10 @@ func (o *oracle) status(s *store, st *replica.Status) {
 		o.c.k.broken(LogPlace, "store %d: range %d has applied %d, but its log begins at %d",
 			s.id, st.Range, st.Applied, st.FirstIndex)
 	}
-	if life := o.applied[place]; st.Applied < life {
-		o.c.k.broken(LogPlace, "store %d: range %d went back from %d to %d", s.id, st.Range, life,
-			st.Applied)
-	} else if st.Applied > life {
-		o.applied[place] = st.Applied
+	if st.Applied < was.Applied {
+		o.c.k.broken(LogPlace, "store %d: range %d went back from %d to %d",
+			s.id, st.Range, was.Applied, st.Applied)
+	} else if st.Applied > was.Applied {
 		o.compare(s, st.Range)
 	}
 }
@@ -99,7 +105,7 @@ func (o *oracle) leads(s *store, st *replica.Status) {
 	switch had, ok := o.leaders[term]; {
 	case !ok:
 		o.leaders[term] = s.id
-		o.c.count.leaders++
+		o.c.count("leaders")
 		o.c.nemesis.moment(s, "leads")
 		o.c.k.note("store %d leads range %d in term %d", s.id, st.Range, st.Term)
 		o.newLeader(s, st)
@@ -109,104 +115,70 @@ func (o *oracle) leads(s *store, st *replica.Status) {
 	}
 }
 
-// reborn forgets the applied indexes of a store that crashed: it may start with older ones.
-func (o *oracle) reborn(s *store) {
-	for place := range o.applied {
-		if place[0] == uint64(s.id) {
-			delete(o.applied, place)
-		}
-	}
-	o.log.reborn(s)
-}
-
-// compare hashes a replica as read back from its engine, and compares the hash with other replicas' at the same
-// applied index.
+// compare calls check if the replica still exists, and its applied index is a multiple of compareEvery.
 func (o *oracle) compare(s *store, id proto.RangeID) {
 	state, err := replica.ReadState(s.engine, id)
-	if err != nil {
-		return // the replica was destroyed meanwhile
-	}
-	if state.AppliedIndex%compareEvery == 0 {
+	if err == nil && state.AppliedIndex%compareEvery == 0 {
 		o.check(s, state)
 	}
 }
 
-func (o *oracle) check(s *store, state *internalpb.RangeState) {
-	hash, _, err := hashRange(s.engine, state)
-	if err != nil {
-		o.c.k.broken(ReplicaEquality, "store %d: read range %d: %w", s.id, state.Desc.RangeId, err)
-		return
-	}
-	place := [2]uint64{state.Desc.RangeId, state.AppliedIndex}
-	was, ok := o.hashes[place]
-	if !ok {
-		o.hashes[place] = seen{hash, s.id, o.c.k.now}
-		return
-	}
-	o.c.count.compared++
-	if was.hash != hash {
-		o.c.k.broken(ReplicaEquality, "range %d at index %d: store %d differs from what store %d had at %.6fs",
-			state.Desc.RangeId, state.AppliedIndex, s.id, was.store, float64(was.at)/1e9)
-	}
-}
-
-// hashRange hashes a replica's data and state, except for its own replica id. size is the sum of the lengths of its
-// keys and values.
-func hashRange(v storage.Reader, state *internalpb.RangeState) (hash, size uint64, err error) {
-	h := xxhash.New()
-	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
-	it, err := v.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		return 0, 0, err
-	}
-	var row storage.Batch
-	for ok := it.SeekGE(lower); ok; ok = it.Next() {
-		key, value := it.Item()
+// check compares a replica's data and state with those of other replicas at the same applied index. It returns the sum
+// of the lengths of the keys and values.
+func (o *oracle) check(s *store, state *internalpb.RangeState) (size int64) {
+	h, row := xxhash.New(), storage.Batch{}
+	for key, value := range s.rows(keys.DataSpan(state.Desc.Start, state.Desc.End)) {
 		row.Reset()
 		row.Set(key, value) // encodes the lengths too
 		h.Write(row.Bytes())
-		size += uint64(len(key) + len(value))
+		size += int64(len(key) + len(value))
 	}
-	if err := it.Close(); err != nil {
-		return 0, 0, err
+	state.ReplicaId = 0 // the only field in which replicas differ
+	h.Write(marshal(state))
+	of := hashed{ReplicaEquality, proto.RangeID(state.Desc.RangeId), state.AppliedIndex}
+	if o.compareHash(s, of, h.Sum64()) {
+		o.c.count("comparisons of replicas")
 	}
-	shared := gproto.Clone(state).(*internalpb.RangeState)
-	shared.ReplicaId = 0
-	b, err := gproto.MarshalOptions{Deterministic: true}.Marshal(shared)
-	if err != nil {
-		return 0, 0, err
+	return size
+}
+
+// compareHash fails the run if hash differs from an earlier one. If there is none, it records hash and returns false.
+func (o *oracle) compareHash(s *store, of hashed, hash uint64) (compared bool) {
+	was, compared := o.hashes[of]
+	if !compared {
+		o.hashes[of] = seen{hash, s.id, o.c.k.now}
+	} else if was.hash != hash {
+		o.c.k.broken(of.checker, "range %d at index %d: store %d differs from store %d at %.6fs",
+			of.id, of.index, s.id, was.store, float64(was.at)/1e9)
 	}
-	h.Write(b)
-	return h.Sum64(), size, nil
+	return compared
 }
 
 // checkedSpans is a SpanTable that checks after each change that no two ranges hold the same key.
 type checkedSpans struct {
 	*replica.SpanTable
 	s    *store
-	held map[proto.RangeID][2][]byte
+	held map[proto.RangeID]*internalpb.Descriptor // only with Start and End
 }
 
 func newCheckedSpans(s *store) *checkedSpans {
-	return &checkedSpans{SpanTable: replica.NewSpanTable(), s: s, held: map[proto.RangeID][2][]byte{}}
+	return &checkedSpans{replica.NewSpanTable(), s, map[proto.RangeID]*internalpb.Descriptor{}}
 }
 
 // Set implements replica.Spans.
 func (t *checkedSpans) Set(id proto.RangeID, start, end []byte) {
 	t.SpanTable.Set(id, start, end)
-	t.held[id] = [2][]byte{start, end}
-	t.verify("set")
+	t.hold(id, start, end)
 }
 
 // Split implements replica.Spans.
 func (t *checkedSpans) Split(left, right proto.RangeID, key []byte) {
 	t.SpanTable.Split(left, right, key)
 	whole := t.held[left]
-	t.held[left] = [2][]byte{whole[0], key}
+	t.hold(left, whole.GetStart(), key)
 	if right != 0 {
-		t.held[right] = [2][]byte{key, whole[1]}
+		t.hold(right, key, whole.GetEnd())
 	}
-	t.verify("split")
 }
 
 // Remove implements replica.Spans.
@@ -215,72 +187,62 @@ func (t *checkedSpans) Remove(id proto.RangeID) {
 	delete(t.held, id)
 }
 
-func (t *checkedSpans) verify(after string) {
-	type held struct {
-		id         proto.RangeID
-		start, end []byte
-	}
-	var all []held
-	for id, b := range t.held {
-		all = append(all, held{id, b[0], b[1]})
-	}
-	slices.SortFunc(all, func(a, b held) int {
-		if c := bytes.Compare(a.start, b.start); c != 0 {
-			return c
-		}
-		return int(a.id) - int(b.id)
-	})
-	for i := 1; i < len(all); i++ {
-		if a, b := all[i-1], all[i]; len(a.end) == 0 || bytes.Compare(a.end, b.start) > 0 {
-			t.s.c.k.broken(Spans, "store %d: after %s, ranges %d and %d overlap", t.s.id, after, a.id, b.id)
+func (t *checkedSpans) hold(id proto.RangeID, start, end []byte) {
+	t.held[id] = &internalpb.Descriptor{Start: start, End: end}
+	for _, other := range slices.Sorted(maps.Keys(t.held)) {
+		if other != id && overlap(t.held[id], t.held[other]) {
+			t.s.c.k.broken(Spans, "store %d: ranges %d and %d overlap", t.s.id, id, other)
 		}
 	}
 }
 
-// converged tells whether the cluster is at rest: every range has all its replicas, each has applied the whole log,
-// and stores hold no other replicas. If not, why gives the reason.
-func (o *oracle) converged() (ok bool, why string) {
-	leaders := o.c.leaders()
-	var next []byte
-	byStart := slices.Clone(leaders)
-	slices.SortFunc(byStart, func(a, b leaderStatus) int { return bytes.Compare(a.Descriptor.Start, b.Descriptor.Start) })
-	for i, l := range byStart {
-		if !bytes.Equal(l.Descriptor.Start, next) || (len(l.Descriptor.End) == 0) != (i == len(byStart)-1) {
-			return false, fmt.Sprintf("no leader for the keys from %q", next)
+// unsettled returns why the cluster is not at rest, or "". At rest every range has a leader and all its replicas, each
+// replica has applied the whole log, and stores hold no other replicas.
+func (o *oracle) unsettled() string {
+	var led []*internalpb.Descriptor
+	surplus := 0
+	for _, l := range o.c.leaders() {
+		if why := o.unsettledRange(l); why != "" {
+			return fmt.Sprintf("range %d: %s", l.Range, why)
 		}
-		next = l.Descriptor.End
+		led, surplus = append(led, l.Descriptor), surplus-len(l.Descriptor.Replicas)
 	}
-	if len(leaders) == 0 {
-		return false, "no leader at all"
+	slices.SortFunc(led, func(a, b *internalpb.Descriptor) int {
+		return bytes.Compare(a.Start, b.Start)
+	})
+	if !coverAll(led) {
+		return fmt.Sprintf("the ranges with a leader do not hold each key once: %v", led)
 	}
-	replicas := 0
-	for _, l := range leaders {
-		if why := o.settled(l); why != "" {
-			return false, fmt.Sprintf("range %d: %s", l.Range, why)
-		}
-		replicas += len(l.Descriptor.Replicas)
-	}
-	for _, s := range o.c.stores {
-		if s.lost {
-			continue
-		}
-		replicas -= len(s.status)
+	for _, s := range o.c.remaining() {
 		if !s.up {
-			return false, fmt.Sprintf("store %d is not at rest", s.id)
+			return fmt.Sprintf("store %d is not running", s.id)
 		}
 		// The right-hand side of a split is in the engine before its replica starts and has a status.
 		if ids, err := replica.Ranges(s.engine); err != nil || len(ids) > len(s.status) {
-			return false, fmt.Sprintf("store %d has not started all of the ranges %v: %v", s.id, ids, err)
+			return fmt.Sprintf("store %d has not started all of the ranges %v: %v", s.id, ids, err)
 		}
+		surplus += len(s.status)
 	}
-	if replicas != 0 {
-		return false, fmt.Sprintf("stores hold %d replicas too many", -replicas)
+	if surplus != 0 {
+		return fmt.Sprintf("stores hold %d replicas too many", surplus)
 	}
-	return true, ""
+	return ""
 }
 
-// settled returns why the range of l has not converged, or "" if it has.
-func (o *oracle) settled(l leaderStatus) string {
+// coverAll tells whether the ranges, in this order, hold each key exactly once.
+func coverAll(ranges []*internalpb.Descriptor) bool {
+	var next []byte
+	for i, d := range ranges {
+		if !bytes.Equal(d.Start, next) || (len(d.End) == 0) != (i == len(ranges)-1) {
+			return false
+		}
+		next = d.End
+	}
+	return len(ranges) > 0
+}
+
+// unsettledRange returns why the range of l has not converged, or "" if it has.
+func (o *oracle) unsettledRange(l leaderStatus) string {
 	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != min(voters, o.c.o.Stores) {
 		return fmt.Sprintf("has %d replicas", len(l.Descriptor.Replicas))
 	}
@@ -300,71 +262,39 @@ func (o *oracle) settled(l leaderStatus) string {
 	return ""
 }
 
-// final compares all replicas of all ranges, and the recorded sizes of all ranges with the sizes of their data.
+// final compares all replicas of all ranges, and the recorded sizes of all ranges with the sizes of their data. It also
+// checks that stores hold no data outside of their ranges.
 func (o *oracle) final() {
-	var believed, held int64
+	var recorded, held int64
 	for _, l := range o.c.leaders() {
 		for _, p := range l.Descriptor.Replicas {
 			s := o.c.store(proto.StoreID(p.StoreId))
 			state, err := replica.ReadState(s.engine, l.Range)
 			if err != nil {
 				o.c.k.broken(FinalRead, "store %d: final read of range %d: %w", s.id, l.Range, err)
-				return
+			} else if size := o.check(s, state); s == l.store {
+				recorded, held = recorded+state.Bytes, held+size
 			}
-			o.check(s, state)
 		}
-		state, err := replica.ReadState(l.store.engine, l.Range)
-		if err != nil {
-			o.c.k.broken(FinalRead, "store %d: final read of range %d: %w", l.store.id, l.Range, err)
-			return
-		}
-		_, size, err := hashRange(l.store.engine, state)
-		if err != nil {
-			o.c.k.broken(FinalRead, "store %d: final read of range %d: %w", l.store.id, l.Range, err)
-			return
-		}
-		believed, held = believed+state.Bytes, held+int64(size)
 	}
-	if believed != held {
+	if recorded != held {
 		o.c.k.broken(Sizes,
 			"ranges hold %d bytes but record a size of %d: a command was applied twice or not at all",
-			held, believed)
+			held, recorded)
 	}
-	for _, s := range o.c.stores {
-		if s.rotten && !s.lost {
+	for _, s := range o.c.remaining() {
+		if s.rotten {
 			o.c.k.broken(Rot, "store %d: a flipped bit was not detected", s.id)
 		}
-		if !s.lost {
-			o.leftovers(s)
+		ranges := s.ranges()
+		for row := range s.rows(keys.DataSpan(nil, nil)) {
+			key, _ := parseData(row)
+			if !slices.ContainsFunc(ranges, func(id proto.RangeID) bool {
+				d := s.status[id].Descriptor
+				return d != nil && keys.Within(key, d.Start, d.End)
+			}) {
+				o.c.k.broken(Leftovers, "store %d holds %q, which is in none of its ranges", s.id, key)
+			}
 		}
-	}
-}
-
-// leftovers fails the run if a store holds data outside of its ranges.
-func (o *oracle) leftovers(s *store) {
-	lower, upper := keys.DataSpan(nil, nil)
-	it, err := s.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		o.c.k.fail("store %d: %w", s.id, err)
-		return
-	}
-	for ok := it.SeekGE(lower); ok; ok = it.Next() {
-		k, _ := it.Item()
-		key, _, err := keys.ParseData(k)
-		if err != nil {
-			o.c.k.fail("store %d: %w", s.id, err)
-			break
-		}
-		mine := slices.ContainsFunc(s.ranges(), func(id proto.RangeID) bool {
-			d := s.status[id].Descriptor
-			return d != nil && keys.Within(key, d.Start, d.End)
-		})
-		if !mine {
-			o.c.k.broken(Leftovers, "store %d holds %q, which is in none of its ranges", s.id, key)
-			break
-		}
-	}
-	if err := it.Close(); err != nil {
-		o.c.k.fail("store %d: %w", s.id, err)
 	}
 }

@@ -82,7 +82,7 @@ const firstProbe = 1 << 62
 // probe asks a leader to confirm a read by a quorum round. Because of leases, the reads of clients rarely need one.
 func (o *oracle) probe(s *store, id proto.RangeID) {
 	read := firstProbe + uint64(len(o.probes))
-	o.probes = append(o.probes, o.log.known[uint64(id)])
+	o.probes = append(o.probes, o.committed[id])
 	s.with(id, func(c *replica.Core) { c.Read(id, read) })
 }
 
@@ -102,7 +102,7 @@ const stepDownTimeouts = 6
 
 // checkStepDown is called at each tick of a store.
 func (o *oracle) checkStepDown(s *store) {
-	if s.silentTicks++; s.silentTicks != stepDownTimeouts*o.c.o.Election {
+	if s.silentTicks++; s.silentTicks != stepDownTimeouts*o.c.o.Core.ElectionTicks {
 		return
 	}
 	for _, id := range s.ranges() {

@@ -13,65 +13,27 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// logOracle checks the logs of all replicas:
-//
-//   - committed entries are the same on all replicas, as read back from their engines
-//   - the leader of a new term has every entry committed before
-//   - a write is in the log with the term in which it was evaluated
-//   - the commit index never goes back while a process lives
-type logOracle struct {
-	c       *cluster
-	entries map[[2]uint64]seen   // range, index: hash of the committed entry
-	commits map[[2]uint64]uint64 // store, range: newest commit index since the last crash
-	looked  map[[2]uint64]uint64 // store, range: entries up to here were compared
-	known   map[uint64]uint64    // range: the greatest commit index of any replica
-	terms   map[uint64]uint64    // range: the greatest term with a leader
-}
-
 // matchEvery is the distance between the checked entries of a follower. On a leader every entry is checked.
 const matchEvery = 3
 
-func newLogOracle(c *cluster) *logOracle {
-	return &logOracle{c: c, entries: map[[2]uint64]seen{}, commits: map[[2]uint64]uint64{},
-		looked: map[[2]uint64]uint64{}, known: map[uint64]uint64{}, terms: map[uint64]uint64{}}
-}
-
-// forget drops the indexes of a replica that was removed, or whose store crashed.
-func (o *logOracle) forget(place [2]uint64) {
-	delete(o.commits, place)
-	delete(o.looked, place)
-}
-
-func (o *logOracle) reborn(s *store) {
-	for place := range o.commits {
-		if place[0] == uint64(s.id) {
-			o.forget(place)
-		}
-	}
-}
-
-func (o *logOracle) status(s *store, st *replica.Status) {
-	id := uint64(st.Range)
+// checkLog checks the log of a replica whose status has changed from was to st.
+func (o *oracle) checkLog(s *store, was, st *replica.Status) {
+	id := st.Range
 	if st.Leads && st.Term > o.terms[id] {
 		o.terms[id] = st.Term
-		if st.LastIndex < o.known[id] {
+		if st.LastIndex < o.committed[id] {
 			o.c.k.broken(Completeness,
 				"store %d leads range %d in term %d with last index %d; %d was committed",
-				s.id, id, st.Term, st.LastIndex, o.known[id])
+				s.id, id, st.Term, st.LastIndex, o.committed[id])
 		}
 	}
-	place := [2]uint64{uint64(s.id), id}
-	was := o.commits[place]
-	if st.Commit < was {
+	if st.Commit < was.Commit {
 		o.c.k.broken(CommitForward, "store %d: the commit index of range %d went back from %d to %d",
-			s.id, id, was, st.Commit)
+			s.id, id, was.Commit, st.Commit)
 	}
-	o.commits[place] = st.Commit
-	o.known[id] = max(o.known[id], st.Commit)
+	o.committed[id] = max(o.committed[id], st.Commit)
 	// Only applied entries are compared: the engine may still hold an older entry at a committed index.
-	from := max(o.looked[place]+1, st.FirstIndex)
-	o.looked[place] = st.Applied
-	for i := from; i <= st.Applied; i++ {
+	for i := max(was.Applied+1, st.FirstIndex); i <= st.Applied; i++ {
 		if i%matchEvery == 0 || st.Leads {
 			o.match(s, st, i)
 		}
@@ -79,33 +41,20 @@ func (o *logOracle) status(s *store, st *replica.Status) {
 }
 
 // match compares an entry with the same entry of other replicas. Truncated entries are skipped.
-func (o *logOracle) match(s *store, st *replica.Status, index uint64) {
+func (o *oracle) match(s *store, st *replica.Status, index uint64) {
 	v, err := s.engine.Get(keys.LogEntry(st.Range, index))
 	if errors.Is(err, storage.ErrNotFound) {
 		return
 	}
-	if err != nil {
-		o.c.k.broken(LogMatching, "store %d: read entry %d of range %d: %w", s.id, index, st.Range, err)
-		return
-	}
-	place := [2]uint64{uint64(st.Range), index}
-	hash := xxhash.Sum64(v)
-	was, ok := o.entries[place]
-	if !ok {
-		o.entries[place] = seen{hash, s.id, o.c.k.now}
+	if o.compareHash(s, hashed{LogMatching, st.Range, index}, xxhash.Sum64(must(v, err))) {
+		o.c.count("comparisons of log entries")
+	} else {
 		o.checkTerm(st, v)
-		return
-	}
-	o.c.count.matched++
-	if was.hash != hash {
-		o.c.k.broken(LogMatching,
-			"range %d, entry %d: store %d differs from what store %d had at %.6fs",
-			st.Range, index, s.id, was.store, float64(was.at)/1e9)
 	}
 }
 
 // checkTerm fails the run if an encoded entry has a write that was evaluated in another term.
-func (o *logOracle) checkTerm(st *replica.Status, entry []byte) {
+func (o *oracle) checkTerm(st *replica.Status, entry []byte) {
 	e, cmd := &raftpb.Entry{}, &internalpb.Command{}
 	if gproto.Unmarshal(entry, e) != nil || e.GetType() != raftpb.EntryNormal ||
 		gproto.Unmarshal(e.GetData(), cmd) != nil {

@@ -16,14 +16,12 @@ func TestNotAtRestBeforeAReplicaHasStarted(t *testing.T) {
 	o.Stores = 1
 	c := newCluster(&o, nil)
 	defer c.close()
-	if err := c.bootstrap(); err != nil {
-		t.Fatal(err)
-	}
+	c.bootstrap()
 	c.rest()
 	var b storage.Batch
 	right := &internalpb.Descriptor{RangeId: 99, Replicas: []*internalpb.Replica{{ReplicaId: 1}}}
 	err := errors.Join(c.k.failure, replica.Bootstrap(&b, right, 0), c.stores[0].engine.Commit(&b, false))
-	if ok, _ := c.oracle.converged(); ok || err != nil {
+	if ok := c.oracle.unsettled() == ""; ok || err != nil {
 		t.Errorf("at rest: %v, error: %v", ok, err)
 	}
 }

@@ -17,7 +17,7 @@ func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
 		o := DrawOptions(seed)
 		o.Stores, o.Duration, o.Quirks, o.SlowDisks = 3, 40*sec, nil, false
 		o.WrongClocks, o.Loss, o.Duplicate, o.Reorder, o.DelayedProposals = 0, 0, 0, 0, 0
-		o.LatencyHi, o.ClockSpread, o.QueueCount, o.Think = ms, 0, 1000, 100*ms
+		o.LatencyHi, o.ClockSpread, o.Core.QueueCountMax, o.Think = ms, 0, 1000, 100*ms
 		o.Upper.Workloads, o.Upper.Clients, o.Upper.SplitBytes = []string{"register", "set"}, 3, 0
 		o.Planned, o.Plan = true, nil
 		for at := 5 * sec; at < 30*sec; at += 12 * sec {
@@ -27,7 +27,7 @@ func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
 		if r.Err != nil {
 			t.Errorf("seed %d: %v", seed, r.Err)
 		}
-		relayed += r.Probes["call-relayed"]
+		relayed += r.Counts[reached]["call-relayed"]
 		longest, writes := int64(0), 0
 		for _, op := range r.History {
 			longest = max(longest, op.Return-op.Invoke)
@@ -38,7 +38,7 @@ func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
 				writes++
 			}
 		}
-		t.Logf("seed %d: %v faults, %d writes, the slowest operation took %d ms", seed, r.Faults, writes, longest/ms)
+		t.Logf("seed %d: %v faults, %d writes, the slowest operation took %d ms", seed, r.Counts[injected], writes, longest/ms)
 		if longest > slowest || writes < 100 {
 			t.Errorf("seed %d: the slowest operation of %d writes took %d ms", seed, writes, longest/ms)
 		}

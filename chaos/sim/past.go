@@ -3,13 +3,11 @@ package sim
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
 
-	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -20,13 +18,10 @@ import (
 // commit writes a batch of a replica core. If the batch removes old versions, commit checks that the data readable at
 // the new safe point does not change. That implies that reads at later timestamps do not change either.
 func (s *store) commit(b *storage.Batch, sync bool) error {
-	if !s.up { // an earlier write failed, and the process is gone
+	if !s.up || s.failing { // an earlier write has failed
 		return engine.ErrFailed
 	}
-	states, err := collecting(b)
-	if err != nil {
-		return err
-	}
+	states := collecting(b)
 	before := make([]map[string]proto.Timestamp, len(states))
 	for i, state := range states {
 		before[i] = s.visible(state)
@@ -35,7 +30,7 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 		return err
 	}
 	for i, state := range states {
-		s.c.count.collects++
+		s.c.count("collections of garbage")
 		after := s.visible(state)
 		for _, key := range slices.Sorted(maps.Keys(before[i])) {
 			ts := before[i][key]
@@ -81,78 +76,57 @@ func deletes(b *storage.Batch, key string, after, safe proto.Timestamp) bool {
 }
 
 // collecting returns the new states of the ranges from which b removes versions of plain keys.
-func collecting(b *storage.Batch) (states []*internalpb.RangeState, err error) {
-	removes := false
-	for op := range b.Ops {
-		removes = removes || op.Kind != storage.OpSet
-	}
-	if !removes {
-		return nil, nil
-	}
-	byRange := map[proto.RangeID]*internalpb.RangeState{}
+func collecting(b *storage.Batch) (states []*internalpb.RangeState) {
 	var removed [][]byte
+	newest := map[proto.RangeID][]byte{} // the last encoded state of each range
 	for op := range b.Ops {
-		set := op.Kind == storage.OpSet
-		if id, kind, err := keys.ParseLocal(op.Key); err == nil && kind == keys.KindApplied && set {
-			state := &internalpb.RangeState{}
-			if err := gproto.Unmarshal(op.Value, state); err != nil {
-				return nil, err
-			}
-			byRange[id] = state
-		}
-		key, ts, err := keys.ParseData(op.Key)
-		version := err == nil && ts != 0 && ts <= keys.NewestVersion
-		if version && !set && plain(key) {
-			removed = append(removed, key)
-		}
-	}
-	for _, key := range removed {
-		for id, state := range byRange { // at most one range contains the key
-			if keys.Within(key, state.Desc.Start, state.Desc.End) {
-				states = append(states, state)
-				delete(byRange, id)
+		if op.Kind != storage.OpSet {
+			key, ts, err := keys.ParseData(op.Key)
+			if err == nil && ts != 0 && ts <= keys.NewestVersion && plain(key) {
+				removed = append(removed, key)
 			}
 		}
 	}
-	return states, nil
+	if len(removed) == 0 {
+		return nil
+	}
+	for op := range b.Ops {
+		id, kind, err := keys.ParseLocal(op.Key)
+		if err == nil && kind == keys.KindApplied && op.Kind == storage.OpSet {
+			newest[id] = op.Value
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(newest)) {
+		state := &internalpb.RangeState{}
+		mustSucceed(gproto.Unmarshal(newest[id], state))
+		holds := func(key []byte) bool { return keys.Within(key, state.Desc.Start, state.Desc.End) }
+		if slices.ContainsFunc(removed, holds) {
+			states = append(states, state)
+		}
+	}
+	return states
 }
 
-// plain tells whether a replicated key is a plain key: "k" follows the tenant.
+// plain tells whether a replicated key is a plain key, and not part of a stream.
 func plain(key []byte) bool {
-	space := len(keys.TenantPrefix(0))
-	return len(key) > space && key[space] == 'k'
+	_, space, _, err := keys.ParseReplicated(key)
+	return err == nil && space == keys.SpacePlain
 }
 
 // visible returns the plain keys that exist at the range's safe point, with their versions. It omits the timestamp
 // oracle's record, whose versions may have timestamps below the safe point.
 func (s *store) visible(state *internalpb.RangeState) map[string]proto.Timestamp {
 	found := map[string]proto.Timestamp{}
-	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
-	it, err := s.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		s.writeFailed("read", err)
-		return found
-	}
-	safe := proto.Timestamp(state.Past.GetSafePoint())
-	oracle := string(keys.Plain(proto.SystemTenant, []byte(placement.OracleKey)))
-	last := ""
-	for ok := it.SeekGE(lower); ok && err == nil; ok = it.Next() {
-		k, v := it.Item()
-		var key []byte
-		var ts proto.Timestamp
-		key, ts, err = keys.ParseData(k)
-		if err != nil || ts == 0 || !plain(key) || ts > safe ||
-			string(key) == last || string(key) == oracle {
-			continue
-		}
-		last = string(key) // the newest version up to the safe point comes first
-		if exists(v, safe.Physical()) {
-			found[last] = ts
+	safe, last := proto.Timestamp(state.Past.GetSafePoint()), ""
+	for row, value := range s.rows(keys.DataSpan(state.Desc.Start, state.Desc.End)) {
+		if key, ts := parseData(row); ts != 0 && ts <= safe && plain(key) && string(key) != last {
+			last = string(key) // the newest version up to the safe point comes first
+			if exists(value, safe.Physical()) {
+				found[last] = ts
+			}
 		}
 	}
-	if closeErr := it.Close(); closeErr != nil || err != nil {
-		s.writeFailed("read", fmt.Errorf("%w, %w", err, closeErr))
-	}
+	delete(found, oracleKey())
 	return found
 }
 

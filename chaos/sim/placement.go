@@ -10,7 +10,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
-	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -46,19 +45,14 @@ func (h *operator) observe(d *internalpb.Descriptor) {
 	if had == nil || had.Epoch.Conf == d.Epoch.Conf {
 		return
 	}
-	h.c.count.changes++
+	h.c.count("changes of membership")
 	h.c.truth.changed(had, d)
-	in, out := 0, 0
+	has := map[internalpb.ReplicaRole]bool{}
 	for _, r := range d.Replicas {
-		switch r.Role {
-		case internalpb.ReplicaRole_VOTER_INCOMING:
-			in++
-		case internalpb.ReplicaRole_VOTER_OUTGOING:
-			out++
-		}
+		has[r.Role] = true
 	}
-	if in > 0 && out > 0 {
-		h.c.count.moves++
+	if has[internalpb.ReplicaRole_VOTER_INCOMING] && has[internalpb.ReplicaRole_VOTER_OUTGOING] {
+		h.c.count("moves")
 	}
 	h.c.k.note("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)
 }
@@ -72,18 +66,14 @@ func (h *operator) step(
 	defer cancel()
 	resp, err := l.store.front.member.Ranges().AdminRange(ctx, &internalpb.AdminRangeRequest{
 		RangeId: uint64(l.Range), Epoch: d.Epoch, Step: &internalpb.AdminRangeRequest_Change{Change: step}})
-	if err != nil {
-		h.c.k.note("range %d: %v: %v", l.Range, step, err)
-		return nil
-	}
-	return resp.Desc
+	h.c.k.note("range %d: %v: %v", l.Range, step, err)
+	return resp.GetDesc()
 }
 
 // split splits a range at one of its keys. It returns false if the range can't be split.
 func (h *operator) split(l leaderStatus) bool {
 	if l.Range == proto.SystemRange { // the system range is never split
-		all := h.c.leaders()
-		l = all[h.r.IntN(len(all))]
+		l = oneOf(h.r, h.c.leaders()...)
 	}
 	if l.Range == proto.SystemRange || len(h.latest) >= 1+h.c.o.RangesMax || !l.store.front.joined {
 		return false
@@ -140,24 +130,12 @@ const keysMax = 3000
 // key draws a split key among the range's first keysMax keys whose routing form begins with prefix. It never returns
 // the first of these keys, and returns nil if there is no other.
 func (h *operator) key(l leaderStatus, prefix []byte) (key []byte) {
-	lower, upper := keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)
-	it, err := l.store.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		h.c.k.fail("store %d: %w", l.store.id, err)
-		return nil
-	}
 	n, first := 0, []byte(nil)
-	for ok := it.SeekGE(lower); ok && n < keysMax; ok = it.Next() {
-		k, _ := it.Item()
-		replicated, _, err := keys.ParseData(k)
-		if err != nil {
-			h.c.k.fail("store %d: %w", l.store.id, err)
-			break
-		}
-		if !bytes.HasPrefix(keys.Routing(replicated), prefix) {
-			continue
-		}
-		switch {
+	for row := range l.store.rows(keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)) {
+		switch replicated, _ := parseData(row); {
+		case n == keysMax:
+			return key
+		case !bytes.HasPrefix(keys.Routing(replicated), prefix):
 		case first == nil:
 			first = bytes.Clone(replicated)
 		case !bytes.Equal(first, replicated):
@@ -166,20 +144,19 @@ func (h *operator) key(l leaderStatus, prefix []byte) (key []byte) {
 			}
 		}
 	}
-	if err := it.Close(); err != nil {
-		h.c.k.fail("store %d: %w", l.store.id, err)
-	}
 	return key
 }
 
 // move replaces the replica on store from, which may be the leader, in the same steps as the driver. If a step
 // fails, it gives up, and the driver repairs the range.
 func (h *operator) move(l leaderStatus, from proto.StoreID) {
-	free := h.freeStores(l.Descriptor)
+	free := slices.DeleteFunc(h.c.remaining(), func(s *store) bool {
+		return !s.up || !s.front.joined || replicaOn(l.Descriptor, s.id) != nil
+	})
 	if len(free) == 0 || !l.store.front.joined {
 		return
 	}
-	to := free[h.r.IntN(len(free))]
+	to := oneOf(h.r, free...).id
 	f := l.store.front
 	f.proc.Go(func() {
 		d := h.step(l, l.Descriptor, &internalpb.ChangeReplicasStep{AddLearnerStore: uint64(to)})
@@ -208,15 +185,6 @@ func replicaOn(d *internalpb.Descriptor, id proto.StoreID) *internalpb.Replica {
 		}
 	}
 	return nil
-}
-
-func (h *operator) freeStores(d *internalpb.Descriptor) (free []proto.StoreID) {
-	for _, s := range h.c.stores {
-		if s.up && s.front.joined && replicaOn(d, s.id) == nil {
-			free = append(free, s.id)
-		}
-	}
-	return free
 }
 
 func (h *operator) caughtUp(l leaderStatus, id uint64) bool {

@@ -2,9 +2,10 @@ package sim
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
-	"strconv"
+	"slices"
 	"strings"
 
 	"github.com/vipkv/vipkv/proto/fault"
@@ -22,11 +23,7 @@ type Entry struct {
 }
 
 func (e *Entry) String() string {
-	s := fmt.Sprintf("fault %d %s %016x", e.At, e.Class, e.Seed)
-	if e.Place != "" {
-		s += " " + e.Place
-	}
-	return s
+	return strings.TrimSpace(fmt.Sprintf("fault %d %s %016x %s", e.At, e.Class, e.Seed, e.Place))
 }
 
 // momentClass is the class of the crashes that nemesis.moment makes.
@@ -35,16 +32,10 @@ const momentClass = "moment"
 // drawPlan draws the faults of a run.
 func drawPlan(k *kernel, o *Options) (plan []Entry) {
 	r := k.rng("plan", 0)
-	on := map[string]bool{}
-	for _, f := range o.Faults {
-		on[f] = true
-	}
 	var pick []string
 	for _, f := range faultClasses() {
-		for range f.weight {
-			if on[f.name] {
-				pick = append(pick, f.name)
-			}
+		if slices.Contains(o.Faults, f.name) {
+			pick = append(pick, slices.Repeat([]string{f.name}, f.weight)...)
 		}
 	}
 	if len(pick) == 0 {
@@ -76,75 +67,40 @@ func WritePlan(w io.Writer, o *Options, plan []Entry, comment string) error {
 }
 
 // ReadPlan reads a plan and returns the options of its seed, changed as the plan says.
-func ReadPlan(r io.Reader) (Options, error) {
-	var o Options
+func ReadPlan(r io.Reader) (o Options, err error) {
 	lines := bufio.NewScanner(r)
 	for n := 1; lines.Scan(); n++ {
-		words := strings.Fields(lines.Text())
-		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
-			continue
-		}
-		if err := o.planLine(words); err != nil {
+		if err := o.planLine(strings.TrimSpace(lines.Text())); err != nil {
 			return o, fmt.Errorf("line %d: %q: %w", n, lines.Text(), err)
 		}
 	}
 	return o, lines.Err()
 }
 
-func (o *Options) planLine(words []string) error {
-	if len(words) < 2 {
-		return fmt.Errorf("expected a word and its value")
+func (o *Options) planLine(line string) error {
+	is := func(format string, to ...any) bool {
+		_, err := fmt.Sscanf(line, format, to...)
+		return err == nil
 	}
-	if !o.Planned && words[0] != "seed" {
-		return fmt.Errorf("the seed comes first")
-	}
-	switch words[0] {
-	case "quirk":
-		o.Quirks = append(o.Quirks, fault.Quirk(words[1]))
-		return nil
-	case "workload":
-		o.Upper.Workloads = append(o.Upper.Workloads, words[1])
-		return nil
-	case "fault":
-		return o.faultLine(words[1:])
-	}
-	n, err := strconv.ParseUint(words[1], 10, 64)
-	if err != nil {
-		return err
-	}
-	switch words[0] {
-	case "seed":
-		*o = DrawOptions(n)
+	var e Entry
+	var name string
+	switch {
+	case line == "" || line[0] == '#':
+	case is("seed %d", &o.Seed):
+		*o = DrawOptions(o.Seed)
 		o.Planned, o.Quirks, o.Upper.Workloads = true, nil, nil
-	case "duration":
-		o.Duration = int64(n)
-	case "clients":
-		o.Upper.Clients = int(n)
+	case !o.Planned:
+		return errors.New("the seed comes first")
+	case is("duration %d", &o.Duration), is("clients %d", &o.Upper.Clients):
+	case is("quirk %s", &name):
+		o.Quirks = append(o.Quirks, fault.Quirk(name))
+	case is("workload %s", &name):
+		o.Upper.Workloads = append(o.Upper.Workloads, name)
+	case is("fault %d %s %x", &e.At, &e.Class, &e.Seed) && classOf(e.Class) != nil,
+		is("fault %d "+momentClass+" %x %s", &e.At, &e.Seed, &e.Place):
+		o.Plan = append(o.Plan, e)
 	default:
-		return fmt.Errorf("unknown word")
+		return errors.New("want a duration, clients, a quirk, a workload, or a known fault")
 	}
-	return nil
-}
-
-func (o *Options) faultLine(words []string) error {
-	if len(words) < 3 {
-		return fmt.Errorf("expected a time, a class and a seed")
-	}
-	at, err := strconv.ParseInt(words[0], 10, 64)
-	if err != nil {
-		return err
-	}
-	seed, err := strconv.ParseUint(words[2], 16, 64)
-	if err != nil {
-		return err
-	}
-	e := Entry{At: at, Class: words[1], Seed: seed}
-	if len(words) > 3 {
-		e.Place = words[3]
-	}
-	if e.Class != momentClass && classOf(e.Class) == nil {
-		return fmt.Errorf("no such class of faults")
-	}
-	o.Plan = append(o.Plan, e)
 	return nil
 }

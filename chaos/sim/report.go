@@ -6,11 +6,56 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 
-	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/proto/fault"
 )
+
+// Counts holds numbers by column and row. They show whether runs have exercised anything.
+type Counts map[string]map[string]int
+
+// The columns of Counts. Each history.Type is a column too, with a row for each workload.
+const (
+	happened = "happened"  // by the description of an event
+	verdicts = "verdicts"  // "pass", or the outcome with its workload and checker
+	injected = "injected"  // faults by class
+	noEffect = "no effect" // faults that found nothing to break or were not allowed, by class
+	reached  = "reached"   // by probe; 0 without the tag chaos
+	inSeeds  = "in seeds"  // runs that reached a probe
+	fired    = "fired"     // by quirk
+)
+
+func (c Counts) add(column, row string, n int) {
+	if c[column] == nil {
+		c[column] = map[string]int{}
+	}
+	c[column][row] += n
+}
+
+// addPoints adds the probes and quirks of one run.
+func (c Counts) addPoints(probes map[fault.Probe]int, quirks map[fault.Quirk]int) {
+	for _, p := range fault.Probes() {
+		c.add(reached, string(p.Name), probes[p.Name])
+		c.add(inSeeds, string(p.Name), min(1, probes[p.Name]))
+	}
+	for _, q := range fault.Quirks() {
+		c.add(fired, string(q.Name), quirks[q.Name])
+	}
+}
+
+// table formats some columns, with the rows of the first one.
+func (c Counts) table(title string, columns ...string) string {
+	text := fmt.Sprintf("%-46s", title)
+	for _, column := range columns {
+		text += fmt.Sprintf("%11s", column)
+	}
+	for _, row := range slices.Sorted(maps.Keys(c[columns[0]])) {
+		text += fmt.Sprintf("\n  %-44s", row)
+		for _, column := range columns {
+			text += fmt.Sprintf("%11d", c[column][row])
+		}
+	}
+	return text + "\n"
+}
 
 // Report sums up many runs. Each of several processes makes a report, and Add merges them.
 type Report struct {
@@ -18,61 +63,16 @@ type Report struct {
 	Seeds, Replayed int
 	Simulated       int64 // ns
 	Events          uint64
-	Failed          []string                  // seed, checker and error of each failed run
-	Counts          map[string]int            // by the names of counters.named
-	Faults          map[string]int            // by class
-	Idle            map[string]int            // injections without effect, by class
-	Ops             map[string]map[string]int // workload, or kind of operation -> outcome -> count
-	Probes          map[fault.Probe]int       // hits; empty without the tag chaos
-	ProbeSeeds      map[fault.Probe]int       // number of runs that reached each probe
-	Quirks          map[fault.Quirk]int
-	Killed          map[string]int // failures by checker
-	Verdicts        map[string]int // see Result.Verdicts
+	Failed          []string // seed, checker and error of each failed run
+	Counts          Counts
 }
 
 // NewReport returns an empty report.
-func NewReport() *Report {
-	return &Report{
-		Counts: map[string]int{}, Faults: map[string]int{}, Idle: map[string]int{},
-		Ops:    map[string]map[string]int{},
-		Probes: map[fault.Probe]int{}, ProbeSeeds: map[fault.Probe]int{}, Quirks: map[fault.Quirk]int{},
-		Killed: map[string]int{}, Verdicts: map[string]int{},
-	}
-}
+func NewReport() *Report { return &Report{Counts: Counts{}} }
 
 // Run adds the result of a run.
 func (r *Report) Run(res *Result) {
-	r.Seeds++
-	r.Simulated += res.Time
-	r.Events += res.Events
-	for _, n := range res.count.named() {
-		r.Counts[n.name] += n.n
-	}
-	sum(r.Faults, res.Faults)
-	sum(r.Verdicts, res.Verdicts)
-	sum(r.Idle, res.Idle)
-	sum(r.Probes, res.Probes)
-	sum(r.Quirks, res.Quirks)
-	for p := range res.Probes {
-		r.ProbeSeeds[p]++
-	}
-	if res.Err != nil {
-		r.Killed[res.Checker]++
-	}
-	for i := range res.History {
-		r.op(&res.History[i])
-	}
-}
-
-func (r *Report) op(op *history.Op) {
-	name := op.Workload
-	if name == "" {
-		name = string(op.Kind)
-	}
-	if r.Ops[name] == nil {
-		r.Ops[name] = map[string]int{}
-	}
-	r.Ops[name][string(op.Type)]++
+	r.Add(&Report{Seeds: 1, Simulated: res.Time, Events: res.Events, Counts: res.Counts})
 }
 
 // Add merges another report into r.
@@ -82,25 +82,10 @@ func (r *Report) Add(o *Report) {
 	r.Simulated += o.Simulated
 	r.Events += o.Events
 	r.Failed = append(r.Failed, o.Failed...)
-	sum(r.Counts, o.Counts)
-	sum(r.Faults, o.Faults)
-	sum(r.Verdicts, o.Verdicts)
-	sum(r.Idle, o.Idle)
-	sum(r.Probes, o.Probes)
-	sum(r.ProbeSeeds, o.ProbeSeeds)
-	sum(r.Quirks, o.Quirks)
-	sum(r.Killed, o.Killed)
-	for name, outcomes := range o.Ops {
-		if r.Ops[name] == nil {
-			r.Ops[name] = map[string]int{}
+	for column, rows := range o.Counts {
+		for row, n := range rows {
+			r.Counts.add(column, row, n)
 		}
-		sum(r.Ops[name], outcomes)
-	}
-}
-
-func sum[K comparable](to, from map[K]int) {
-	for k, n := range from {
-		to[k] += n
 	}
 }
 
@@ -148,7 +133,7 @@ func (r *Report) NeverReached() (names []string) {
 	for _, p := range fault.Probes() {
 		_, excused := unreached()[p.Name]
 		excused = excused || r.Seeds < rareSeeds && slices.Contains(rare(), p.Name)
-		if !excused && r.Probes[p.Name] == 0 {
+		if !excused && r.Counts[reached][string(p.Name)] == 0 {
 			names = append(names, string(p.Name))
 		}
 	}
@@ -157,42 +142,14 @@ func (r *Report) NeverReached() (names []string) {
 
 // String returns the report as a table.
 func (r *Report) String() string {
-	b := &strings.Builder{}
-	fmt.Fprintf(b, "%d seeds, %.2f simulated hours, %d events; %d seeds run twice, all alike\n",
+	c := r.Counts
+	text := fmt.Sprintf("%d seeds, %.2f simulated hours, %d events; %d seeds run twice, all alike\n",
 		r.Seeds, float64(r.Simulated)/3600e9, r.Events, r.Replayed)
-	for _, n := range (&counters{}).named() {
-		fmt.Fprintf(b, "  %-34s %9d\n", n.name, r.Counts[n.name])
-	}
-	fmt.Fprintf(b, "operations                                  ok      failed     unknown\n")
-	for _, name := range slices.Sorted(maps.Keys(r.Ops)) {
-		o := r.Ops[name]
-		fmt.Fprintf(b, "  %-34s %9d   %9d   %9d\n", name, o["ok"], o["fail"], o["info"])
-	}
-	fmt.Fprintf(b, "verdicts on histories (void and undecided ones prove nothing)\n")
-	for _, name := range slices.Sorted(maps.Keys(r.Verdicts)) {
-		fmt.Fprintf(b, "  %-34s %9d\n", name, r.Verdicts[name])
-	}
-	fmt.Fprintf(b, "faults                                injected  found nothing to break\n")
-	for _, f := range append(faultClasses(), faultClass{name: momentClass}) {
-		fmt.Fprintf(b, "  %-34s %9d   %9d\n", f.name, r.Faults[f.name], r.Idle[f.name])
-	}
+	text += c.table("events", happened) + c.table("operations", "ok", "fail", "info") +
+		c.table("histories (void and undecided prove nothing)", verdicts) +
+		c.table("faults", injected, noEffect)
 	if fault.Built {
-		r.probes(b)
+		text += c.table("probes", reached, inSeeds) + c.table("quirks", fired)
 	}
-	return b.String()
-}
-
-func (r *Report) probes(b *strings.Builder) {
-	fmt.Fprintf(b, "probes                                 reached     in seeds\n")
-	for _, p := range fault.Probes() {
-		if n := r.Probes[p.Name]; n > 0 {
-			fmt.Fprintf(b, "  %-34s %9d   %9d\n", p.Name, n, r.ProbeSeeds[p.Name])
-		} else {
-			fmt.Fprintf(b, "  %-34s     NEVER   %s\n", p.Name, unreached()[p.Name])
-		}
-	}
-	fmt.Fprintf(b, "quirks                                   fired\n")
-	for _, q := range fault.Quirks() {
-		fmt.Fprintf(b, "  %-34s %9d\n", q.Name, r.Quirks[q.Name])
-	}
+	return text
 }

@@ -19,13 +19,7 @@ import (
 )
 
 // services are the RPC handlers of a process, by method name.
-type services map[string]service
-
-type service struct {
-	server      any
-	handler     grpc.MethodHandler
-	interceptor grpc.UnaryServerInterceptor
-}
+type services map[string]func(ctx context.Context, decode func(any) error) (any, error)
 
 // registrar registers services with an interceptor, or with none.
 type registrar struct {
@@ -36,37 +30,23 @@ type registrar struct {
 // RegisterService implements grpc.ServiceRegistrar.
 func (r registrar) RegisterService(desc *grpc.ServiceDesc, server any) {
 	for _, m := range desc.Methods {
-		r.services["/"+desc.ServiceName+"/"+m.MethodName] = service{server, m.Handler, r.interceptor}
-	}
-}
-
-// call runs the handler of one RPC in a fiber of the serving process. It returns the encoded response, or the
-// encoded status of a failure.
-func (s services) call(ctx context.Context, method string, data []byte) (answer, failure []byte) {
-	resp, err := func() (any, error) {
-		m, ok := s[method]
-		if !ok {
-			return nil, grpcstatus.Error(codes.Unavailable, "the process does not serve yet")
+		name := "/" + desc.ServiceName + "/" + m.MethodName
+		r.services[name] = func(ctx context.Context, decode func(any) error) (any, error) {
+			return m.Handler(server, ctx, decode, r.interceptor)
 		}
-		return m.handler(m.server, ctx, func(req any) error {
-			return gproto.Unmarshal(data, req.(gproto.Message))
-		}, m.interceptor)
-	}()
-	if err == nil {
-		answer, err = marshal(resp.(gproto.Message))
 	}
-	if err != nil {
-		answer = nil
-		failure, err = marshal(grpcstatus.Convert(err).Proto())
-	}
-	if err != nil {
-		panic(fmt.Sprintf("encode the answer of %s: %v", method, err))
-	}
-	return answer, failure
 }
 
-func marshal(m gproto.Message) ([]byte, error) {
-	return gproto.MarshalOptions{Deterministic: true}.Marshal(m)
+// call runs the handler of one RPC in a fiber of the serving process.
+func (s services) call(ctx context.Context, method string, data []byte) (resp any, err error) {
+	if s[method] == nil {
+		return nil, grpcstatus.Error(codes.Unavailable, "the process does not serve yet")
+	}
+	return s[method](ctx, func(req any) error { return gproto.Unmarshal(data, req.(gproto.Message)) })
+}
+
+func marshal(m any) []byte {
+	return must(gproto.MarshalOptions{Deterministic: true}.Marshal(m.(gproto.Message)))
 }
 
 // conn is a connection of a process to a store's process. It implements grpc.ClientConnInterface.
@@ -77,29 +57,19 @@ type conn struct {
 	to   *store
 }
 
-// errStreams is the error of NewStream. Real nodes stream raft messages and range snapshots; here they go through
-// network.send.
-var errStreams = errors.New("there are no streams in a simulation")
-
-// NewStream implements grpc.ClientConnInterface.
+// NewStream implements grpc.ClientConnInterface. Real nodes stream raft messages and range snapshots; here they go
+// through network.send.
 func (n *conn) NewStream(
 	context.Context, *grpc.StreamDesc, string, ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return nil, errStreams
+	return nil, errors.New("there are no streams in a simulation")
 }
 
 // reply is the response to one RPC, once done is closed.
 type reply struct {
-	done            chan struct{}
-	answer, failure []byte
-	over            bool
-}
-
-func (r *reply) arrive(answer, failure []byte) {
-	if !r.over {
-		r.over, r.answer, r.failure = true, answer, failure
-		close(r.done)
-	}
+	done   chan struct{}
+	data   []byte // the encoded response or, if failed is true, the encoded status
+	failed bool
 }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -109,28 +79,22 @@ func (n *conn) Invoke(
 	if err := ctx.Err(); err != nil {
 		return grpcstatus.FromContextError(err).Err()
 	}
-	data, err := marshal(args.(gproto.Message))
-	if err != nil {
-		return err
-	}
 	for _, o := range opts {
 		if p, ok := o.(grpc.PeerCallOption); ok { // tells the caller that the request was sent
 			p.PeerAddr.Addr = &net.TCPAddr{Port: addressBase + n.to.port}
 		}
 	}
 	r := &reply{done: make(chan struct{})}
-	n.send(ctx, method, data, r)
+	n.send(ctx, method, marshal(args), r)
 	if err := n.p.Await(ctx, r.done); err != nil {
 		return grpcstatus.FromContextError(err).Err()
 	}
-	if r.failure != nil {
+	if r.failed {
 		s := grpcstatus.New(codes.OK, "").Proto()
-		if err := gproto.Unmarshal(r.failure, s); err != nil {
-			return err
-		}
+		mustSucceed(gproto.Unmarshal(r.data, s))
 		return grpcstatus.ErrorProto(s)
 	}
-	return gproto.Unmarshal(r.answer, resp.(gproto.Message))
+	return gproto.Unmarshal(r.data, resp.(gproto.Message))
 }
 
 // send delivers the request to the other process and the response back, unless the network loses one of them. The
@@ -145,16 +109,14 @@ func (n *conn) send(ctx context.Context, method string, data []byte, r *reply) {
 		}
 		came = true
 		if !n.to.up {
-			if n.p.r.IntN(4) > 0 { // connection refused
-				n.back(r, nil, refusal())
+			if n.p.r.IntN(4) > 0 {
+				n.back(r, nil, grpcstatus.Error(codes.Unavailable, "connection refused"))
 			}
 			return
 		}
 		n.to.happen(n.to.boots, func() {
 			f := n.to.front
 			f.proc.Go(func() {
-				f.serving++
-				defer func() { f.serving-- }()
 				ctx := metadata.NewIncomingContext(context.Background(), md)
 				if n.from <= len(n.c.stores) { // the caller is a node; its certificate would say which
 					who := peering.Peer{Member: authority.Member{Node: proto.NodeID(n.from)}}
@@ -163,32 +125,26 @@ func (n *conn) send(ctx context.Context, method string, data []byte, r *reply) {
 				if limited {
 					ctx = &virtual{Context: ctx, k: n.c.k, at: at}
 				}
-				answer, failure := f.services.call(ctx, method, data)
+				resp, err := f.services.call(ctx, method, data)
 				if !f.proc.dead {
-					n.back(r, answer, failure)
+					n.back(r, resp, err)
 				}
 			})
 		})
 	})
 }
 
-func refusal() []byte {
-	b, err := marshal(grpcstatus.New(codes.Unavailable, "connection refused").Proto())
+// back sends the response or the error of an RPC to the caller.
+func (n *conn) back(r *reply, resp any, err error) {
 	if err != nil {
-		panic(err)
+		resp = grpcstatus.Convert(err).Proto()
 	}
-	return b
-}
-
-// back sends the response of an RPC to the caller.
-func (n *conn) back(r *reply, answer, failure []byte) {
-	data := answer
-	if failure != nil {
-		data = failure
-	}
-	n.carry(int(n.to.id), n.from, "answer", data, func([]byte) {
+	n.carry(int(n.to.id), n.from, "answer", marshal(resp), func(data []byte) {
 		n.p.later(0, "answered", func() {
-			r.arrive(answer, failure)
+			if !received(r.done) { // the network may duplicate a response
+				r.data, r.failed = data, err != nil
+				close(r.done)
+			}
 			n.p.poll()
 		})
 	})
@@ -197,7 +153,7 @@ func (n *conn) back(r *reply, answer, failure []byte) {
 // carry sends a request or a response through the network. Until all initial stores have joined, no message is
 // lost: a store that misses the response to its join would join again under another id.
 func (n *conn) carry(from, to int, kind string, data []byte, deliver func([]byte)) {
-	if n.c.complete {
+	if n.c.formed {
 		n.c.net.send(from, to, kind, data, deliver)
 		return
 	}
@@ -208,6 +164,14 @@ func (n *conn) carry(from, to int, kind string, data []byte, deliver func([]byte
 const addressBase = 7000
 
 func address(port int) string { return fmt.Sprintf("127.0.0.1:%d", addressBase+port) }
+
+// addresses lists the addresses of all stores.
+func (c *cluster) addresses() (all []string) {
+	for _, s := range c.stores {
+		all = append(all, address(s.port))
+	}
+	return all
+}
 
 // connect returns a connection from a process on a node to an address. If no store has the address, the error is
 // that of a failed call, because real connections are established by their first call.

@@ -4,25 +4,21 @@ import (
 	"runtime/debug"
 
 	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/proto/fault"
 )
 
 // Result is the result of a run.
 type Result struct {
-	Options  Options
-	Err      error  // nil: every promise held
-	Trace    uint64 // hash of all events; a replay must give the same
-	Events   uint64 // number of events executed
-	Time     int64  // virtual, ns
-	History  []history.Op
-	Probes   map[fault.Probe]int // how often each was reached; nil without the tag chaos
-	Quirks   map[fault.Quirk]int // how often each fired
-	Plan     []Entry             // the faults that were injected
-	Faults   map[string]int      // injected faults by class
-	Idle     map[string]int      // faults without effect, by class
-	Checker  string              // the checker that found the failure; see checkers.go
-	Verdicts map[string]int      // verdicts on the history, by verdictName
-	count    counters
+	Options Options
+	Err     error  // nil: no checker has failed
+	Checker string // the checker that found the failure; see checkers.go
+	Trace   uint64 // hash of all events; a replay must give the same
+	Events  uint64 // number of events executed
+	Time    int64  // virtual, ns
+	History []history.Op
+	Plan    []Entry // the faults that were injected
+	Counts  Counts
 }
 
 // healMax is the longest time that a cluster may take to converge after the last fault.
@@ -38,23 +34,23 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	fault.Begin(o.Seed, o.Quirks)
 	defer func() {
 		c.close()
-		if p := recover(); p != nil {
+		switch p := recover().(type) {
+		case nil:
+		case unexpected:
+			c.k.fail("%w\n%s", p.error, debug.Stack())
+		default:
 			c.k.broken(Panic, "panic: %v\n%s", p, debug.Stack())
 		}
-		res = Result{Options: o, Err: c.k.failure, Trace: c.k.trace, Events: c.k.count, Time: c.k.now,
-			History: c.history, Plan: c.nemesis.plan, Faults: c.nemesis.counts, Idle: c.nemesis.idle,
-			Checker: c.k.checker, Verdicts: c.verdicts, count: c.count}
-		res.Probes, res.Quirks = fault.End()
+		c.counts.addPoints(fault.End())
+		res = Result{Options: o, Err: c.k.failure, Checker: c.k.checker, Trace: c.k.trace,
+			Events: c.k.count, Time: c.k.now, History: c.history, Plan: c.nemesis.plan, Counts: c.counts}
 	}()
-	if err := c.bootstrap(); err != nil {
-		c.k.fail("bootstrap: %w", err)
-		return
-	}
+	c.bootstrap()
 	c.k.runUntil(joinMax, func() bool { return int(c.joined) == len(c.stores) })
 	if c.k.failure == nil && int(c.joined) < len(c.stores) {
 		c.k.fail("after %d s only %d stores are in the cluster", joinMax/sec, c.joined)
 	}
-	c.complete = true
+	c.formed = true
 	c.startClients()
 	c.startScript()
 	if o.Upper.Apart {
@@ -69,13 +65,13 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	c.k.runUntil(c.k.now+2*sec, nil)
 	c.stopped = true
 	c.rest()
-	c.finalReads()
+	c.complete("final reads", workload.Workload.Final)
 	c.rest() // the driver may have moved replicas meanwhile
 	if c.k.failure == nil {
 		c.oracle.final()
 		c.truth.final()
+		c.judge()
 	}
-	c.judge()
 	return res
 }
 
@@ -90,20 +86,17 @@ func (c *cluster) describe() {
 
 // rest is the liveness phase: it fails the run unless the cluster converges within healMax.
 func (c *cluster) rest() {
-	deadline := c.k.now + healMax
-	for c.k.failure == nil {
-		ok, why := c.oracle.converged()
-		if ok {
-			ok, why = c.truth.settled()
+	for deadline := c.k.now + healMax; c.k.failure == nil; c.k.runUntil(c.k.now+100*ms, nil) {
+		why := c.oracle.unsettled()
+		if why == "" {
+			why = c.truth.unsettled()
 		}
-		if ok && c.idle() {
+		if why == "" && c.busy == 0 {
 			return
-		} else if c.k.now >= deadline {
-			if c.k.log != nil {
-				c.describe()
-			}
+		}
+		if c.k.now >= deadline {
+			c.describe()
 			c.k.broken(Rest, "not at rest %d s after the last fault: %s", healMax/sec, why)
 		}
-		c.k.runUntil(c.k.now+100*ms, nil)
 	}
 }

@@ -40,16 +40,16 @@ func (c *cluster) startScript() {
 		"ledger": {s.enter, s.enter, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
 		"followers": {s.writeAndFollow, s.writeAndFollow, s.follow}, "barrier": {s.overwrite, s.hold},
 	}[c.o.Upper.Script] {
-		cl.busy++
+		c.busy++
 		cl.proc.Go(func() {
 			for ctx := context.Background(); !c.stopped; {
 				s.rounds++
 				if round(ctx, s.rounds) == nil {
-					c.count.rounds++
+					c.count("completed rounds of scripts")
 				}
 				_ = cl.proc.Sleep(ctx, time.Duration(between(cl.r, 0, 10*c.o.Think)))
 			}
-			cl.busy--
+			c.busy--
 		})
 	}
 }

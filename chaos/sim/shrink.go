@@ -17,8 +17,8 @@ type shrinker struct {
 }
 
 // Shrink looks for a smaller run that fails with the same checker as res: fewer faults (ddmin: Zeller and
-// Hildebrandt, 2002), fewer quirks, fewer clients, a shorter run. It makes at most runs runs, and returns the
-// smallest options that fail, with their result.
+// Hildebrandt, 2002), quirks, workloads and clients, and less time. It calls run at most runs times, and
+// returns the smallest options that fail, with their result.
 func Shrink(
 	res Result, runs int, run func(Options) Result, log func(string, ...any),
 ) (Options, Result) {
@@ -31,9 +31,14 @@ func Shrink(
 		return s.best, s.failed
 	}
 	s.cutEnd()
-	s.faults()
-	s.quirks()
-	s.clients()
+	shorten(s, func(o *Options) *[]Entry { return &o.Plan })
+	shorten(s, func(o *Options) *[]fault.Quirk { return &o.Quirks })
+	shorten(s, func(o *Options) *[]string { return &o.Upper.Workloads })
+	for o := s.best; o.Upper.Clients > 1; {
+		if o.Upper.Clients--; !s.fails(o) {
+			break
+		}
+	}
 	s.cutEnd()
 	return s.best, s.failed
 }
@@ -70,14 +75,14 @@ func (s *shrinker) cutEnd() {
 	}
 }
 
-// faults removes faults from the plan by ddmin.
-func (s *shrinker) faults() {
-	for n := 2; len(s.best.Plan) > 0; {
-		plan, less := s.best.Plan, false
-		size := (len(plan) + n - 1) / n
-		for from := 0; from < len(plan) && !less; from += size {
+// shorten removes items from one list of the options by ddmin.
+func shorten[T any](s *shrinker, list func(*Options) *[]T) {
+	for n := 2; len(*list(&s.best)) > 0; {
+		items, less := *list(&s.best), false
+		size := (len(items) + n - 1) / n
+		for from := 0; from < len(items) && !less; from += size {
 			o := s.best
-			o.Plan = slices.Delete(slices.Clone(plan), from, min(from+size, len(plan)))
+			*list(&o) = slices.Delete(slices.Clone(items), from, min(from+size, len(items)))
 			less = s.fails(o)
 		}
 		switch {
@@ -86,36 +91,7 @@ func (s *shrinker) faults() {
 		case size == 1:
 			return
 		default:
-			n = min(len(plan), 2*n)
-		}
-	}
-}
-
-func (s *shrinker) quirks() {
-	o := s.best
-	if o.Quirks = nil; len(s.best.Quirks) == 0 || s.fails(o) {
-		return
-	}
-	for _, q := range slices.Clone(s.best.Quirks) {
-		o := s.best
-		o.Quirks = slices.DeleteFunc(slices.Clone(o.Quirks), func(p fault.Quirk) bool { return p == q })
-		s.fails(o)
-	}
-}
-
-func (s *shrinker) clients() {
-	for _, w := range slices.Clone(s.best.Upper.Workloads) {
-		o := s.best
-		other := func(v string) bool { return v == w }
-		o.Upper.Workloads = slices.DeleteFunc(slices.Clone(o.Upper.Workloads), other)
-		if len(o.Upper.Workloads) > 0 {
-			s.fails(o)
-		}
-	}
-	for s.best.Upper.Clients > 1 {
-		o := s.best
-		if o.Upper.Clients--; !s.fails(o) {
-			break
+			n = min(len(items), 2*n)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func TestSeeds(t *testing.T) {
 // single carries out one run and logs its events. With -shrink it then reduces a failed run.
 func single(t *testing.T, o Options) {
 	r := runOptions(t, o, t.Logf)
-	t.Logf("%v\n%v\ntrace %016x, %d events", &r.Options, &r.count, r.Trace, r.Events)
+	t.Logf("%v\n%v\ntrace %016x, %d events", &r.Options, r.Counts[happened], r.Trace, r.Events)
 	if r.Err == nil {
 		return
 	}
@@ -123,10 +123,10 @@ func many(t *testing.T) {
 			save(t, &r)
 			report.Failed = append(report.Failed, fmt.Sprintf("seed %d: %s: %v", seed, r.Checker, r.Err))
 			t.Errorf("seed %d: %s: %v\n%v\n%v\nreplay: go test %s./chaos/sim -run TestSeeds -count=1 -v -seed=%d\n"+
-				"reduce it to fewer faults: the same with -shrink", seed, r.Checker, r.Err, &r.Options, &r.count, tags(), seed)
-		case r.count.ok < okMin:
+				"reduce it to fewer faults: the same with -shrink", seed, r.Checker, r.Err, &r.Options, r.Counts[happened], tags(), seed)
+		case r.Counts[happened]["operations that succeed"] < okMin:
 			idle++
-			t.Logf("seed %d proves little: %v", seed, &r.count)
+			t.Logf("seed %d proves little: %v", seed, r.Counts[happened])
 		}
 		if seed%20 == 0 {
 			report.Replayed++
@@ -206,16 +206,16 @@ func guard(t *testing.T, r *Report) {
 		"ends after a failed write":    0.3,
 		"stores lost for good":         0.1,
 	} {
-		if float64(r.Counts[name]) < each*float64(r.Seeds) {
-			t.Errorf("too few %s: %d in %d runs, want %v a run", name, r.Counts[name], r.Seeds, each)
+		if float64(r.Counts[happened][name]) < each*float64(r.Seeds) {
+			t.Errorf("too few %s: %d in %d runs, want %v a run", name, r.Counts[happened][name], r.Seeds, each)
 		}
 	}
-	verdicts := 0
-	for _, n := range r.Verdicts {
-		verdicts += n
+	all := 0
+	for _, n := range r.Counts[verdicts] {
+		all += n
 	}
-	if r.Verdicts["pass"]*100 < verdicts*98 {
-		t.Errorf("more than 2%% of the verdicts are no pass: %v", r.Verdicts)
+	if r.Counts[verdicts]["pass"]*100 < all*98 {
+		t.Errorf("more than 2%% of the verdicts are no pass: %v", r.Counts[verdicts])
 	}
 	if r.Seeds < 200 || !fault.Built {
 		return
@@ -224,7 +224,7 @@ func guard(t *testing.T, r *Report) {
 		t.Errorf("%d runs never reached %s", r.Seeds, name)
 	}
 	for _, f := range faultClasses() {
-		if r.Faults[f.name] == 0 {
+		if r.Counts[injected][f.name] == 0 {
 			t.Errorf("%d runs never saw %s", r.Seeds, f.name)
 		}
 	}

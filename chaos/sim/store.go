@@ -2,10 +2,12 @@ package sim
 
 import (
 	"errors"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
 
+	"go.etcd.io/raft/v3"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
@@ -46,12 +48,12 @@ type store struct {
 
 	engine  engine.Engine
 	fs      engine.FS
-	spans   *checkedSpans
 	cores   [coresPerStore]*core
 	logs    *stream
 	applies *stream
 	front   *front
-	snaps   *snapshots
+	inbound map[uint64]*inbound               // range snapshots, by the number of their offer
+	offers  uint64                            // number of the newest offer
 	status  map[proto.RangeID]*replica.Status // newest published status of each replica
 }
 
@@ -102,14 +104,14 @@ func (s *store) boot() {
 		return
 	}
 	s.engine, s.failing = &watched{opened, s}, false
-	s.spans = newCheckedSpans(s)
 	s.status = map[proto.RangeID]*replica.Status{}
 	s.logs = &stream{kind: "log", alone: 4, stall: &s.logStall}
 	s.applies = &stream{kind: "apply", alone: 3, stall: &s.applyStall}
-	s.snaps, s.front = newSnapshots(s), newFront(s)
+	s.inbound, s.front = map[uint64]*inbound{}, newFront(s)
+	cfg := s.c.o.Core
+	cfg.Store, cfg.Reader, cfg.Spans = s.id, s.engine, newCheckedSpans(s)
+	cfg.Logger = &raft.DefaultLogger{Logger: slog.NewLogLogger(s.front.log.Handler(), slog.LevelInfo)}
 	for i := range s.cores {
-		cfg := s.c.o.coreConfig()
-		cfg.Store, cfg.Reader, cfg.Spans, cfg.Logger = s.id, s.engine, s.spans, s.c.raftLog(s.id)
 		c := &core{Core: replica.NewCore(cfg)}
 		c.post = func(f func(*replica.Core)) {
 			f(c.Core)
@@ -141,8 +143,7 @@ func (s *store) crash(keep int, stray bool) {
 	s.up, s.waits = false, nil
 	s.front.proc.kill()
 	s.life++
-	s.c.count.crashes++
-	s.c.oracle.reborn(s)
+	s.c.count("crashes")
 }
 
 // reboot ends the process without losing a write, and starts it again.
@@ -157,7 +158,7 @@ func (s *store) exit(err error) {
 		return
 	}
 	s.c.k.note("store %d ends: %v", s.id, err)
-	s.c.count.exits++
+	s.c.count("ends after a failed write")
 	s.crash(s.r.IntN(s.disk.UnsyncedBytes()+1), false)
 	s.restart()
 }
@@ -197,14 +198,12 @@ func (s *store) openFailed(err error) {
 	case errors.Is(err, engine.ErrDiskFull):
 		s.restart()
 	case errors.Is(err, engine.ErrCorrupt) && s.rotten:
-		s.c.count.rotFound++
+		s.c.count("flipped bits found at boot")
 		s.c.lose(s, err.Error())
 	default:
 		s.c.k.broken(Boot, "store %d: open: %w", s.id, err)
 	}
 }
-
-func (s *store) pause() { s.paused = true }
 
 func (s *store) resume() {
 	s.paused = false
@@ -285,13 +284,13 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 		s.after(d, "handoff", func() { s.with(h.To, func(c *replica.Core) { c.Handoff(h) }) })
 	}
 	for _, r := range e.Reservations {
-		s.snaps.reserved(r)
+		s.reserved(r)
 	}
 	for _, id := range e.Dropped {
-		s.snaps.drop(id)
+		delete(s.inbound, id) // its tables may still be in flight
 	}
 	for _, snap := range e.Snapshots {
-		s.snaps.start(snap)
+		s.sendSnapshot(snap)
 	}
 }
 
@@ -319,7 +318,14 @@ func (s *store) observe(e *replica.Effects) {
 	}
 	for i := range e.Outcomes {
 		s.front.checkAnswer(e.Outcomes[i].Proposal)
-		s.c.count.verdicts[e.Outcomes[i].Verdict]++
+		s.c.count([...]string{
+			replica.Applied:    "commands applied",
+			replica.NotLeader:  "commands of an earlier term",
+			replica.StaleEpoch: "commands of an earlier epoch",
+			replica.QueueFull:  "commands refused: queue full",
+			replica.Refused:    "commands refused permanently",
+			replica.Unknown:    "commands of unknown outcome",
+		}[e.Outcomes[i].Verdict])
 	}
 	for i := range e.Reads {
 		s.front.checkAnswer(e.Reads[i].Read)
@@ -329,17 +335,8 @@ func (s *store) observe(e *replica.Effects) {
 
 // send encodes a raft message and gives it to the network.
 func (s *store) send(m *internalpb.RaftMessage) {
-	data, err := gproto.Marshal(m)
-	if err != nil {
-		s.c.k.fail("store %d: encode: %w", s.id, err)
-		return
-	}
-	s.c.truth.clear(data, "a message", s.id)
-	to := s.c.store(proto.StoreID(m.ToStore))
-	if to == nil {
-		s.c.k.fail("store %d: a message to store %d, which does not exist", s.id, m.ToStore)
-		return
-	}
+	data, to := must(gproto.Marshal(m)), s.c.store(proto.StoreID(m.ToStore))
+	s.c.truth.checkEncrypted(data, "a message", s.id)
 	s.c.net.send(int(s.id), int(to.id), "raft", data, to.receive)
 }
 
@@ -351,10 +348,7 @@ func (s *store) receive(data []byte) {
 		}
 		s.silentTicks = 0
 		m := &internalpb.RaftMessage{}
-		if err := gproto.Unmarshal(data, m); err != nil {
-			s.c.k.fail("store %d: decode: %w", s.id, err)
-			return
-		}
+		mustSucceed(gproto.Unmarshal(data, m))
 		if m.Support != nil {
 			s.front.calls.ReceiveSupport(m)
 			if m.Support.Answer != nil {

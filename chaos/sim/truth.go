@@ -11,11 +11,10 @@ import (
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
-	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// truth sees all state above the replicas and fails the run if a promise there is broken. It checks:
+// truth sees all state above the replicas and fails the run unless:
 //
 //   - a timestamp is above all that were received before it was requested
 //   - the oracle's time is near the true time, even if a minority of the clocks is wrong
@@ -75,40 +74,40 @@ func newVoters(d *internalpb.Descriptor) (n int) {
 	return n
 }
 
-// settled tells whether the active placement driver's map agrees with all leaders. If not, why gives the reason.
-func (t *truth) settled() (ok bool, why string) {
+// unsettled returns how the active placement driver's map disagrees with the leaders, or "".
+func (t *truth) unsettled() string {
 	leaders := t.c.leaders()
 	i := slices.IndexFunc(leaders, func(l leaderStatus) bool { return l.Range == proto.SystemRange })
 	if i < 0 || !leaders[i].store.front.joined {
-		return false, "the system range has no leader"
+		return "the system range has no leader"
 	}
 	driver := leaders[i].store.front.member.Driver()
 	resp, err := driver.Lookup(context.Background(), &internalpb.LookupRequest{Limit: 1000})
 	if err != nil {
-		return false, fmt.Sprintf("the driver on store %d: %v", leaders[i].store.id, err)
+		return fmt.Sprintf("the driver on store %d: %v", leaders[i].store.id, err)
 	}
-	var next []byte
-	for n, r := range resp.Ranges {
-		if !bytes.Equal(r.Desc.Start, next) || (len(r.Desc.End) == 0) != (n == len(resp.Ranges)-1) {
-			return false, fmt.Sprintf("the driver's map has a hole or an overlap at %q", next)
-		}
-		next = r.Desc.End
+	var mapped []*internalpb.Descriptor
+	for _, r := range resp.Ranges {
+		mapped = append(mapped, r.Desc)
 		at := slices.IndexFunc(leaders, func(l leaderStatus) bool { return uint64(l.Range) == r.Desc.RangeId })
 		if at < 0 || leaders[at].store.id != proto.StoreID(r.LeaderStore) ||
 			newer(leaders[at].Descriptor.Epoch, r.Desc.Epoch) {
-			return false, fmt.Sprintf("the driver and the leader disagree on range %d", r.Desc.RangeId)
+			return fmt.Sprintf("the driver and the leader disagree on range %d", r.Desc.RangeId)
 		}
 	}
-	return len(resp.Ranges) == len(leaders), "the driver's map has the wrong number of ranges"
+	if !coverAll(mapped) || len(mapped) != len(leaders) {
+		return fmt.Sprintf("the driver's map has a hole or an overlap: %v", mapped)
+	}
+	return ""
 }
 
-// canary registers the prefix of all values of a tenant, so that truth.clear searches for it.
+// canary registers the prefix of all values of a tenant, so that truth.checkEncrypted searches for it.
 func (t *truth) canary(tenant string) {
 	t.marks = append(t.marks, []byte(check.CanaryValue(tenant, "")))
 }
 
-// clear fails the run if b contains an unencrypted value.
-func (t *truth) clear(b []byte, where string, store proto.StoreID) {
+// checkEncrypted fails the run if b contains an unencrypted value.
+func (t *truth) checkEncrypted(b []byte, where string, store proto.StoreID) {
 	for _, m := range t.marks {
 		if bytes.Contains(b, m) {
 			t.c.k.broken(ClearText, "a value with %q is unencrypted in %s of store %d",
@@ -117,44 +116,22 @@ func (t *truth) clear(b []byte, where string, store proto.StoreID) {
 	}
 }
 
-// final checks everything on the disks of all stores.
+// final checks that no disk has an unencrypted value, or a version above the greatest timestamp handed out.
 func (t *truth) final() {
-	for _, s := range t.c.stores {
-		if s.lost {
-			continue
+	for _, s := range t.c.remaining() {
+		for _, value := range s.rows(keys.AllLocal()) {
+			t.checkEncrypted(value, "the disk", s.id)
 		}
-		if err := t.look(s); err != nil {
-			t.c.k.fail("store %d: %w", s.id, err)
-			return
+		for row, value := range s.rows(keys.DataSpan(nil, nil)) {
+			t.checkEncrypted(value, "the disk", s.id)
+			if key, ts := parseData(row); keys.TimeOf(ts) > t.greatest && string(key) != oracleKey() {
+				t.c.k.fail("store %d: %q has version %d, the oracle is at %d", s.id, key, ts, t.greatest)
+			}
 		}
 	}
 }
 
-// look checks that a store's disk has no unencrypted value, and no version above the greatest timestamp handed out.
-func (t *truth) look(s *store) error {
-	start, _ := keys.AllLocal()
-	_, end := keys.DataSpan(nil, nil)
-	it, err := s.engine.NewIter(storage.IterOptions{Lower: start, Upper: end})
-	if err != nil {
-		return err
-	}
-	dataStart, _ := keys.DataSpan(nil, nil)
-	bound := keys.Plain(proto.SystemTenant, []byte(placement.OracleKey))
-	for ok := it.SeekGE(start); ok && err == nil; ok = it.Next() {
-		k, v := it.Item()
-		t.clear(v, "the disk", s.id)
-		if bytes.Compare(k, dataStart) < 0 {
-			continue
-		}
-		var key []byte
-		var ts proto.Timestamp
-		key, ts, err = keys.ParseData(k)
-		if err == nil && keys.TimeOf(ts) > t.greatest && !bytes.Equal(key, bound) {
-			err = fmt.Errorf("%q has a version of %d, the oracle has handed out %d", key, ts, t.greatest)
-		}
-	}
-	if cerr := it.Close(); err == nil {
-		err = cerr
-	}
-	return err
+// oracleKey returns the key of the timestamp oracle's record, whose versions do not come from the oracle.
+func oracleKey() string {
+	return string(keys.Plain(proto.SystemTenant, []byte(placement.OracleKey)))
 }

@@ -23,8 +23,7 @@ type UpperOptions struct {
 	AttemptNS   int64  // how long clients and routers wait for one node
 	HistoryNS   int64  // see txn.Config.History
 	// Apart splits ranges early between keys that transactions change together (operator.splitAccounts).
-	Apart   bool
-	InClear bool // values are not encrypted: a deliberate bug that the run must find
+	Apart bool
 }
 
 // drawUpper draws from a random stream of its own, so that DrawOptions can change without changing these options.

@@ -4,23 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"testing"
-	"testing/cryptotest"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/wait"
 )
-
-// TestClearTextIsFound: a run without encryption fails.
-func TestClearTextIsFound(t *testing.T) {
-	cryptotest.SetGlobalRandom(t, 5)
-	o := DrawOptions(5)
-	o.Upper.Workloads, o.Upper.InClear = []string{"streams"}, true
-	if r := Run(o, nil); r.Err == nil || !strings.Contains(r.Err.Error(), "is unencrypted") {
-		t.Errorf("values in clear were not seen: %v", r.Err)
-	}
-}
 
 // testProcess returns a process in a kernel of its own.
 func testProcess() (*kernel, *process) {

@@ -2,10 +2,14 @@ package workload
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
+	"slices"
+	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // Workload defines the operations of the clients in a run. It knows neither time nor transport, so the simulator and
@@ -37,4 +41,23 @@ type Store interface {
 	Append(ctx context.Context, stream string, r []client.Record, o client.AppendOptions) (
 		client.Appended, error)
 	Read(ctx context.Context, stream string, o client.ReadOptions) (client.ReadPage, error)
+}
+
+// retryPause is the time between two attempts of Complete.
+const retryPause = 100 * time.Millisecond
+
+// Complete passes the operations of Setup or Final to exec in order. It retries each until it succeeds or ctx ends.
+func Complete(
+	ctx context.Context, w wait.Scheduler, ops []history.Op, exec func(*history.Op),
+) error {
+	for len(ops) > 0 {
+		op := ops[0]
+		op.Txn = slices.Clone(op.Txn)
+		if exec(&op); op.Type == history.OK {
+			ops = ops[1:]
+		} else if err := w.Sleep(ctx, retryPause); err != nil {
+			return fmt.Errorf("%s of %s: %w; the last answer: %s", op.Kind, op.Key, err, op.Err)
+		}
+	}
+	return nil
 }
