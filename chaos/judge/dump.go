@@ -2,6 +2,7 @@ package judge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -30,9 +31,6 @@ func again[T any](ctx context.Context, read func() (T, error)) (result T, err er
 	return result, err
 }
 
-// recordsPage is the number of records read by one call.
-const recordsPage = 1000
-
 // ReadDump reads the final state of all tenants in a history, for check.Audit. stores has a store for each tenant.
 // All clients must have stopped, and no operation may be in progress. It reads all versions of the keys with the
 // prefix, so only the history's workloads may have written such keys, and no version may have been collected.
@@ -40,112 +38,67 @@ func ReadDump(
 	ctx context.Context, stores map[string]workload.Store, ops []history.Op, prefix string,
 ) (*check.Dump, error) {
 	d := &check.Dump{}
-	streams := map[string]map[string]bool{}
-	for i := range ops {
-		tenant := ops[i].Tenant
-		if streams[tenant] == nil {
-			streams[tenant] = map[string]bool{}
-		}
-		if ops[i].Kind == history.Append {
-			streams[tenant][ops[i].Key] = true
-		}
-	}
-	for _, tenant := range slices.Sorted(maps.Keys(streams)) {
-		s := stores[tenant]
-		if s == nil {
-			return nil, fmt.Errorf("read the final state: there is no store for tenant %q", tenant)
-		}
-		if err := dumpKeys(ctx, s, tenant, prefix, d); err != nil {
+	for _, tenant := range slices.Sorted(maps.Keys(stores)) {
+		r := dumper{d, stores[tenant], tenant}
+		if err := errors.Join(r.keys(ctx, prefix), r.streams(ctx, ops)); err != nil {
 			return nil, fmt.Errorf("read the final state of tenant %q: %w", tenant, err)
-		}
-		for _, name := range slices.Sorted(maps.Keys(streams[tenant])) {
-			k, err := dumpStream(ctx, s, name)
-			if err != nil {
-				return nil, fmt.Errorf("read stream %s of tenant %q: %w", name, tenant, err)
-			}
-			k.Tenant = tenant
-			d.Streams = append(d.Streams, k)
 		}
 	}
 	return d, nil
 }
 
-func dumpKeys(
-	ctx context.Context, s workload.Store, tenant, prefix string, d *check.Dump,
-) error {
-	scan := client.ScanOptions{}
-	if prefix != "" {
-		scan.Start, scan.End = []byte(prefix), client.PrefixEnd([]byte(prefix))
-	}
-	for {
-		page, err := again(ctx, func() (client.ScanPage, error) {
-			return s.ScanPage(ctx, scan)
-		})
-		if err != nil {
-			return err
-		}
-		for i := range page.Items {
-			item := &page.Items[i]
-			k := check.DumpKey{Tenant: tenant, Key: string(item.Key)}
-			k.Versions = append(k.Versions, versionOf(item))
-			if err := olderVersions(ctx, s, &k); err != nil {
-				return err
+// dumper adds the data of one tenant to a dump.
+type dumper struct {
+	*check.Dump
+	store  workload.Store
+	tenant string
+}
+
+// keys adds all versions of the keys with a prefix, the newest first.
+func (d dumper) keys(ctx context.Context, prefix string) error {
+	newest, err := again(ctx, func() (client.ScanPage, error) {
+		return workload.ScanPrefix(ctx, d.store, prefix)
+	})
+	for _, item := range newest.Items {
+		k := check.DumpKey{Tenant: d.tenant, Key: string(item.Key)}
+		for found := []client.Item{item}; len(found) > 0 && err == nil; {
+			v := check.DumpVersion{Version: found[0].Version, Value: string(found[0].Value)}
+			k.Versions = append(k.Versions, v)
+			found, err = again(ctx, func() ([]client.Item, error) {
+				older, _, err := d.store.BatchGet(ctx, [][]byte{item.Key}, v.Version-1)
+				return older, err
+			})
+			if len(found) > 0 && found[0].Version >= v.Version {
+				return fmt.Errorf("%s: a read at %d saw version %d", k.Key, v.Version-1, found[0].Version)
 			}
-			d.Keys = append(d.Keys, k)
 		}
-		if scan.ResumeToken = page.ResumeToken; len(page.ResumeToken) == 0 {
-			return nil
-		}
+		d.Keys = append(d.Keys, k)
 	}
+	return err
 }
 
-func versionOf(i *client.Item) check.DumpVersion {
-	return check.DumpVersion{Version: i.Version, Value: string(i.Value)}
-}
-
-// olderVersions adds all versions before the oldest that k has.
-func olderVersions(ctx context.Context, s workload.Store, k *check.DumpKey) error {
-	for {
-		oldest := k.Versions[len(k.Versions)-1].Version
-		if oldest <= 1 {
-			return nil
+// streams adds the streams to which the operations have appended.
+func (d dumper) streams(ctx context.Context, ops []history.Op) error {
+	done := map[string]bool{}
+	for _, op := range ops {
+		if op.Kind != history.Append || op.Tenant != d.tenant || done[op.Key] {
+			continue
 		}
-		items, err := again(ctx, func() ([]client.Item, error) {
-			found, _, err := s.BatchGet(ctx, [][]byte{[]byte(k.Key)}, oldest-1)
-			return found, err
+		done[op.Key] = true
+		records, err := again(ctx, func() ([]client.Record, error) {
+			return workload.ReadStream(ctx, d.store, op.Key)
 		})
 		if err != nil {
-			return err
+			return fmt.Errorf("stream %s: %w", op.Key, err)
 		}
-		if len(items) == 0 {
-			return nil
-		}
-		if items[0].Version >= oldest {
-			return fmt.Errorf("%s: a read at %d saw version %d", k.Key, oldest-1, items[0].Version)
-		}
-		k.Versions = append(k.Versions, versionOf(&items[0]))
-	}
-}
-
-func dumpStream(ctx context.Context, s workload.Store, name string) (check.DumpKey, error) {
-	k := check.DumpKey{Key: name}
-	o := client.ReadOptions{Limit: recordsPage}
-	for {
-		page, err := again(ctx, func() (client.ReadPage, error) {
-			return s.Read(ctx, name, o)
-		})
-		if err != nil {
-			return k, err
-		}
-		for i := range page.Records {
-			r := &page.Records[i]
-			if o.After++; r.Seq != o.After {
-				return k, fmt.Errorf("record %d follows record %d", r.Seq, o.After-1)
+		k := check.DumpKey{Tenant: d.tenant, Key: op.Key}
+		for i, r := range records {
+			if r.Seq != uint64(i+1) {
+				return fmt.Errorf("stream %s: record %d follows record %d", op.Key, r.Seq, i)
 			}
 			k.Versions = append(k.Versions, check.DumpVersion{Version: r.Version, Value: r.ClientID})
 		}
-		if !page.More || len(page.Records) == 0 {
-			return k, nil
-		}
+		d.Streams = append(d.Streams, k)
 	}
+	return nil
 }

@@ -19,7 +19,7 @@ const (
 // bank: clients transfer money between accounts and read all accounts at one timestamp, sometimes that of an earlier
 // read.
 type bank struct {
-	base
+	*base
 	accounts []string
 	moments  []uint64 // timestamps of the latest reads, a ring buffer
 	added    int      // how many timestamps were ever added

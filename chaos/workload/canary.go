@@ -7,113 +7,46 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-const (
-	canaryClients = 3  // of each tenant
-	edgeItems     = 20 // number of keys that a scan of canary.edge asks for
-)
+// edgeItems is the number of keys that a scan of the workload canary asks for.
+const edgeItems = 20
 
-// canary: several tenants do the same operations on the same names, and must never see data of each other. Each
+// newCanary: several tenants do the same operations on the same names, and must never see data of each other. Each
 // tenant's operations are also checked as in register, set and streams.
-type canary struct {
-	base
-	of []canaryTenant // the state of each tenant
-}
-
-type canaryTenant struct {
-	name        string
-	registers   []rotating
-	set, stream rotating
-}
-
 func newCanary(o Options) Workload {
-	names := o.Tenants
-	if len(names) == 0 {
-		names = []string{"a", "b"}
+	if len(o.Tenants) == 0 {
+		o.Tenants = []string{"a", "b"}
 	}
-	w := &canary{base: newBase("canary", o, canaryClients*len(names))}
-	for _, n := range names {
-		t := canaryTenant{
-			name:   n,
-			set:    rotating{name: w.prefix + "s", opsMax: o.keyOps(setOps), infosMax: noLimit},
-			stream: rotating{name: w.prefix + "t", opsMax: o.keyOps(streamOps), infosMax: noLimit},
+	w, tenants := newBase("canary", o, groupSize, o.Tenants...), len(o.Tenants)
+	registers := make([][]*rotating, tenants)
+	var sets, streams []*rotating
+	for t, name := range o.Tenants {
+		for i := range w.Clients()/(tenants*groupSize) + 1 {
+			registers[t] = append(registers[t], w.newKey(name, fmt.Sprint(w.prefix, "r", i), history.Read))
 		}
-		for i := range w.clients/(len(names)*registerGroup) + 1 {
-			key := registerKey(o)
-			key.name = fmt.Sprintf("%s%s%d", w.prefix, key.name, i)
-			t.registers = append(t.registers, key)
+		sets = append(sets, w.newKey(name, w.prefix+"s", history.Set))
+		streams = append(streams, w.newKey(name, w.prefix+"t", history.Stream))
+	}
+	w.draw = func(r *rand.Rand, place int) history.Op {
+		t := place % tenants
+		switch register := registers[t][place/(tenants*groupSize)]; r.IntN(12) {
+		case 0, 1:
+			return w.op(history.Read, register.keyForRead())
+		case 2:
+			return w.write(history.CAS, register.keyForWrite(), place)
+		case 3:
+			return w.write(history.Write, register.keyForWrite(), place)
+		case 4, 5, 6:
+			return w.write(history.Add, sets[t].keyForWrite(), place)
+		case 7:
+			return w.op(history.Set, sets[t].pick(r))
+		case 8, 9:
+			return w.write(history.Append, streams[t].keyForWrite(), place)
+		case 10:
+			return w.op(history.Stream, streams[t].pick(r))
 		}
-		w.of = append(w.of, t)
+		op := w.op(history.Scan, "") // at one end of the tenant's keys, next to those of another tenant
+		op.Limit, op.Backward = edgeItems, r.IntN(2) == 0
+		return op
 	}
 	return w
-}
-
-func (w *canary) tenants() (names []string) {
-	for i := range w.of {
-		names = append(names, w.of[i].name)
-	}
-	return names
-}
-
-// Draw implements Workload.
-func (w *canary) Draw(r *rand.Rand, place int) history.Op {
-	t := &w.of[place%len(w.of)]
-	register := &t.registers[place/(len(w.of)*registerGroup)]
-	var op history.Op
-	switch r.IntN(12) {
-	case 0, 1:
-		op = w.op(history.Read, register.keyForRead())
-	case 2:
-		op = w.op(history.CAS, register.keyForWrite())
-	case 3:
-		op = w.op(history.Write, register.keyForWrite())
-	case 4, 5, 6:
-		op = w.op(history.Add, t.set.keyForWrite())
-	case 7:
-		op = w.op(history.Set, t.set.pick(r))
-	case 8, 9:
-		op = w.op(history.Append, t.stream.keyForWrite())
-	case 10:
-		op = w.op(history.Stream, t.stream.pick(r))
-	default:
-		op = w.edge(r)
-	}
-	if op.Writes() {
-		op.Arg = w.value(place)
-	}
-	op.Tenant = t.name
-	return op
-}
-
-// edge reads at one end of the tenant's key space, next to that of another tenant.
-func (w *canary) edge(r *rand.Rand) history.Op {
-	op := w.op(history.Scan, "")
-	op.Limit, op.Backward = edgeItems, r.IntN(2) == 0
-	return op
-}
-
-// Ended implements Workload.
-func (w *canary) Ended(op *history.Op) {
-	for i := range w.of {
-		if w.of[i].name != op.Tenant {
-			continue
-		}
-		for j := range w.of[i].registers {
-			w.of[i].registers[j].ended(op)
-		}
-	}
-}
-
-// Final implements Workload.
-func (w *canary) Final() (ops []history.Op) {
-	for i := range w.of {
-		t := &w.of[i]
-		reads := w.reads(history.Read, allKeys(t.registers))
-		reads = append(reads, w.reads(history.Set, t.set.keys())...)
-		reads = append(reads, w.reads(history.Stream, t.stream.keys())...)
-		for j := range reads {
-			reads[j].Tenant = t.name
-		}
-		ops = append(ops, reads...)
-	}
-	return ops
 }

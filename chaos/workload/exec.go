@@ -1,12 +1,14 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/kv/client"
@@ -40,10 +42,10 @@ const listSeparator = " "
 func Exec(ctx context.Context, s Store, op *history.Op) {
 	var err error
 	switch op.Kind {
-	case history.Read, history.Count:
-		err = execRead(ctx, s, op)
-	case history.Write:
-		err = execWrite(ctx, s, op)
+	case history.Read, history.Count, history.Peek:
+		op.Result, op.Version, err = get(ctx, s, op)
+	case history.Write, history.Touch:
+		err = put(ctx, s, op, op.Arg, client.PutOptions{TTL: time.Duration(op.TTLMs) * time.Millisecond})
 	case history.CAS:
 		err = execCAS(ctx, s, op)
 	case history.Append:
@@ -52,7 +54,7 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 	case history.Stream:
 		err = execStream(ctx, s, op)
 	case history.Add:
-		err = execAdd(ctx, s, op)
+		err = put(ctx, s, op, op.Arg, client.PutOptions{})
 	case history.Set:
 		err = execSet(ctx, s, op)
 	case history.Incr:
@@ -61,10 +63,18 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 		err = execTxn(ctx, s, op)
 	case history.Scan:
 		err = execScan(ctx, s, op)
+	case history.Advance:
+		err = execAdvance(ctx, s, op)
+	case history.Pull:
+		err = execPull(ctx, s, op)
+	case history.Inbox:
+		err = execInbox(ctx, s, op)
 	default:
-		err = execMessenger(ctx, s, op)
+		err = fmt.Errorf("unknown op %q", op.Kind)
 	}
-	op.Type, op.Err = Outcome(err)
+	if op.Type, op.Err = Outcome(err); err != nil {
+		op.Result, op.List = "", nil
+	}
 }
 
 // Outcome classifies an error. An ambiguous write may still take effect; any other error means that it did not.
@@ -79,46 +89,38 @@ func Outcome(err error) (history.Type, string) {
 	return history.Fail, err.Error()
 }
 
-// get calls Get, and returns an empty item if the key does not exist.
-func get(ctx context.Context, s Store, key string) (client.Item, error) {
-	item, err := s.Get(ctx, []byte(key))
+// get returns the value and the version of op's key, or "" and 0 if the key does not exist.
+func get(ctx context.Context, s Store, op *history.Op) (value string, version uint64, err error) {
+	item, err := s.Get(ctx, []byte(op.Key))
 	if errors.Is(err, client.ErrNotFound) {
-		return client.Item{}, nil
+		err = nil
 	}
-	return item, err
+	return open(op, item.Value), item.Version, err
 }
 
-func execRead(ctx context.Context, s Store, op *history.Op) error {
-	item, err := get(ctx, s, op.Key)
-	op.Result, op.Version = open(op, item.Value), item.Version
-	return err
-}
-
-func execWrite(ctx context.Context, s Store, op *history.Op) error {
-	done, err := s.Put(ctx, []byte(op.Key), mark(op, op.Arg), client.PutOptions{})
+// put writes a value to the key of op, and records its version.
+func put(ctx context.Context, s Store, op *history.Op, value string, o client.PutOptions) error {
+	key := op.Key
+	if op.Kind == history.Add {
+		key += "/" + op.Arg
+	}
+	done, err := s.Put(ctx, []byte(key), mark(op, value), o)
 	op.Version = done.Version
 	return err
 }
 
-// unchanged returns the condition that a key still has the version of item.
-func unchanged(item client.Item) client.PutOptions {
-	return client.PutOptions{IfVersion: item.Version, IfAbsent: item.Version == 0}
+// unchanged returns the condition that the key still has the version op.Base.
+func unchanged(op *history.Op) client.PutOptions {
+	return client.PutOptions{IfVersion: op.Base, IfAbsent: op.Base == 0}
 }
 
-func execCAS(ctx context.Context, s Store, op *history.Op) error {
-	item, err := get(ctx, s, op.Key)
-	if err != nil {
+func execCAS(ctx context.Context, s Store, op *history.Op) (err error) {
+	if op.Expect, op.Base, err = get(ctx, s, op); err != nil {
 		return err
 	}
-	op.Expect, op.Base = open(op, item.Value), item.Version
-	done, err := s.Put(ctx, []byte(op.Key), mark(op, op.Arg), unchanged(item))
-	var refused *rpcerr.ConditionFailedError
-	if errors.As(err, &refused) {
-		op.Result = "false"
-		return nil
-	}
-	if err == nil {
-		op.Result, op.Version = "true", done.Version
+	op.Result, err = "true", put(ctx, s, op, op.Arg, unchanged(op))
+	if _, refused := errors.AsType[*rpcerr.ConditionFailedError](err); refused {
+		op.Result, err = "false", nil
 	}
 	return err
 }
@@ -174,52 +176,44 @@ func appendOnce(
 }
 
 func execStream(ctx context.Context, s Store, op *history.Op) error {
-	o := client.ReadOptions{Limit: 1000}
-	op.List = nil
-	for {
-		page, err := s.Read(ctx, op.Key, o)
-		if err != nil {
-			op.List = nil
-			return err
-		}
-		for _, r := range page.Records {
-			o.After = r.Seq
-			if want := uint64(len(op.List)) + 1; r.Seq != want {
-				op.List = append(op.List, fmt.Sprintf("hole: number %d where %d belongs", r.Seq, want))
-				continue
-			}
-			op.List = append(op.List, recordID(op, &r))
-		}
-		if !page.More || len(page.Records) == 0 {
-			return nil
+	records, err := ReadStream(ctx, s, op.Key)
+	for i, r := range records {
+		op.List = append(op.List, recordID(op, &r))
+		if r.Seq != uint64(i+1) {
+			op.List[i] = fmt.Sprintf("hole: number %d where %d belongs", r.Seq, i+1)
 		}
 	}
-}
-
-func execAdd(ctx context.Context, s Store, op *history.Op) error {
-	done, err := s.Put(ctx, []byte(op.Key+"/"+op.Arg), mark(op, op.Arg), client.PutOptions{})
-	op.Version = done.Version
 	return err
 }
 
-func execSet(ctx context.Context, s Store, op *history.Op) error {
-	prefix := []byte(op.Key + "/")
-	o := client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix)}
-	op.List = nil
-	for {
-		page, err := s.ScanPage(ctx, o)
-		if err != nil {
-			op.List = nil
-			return err
-		}
-		for _, i := range page.Items {
-			op.List = append(op.List, element(op, prefix, &i))
-		}
-		op.At, o.ResumeToken = page.At, page.ResumeToken
-		if len(page.ResumeToken) == 0 {
-			return nil
+// ReadStream reads all records of a stream, page by page.
+func ReadStream(ctx context.Context, s Store, name string) (all []client.Record, err error) {
+	for o := (client.ReadOptions{Limit: 1000}); ; o.After = all[len(all)-1].Seq {
+		page, err := s.Read(ctx, name, o)
+		if all = append(all, page.Records...); err != nil || !page.More || len(page.Records) == 0 {
+			return all, err
 		}
 	}
+}
+
+// ScanPrefix reads all keys with a prefix at one timestamp, and returns them as one page.
+func ScanPrefix(ctx context.Context, s Store, prefix string) (all client.ScanPage, err error) {
+	for o := (client.ScanOptions{Start: []byte(prefix), End: client.PrefixEnd([]byte(prefix))}); ; {
+		page, err := s.ScanPage(ctx, o)
+		all.Items, all.At, o.ResumeToken = append(all.Items, page.Items...), page.At, page.ResumeToken
+		if err != nil || len(page.ResumeToken) == 0 {
+			return all, err
+		}
+	}
+}
+
+func execSet(ctx context.Context, s Store, op *history.Op) error {
+	page, err := ScanPrefix(ctx, s, op.Key+"/")
+	op.At = page.At
+	for _, i := range page.Items {
+		op.List = append(op.List, element(op, &i))
+	}
+	return err
 }
 
 func execScan(ctx context.Context, s Store, op *history.Op) error {
@@ -232,35 +226,22 @@ func execScan(ctx context.Context, s Store, op *history.Op) error {
 }
 
 func execIncr(ctx context.Context, s Store, op *history.Op) error {
-	item, err := get(ctx, s, op.Key)
+	had, version, err := get(ctx, s, op)
 	if err != nil {
 		return err
 	}
-	op.Base = item.Version
-	sum, err := add(open(op, item.Value), op.Arg)
-	if err != nil {
+	op.Base = version
+	if op.Result, err = add(had, op.Arg); err != nil {
 		return err
 	}
-	done, err := s.Put(ctx, []byte(op.Key), mark(op, sum), unchanged(item))
-	if err == nil {
-		op.Result, op.Version = sum, done.Version
-	}
-	return err
+	return put(ctx, s, op, op.Result, unchanged(op))
 }
 
+// add adds two decimal numbers. An empty value counts as 0.
 func add(value, addend string) (string, error) {
+	had, valueErr := strconv.ParseInt(cmp.Or(value, "0"), 10, 64)
 	n, err := strconv.ParseInt(addend, 10, 64)
-	if err != nil {
-		return "", err
-	}
-	if value == "" {
-		return strconv.FormatInt(n, 10), nil
-	}
-	had, err := strconv.ParseInt(value, 10, 64)
-	if err != nil {
-		return "", fmt.Errorf("a counter holds %q", value)
-	}
-	return strconv.FormatInt(had+n, 10), nil
+	return strconv.FormatInt(had+n, 10), cmp.Or(valueErr, err)
 }
 
 // errOverdrawn aborts a transaction that would make a balance negative.
@@ -270,21 +251,13 @@ func execTxn(ctx context.Context, s Store, op *history.Op) error {
 	if c, ok := s.(*client.Client); ok && op.Way != history.Batched { // a Store has no Txn
 		return execInteractive(ctx, c, op)
 	}
-	var names []string
-	for i := range op.Txn {
-		if !slices.Contains(names, op.Txn[i].Key) {
-			names = append(names, op.Txn[i].Key)
+	var keys [][]byte
+	for _, m := range op.Txn {
+		if !slices.ContainsFunc(keys, func(k []byte) bool { return string(k) == m.Key }) {
+			keys = append(keys, []byte(m.Key))
 		}
 	}
-	wanted := make([][]byte, len(names))
-	for i, n := range names {
-		wanted[i] = []byte(n)
-	}
-	moment := uint64(0)
-	if op.Past {
-		moment = op.At
-	}
-	found, at, err := s.BatchGet(ctx, wanted, moment)
+	found, at, err := s.BatchGet(ctx, keys, op.At) // At is 0 unless Past is set
 	if err != nil {
 		return err
 	}
@@ -294,17 +267,14 @@ func execTxn(ctx context.Context, s Store, op *history.Op) error {
 		items[string(i.Key)] = i
 	}
 	values, err := play(op, items)
-	if err != nil {
+	if err != nil || len(values) == 0 {
 		return err
 	}
-	if len(values) == 0 {
-		return nil
-	}
 	t := client.Transaction{}
-	for _, n := range names {
-		t.Conditions = append(t.Conditions, client.Condition{Key: []byte(n), Version: items[n].Version})
-		if v, ok := values[n]; ok {
-			t.Mutations = append(t.Mutations, client.Mutation{Key: []byte(n), Value: mark(op, v)})
+	for _, k := range keys {
+		t.Conditions = append(t.Conditions, client.Condition{Key: k, Version: items[string(k)].Version})
+		if v, ok := values[string(k)]; ok {
+			t.Mutations = append(t.Mutations, client.Mutation{Key: k, Value: mark(op, v)})
 		}
 	}
 	done, err := s.Commit(ctx, t)

@@ -17,20 +17,19 @@ const (
 // before it began (no causal reverse). The keys of a group are far apart, so that other keys and range borders lie
 // between them.
 type fork struct {
-	base
-	run     string
+	*base
 	group   int
 	written int // keys of the group for which a write was drawn
 }
 
-func newFork(o Options) Workload { return &fork{base: newBase("fork", o, 5), run: o.Prefix} }
+func newFork(o Options) Workload { return &fork{base: newBase("fork", o, 5)} }
 
 // forkPlaces returns the prefixes that spread the keys of a group over the key space.
 func forkPlaces() []string { return []string{"a", "cz", "m", "r", "z"} }
 
 func (w *fork) keysOf(group int) (keys []string) {
 	for _, p := range forkPlaces() {
-		keys = append(keys, fmt.Sprintf("%s%s/%s/%d", w.run, p, w.name, group))
+		keys = append(keys, fmt.Sprintf("%s%s/%s/%d", w.Prefix, p, w.name, group))
 	}
 	return keys
 }
@@ -49,10 +48,8 @@ func (w *fork) Draw(r *rand.Rand, place int) history.Op {
 	}
 	// The order rotates, so that the last key is not always the last one written.
 	n := (w.written + w.group) % len(forkPlaces())
-	op := w.op(history.Write, w.keysOf(w.group)[n])
-	op.Arg = w.value(place)
 	w.written++
-	return op
+	return w.write(history.Write, w.keysOf(w.group)[n], place)
 }
 
 // Final implements Workload.

@@ -1,43 +1,83 @@
 package workload
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"math/rand/v2"
 
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// base holds the state and the default methods that every workload embeds.
+// base implements Workload for operations on rotating keys. Workloads with more state embed it.
 type base struct {
-	name   string
-	tenant string // tenant of the operations
+	Options // with the number of clients and the tenants filled in
+	name    string
 	// prefix begins all keys. It is the run's prefix followed by the workload's name.
-	prefix  string
-	clients int
-	values  int // how many unique values were made
+	prefix string
+	values int // how many unique values were made
+	keys   []*rotating
+	draw   func(r *rand.Rand, place int) history.Op
 }
 
-func newBase(name string, o Options, clients int) base {
-	if o.Clients != 0 {
-		clients = o.Clients
+// newBase returns a workload with the given number of clients for each tenant. Without tenants it uses o.Tenant.
+func newBase(name string, o Options, clients int, tenants ...string) *base {
+	if o.Tenants = tenants; len(tenants) == 0 {
+		o.Tenants = []string{o.Tenant}
 	}
-	return base{name: name, tenant: o.Tenant, prefix: o.Prefix + name + "/", clients: clients}
+	o.Clients = cmp.Or(o.Clients, clients*len(o.Tenants))
+	return &base{Options: o, name: name, prefix: o.Prefix + name + "/"}
 }
 
 // Name implements Workload.
 func (b *base) Name() string { return b.name }
 
 // Clients implements Workload.
-func (b *base) Clients() int { return b.clients }
+func (b *base) Clients() int { return b.Options.Clients }
+
+// Draw implements Workload. The clients are dealt out to the tenants in turn.
+func (b *base) Draw(r *rand.Rand, place int) history.Op {
+	op := b.draw(r, place)
+	op.Tenant = b.Tenants[place%len(b.Tenants)]
+	return op
+}
 
 // Setup implements Workload for workloads without preparations.
 func (b *base) Setup() []history.Op { return nil }
 
-// Ended implements Workload for workloads that ignore results.
-func (b *base) Ended(*history.Op) {}
+// Ended implements Workload. It counts the writes of unknown outcome.
+func (b *base) Ended(op *history.Op) {
+	for _, k := range b.keys {
+		if op.Type == history.Info && op.Writes() && op.Tenant == k.tenant && op.Key == k.current() {
+			k.infos++
+		}
+	}
+}
+
+// Final implements Workload. It reads all generations of the rotating keys.
+func (b *base) Final() []history.Op { return b.readAll(b.keys) }
+
+func (b *base) readAll(keys []*rotating) (ops []history.Op) {
+	for _, k := range keys {
+		for _, key := range k.keys() {
+			ops = append(ops, history.Op{Workload: b.name, Tenant: k.tenant, Kind: k.read, Key: key})
+		}
+	}
+	return ops
+}
+
+func (b *base) tenants() []string { return b.Tenants }
 
 func (b *base) op(kind history.Kind, key string) history.Op {
-	return history.Op{Workload: b.name, Tenant: b.tenant, Kind: kind, Key: key}
+	return history.Op{Workload: b.name, Tenant: b.Tenant, Kind: kind, Key: key}
+}
+
+// write returns an operation that writes a value that is unique in this run.
+func (b *base) write(kind history.Kind, key string, place int) history.Op {
+	op := b.op(kind, key)
+	b.values++
+	op.Arg = fmt.Sprintf("%s%d.%d", b.prefix, place, b.values)
+	return op
 }
 
 // readerWrites is how often a reader writes: once in so many operations.
@@ -50,33 +90,37 @@ func onlyReads(r *rand.Rand, place, group int) bool {
 	return group > 2 && place%group == group-1 && r.IntN(readerWrites) > 0
 }
 
-func (b *base) tenants() []string { return []string{b.tenant} }
-
-// value returns a value that is unique in this run.
-func (b *base) value(place int) string {
-	b.values++
-	return fmt.Sprintf("%s%d.%d", b.prefix, place, b.values)
-}
-
-// reads returns one read of each key.
-func (b *base) reads(kind history.Kind, keys []string) []history.Op {
-	ops := make([]history.Op, len(keys))
-	for i, k := range keys {
-		ops[i] = b.op(kind, k)
-	}
-	return ops
-}
-
 // rotating is a key that is replaced by a new one after a number of operations. This bounds the work of checkers and
 // the size of reads, which grow with the operations on one key.
 type rotating struct {
-	name     string
-	opsMax   int // operations until the key is replaced
-	infosMax int // writes of unknown outcome until the key is replaced
+	tenant, name string
+	read         history.Kind
+	opsMax       int // operations until the key is replaced
+	infosMax     int // writes of unknown outcome until the key is replaced
 
 	// generation is the number of the current key. ops and infos count the operations and the writes of unknown outcome
 	// on that key.
 	generation, ops, infos int
+}
+
+// newKey adds a rotating key. read is the kind of operation that reads the key completely, and determines its limits.
+func (b *base) newKey(tenant, name string, read history.Kind) *rotating {
+	k := &rotating{tenant: tenant, name: name, read: read, infosMax: math.MaxInt}
+	switch read {
+	case history.Read: // the check of a register is exponential in the number of unknown outcomes
+		k.opsMax, k.infosMax = 300, 3
+	case history.Count: // each unknown outcome widens the range of valid sums
+		k.opsMax, k.infosMax = 1000, 8
+	case history.Set:
+		k.opsMax = 500
+	case history.Stream:
+		k.opsMax = 1000
+	case history.Txn: // an append rewrites its whole list
+		k.opsMax = 120
+	}
+	k.opsMax = cmp.Or(b.KeyOps, k.opsMax)
+	b.keys = append(b.keys, k)
+	return k
 }
 
 // keyForWrite counts a write and returns its key. It replaces the key if a limit is reached.
@@ -85,24 +129,30 @@ func (r *rotating) keyForWrite() string {
 		r.generation, r.ops, r.infos = r.generation+1, 0, 0
 	}
 	r.ops++
-	return r.key(r.generation)
+	return r.current()
 }
 
 // keyForRead counts a read and returns the current key. A read never replaces the key: otherwise readers would move on
 // while a writer still waits for an old leader, and would miss stale data.
 func (r *rotating) keyForRead() string {
 	r.ops++
-	return r.key(r.generation)
+	return r.current()
 }
+
+// oldReads: one in so many reads of pick is of any generation. Earlier ones no longer change.
+const oldReads = 5
+
+// pick returns the current key, or sometimes an earlier one.
+func (r *rotating) pick(random *rand.Rand) string {
+	if random.IntN(oldReads) == 0 {
+		return r.key(random.IntN(r.generation + 1))
+	}
+	return r.current()
+}
+
+func (r *rotating) current() string { return r.key(r.generation) }
 
 func (r *rotating) key(generation int) string { return fmt.Sprintf("%s-%d", r.name, generation) }
-
-// ended counts the writes of unknown outcome.
-func (r *rotating) ended(op *history.Op) {
-	if op.Type == history.Info && op.Writes() && op.Key == r.key(r.generation) {
-		r.infos++
-	}
-}
 
 // keys returns the current key and all earlier ones.
 func (r *rotating) keys() []string {
@@ -112,45 +162,6 @@ func (r *rotating) keys() []string {
 	}
 	return keys
 }
-
-func allKeys(rs []rotating) (keys []string) {
-	for i := range rs {
-		keys = append(keys, rs[i].keys()...)
-	}
-	return keys
-}
-
-// groups is the base of workloads that divide their clients into small groups, each with one rotating key.
-type groups struct {
-	base
-	size int          // clients of one key
-	read history.Kind // the kind of operation that reads a key completely
-	keys []rotating
-}
-
-// newGroups creates a workload with one copy of key for each group.
-func newGroups(b base, size int, read history.Kind, key rotating) groups {
-	g := groups{base: b, size: size, read: read}
-	for i := range (g.clients + size - 1) / size {
-		key := key
-		key.name = fmt.Sprintf("%s%s%d", g.prefix, key.name, i)
-		g.keys = append(g.keys, key)
-	}
-	return g
-}
-
-// of returns the key of the client at place.
-func (g *groups) of(place int) *rotating { return &g.keys[place/g.size] }
-
-// Ended implements Workload.
-func (g *groups) Ended(op *history.Op) {
-	for i := range g.keys {
-		g.keys[i].ended(op)
-	}
-}
-
-// Final implements Workload.
-func (g *groups) Final() []history.Op { return g.reads(g.read, allKeys(g.keys)) }
 
 // Borders returns the keys at which to split a tenant's ranges, so that the transactions of workloads with this
 // Options.Prefix involve several ranges.

@@ -8,17 +8,15 @@ import (
 )
 
 const (
-	listKeys  = 3   // lists in use at a time
-	listOps   = 120 // transactions until the lists are replaced: an append rewrites its whole list
-	listSteps = 4   // most steps of one transaction
+	listKeys  = 3 // lists in use at a time
+	listSteps = 4 // most steps of one transaction
 )
 
 // list: transactions append to lists and read them. The content of a list shows the order of its appends. Lists in
 // use at the same time are replaced together.
 type list struct {
-	base
-	rotating
-	run string // Options.Prefix
+	*base
+	lists *rotating // the common part of the lists' keys
 	// skew makes each transaction read all lists and append to one, so most conflicts are on keys that were only read.
 	skew bool
 	ways []history.Way // each transaction draws one of them
@@ -26,8 +24,8 @@ type list struct {
 
 func newList(name string, skew bool, ways ...history.Way) maker {
 	return maker{name, func(o Options) Workload {
-		return &list{base: newBase(name, o, 4), run: o.Prefix, skew: skew, ways: ways,
-			rotating: rotating{name: name, opsMax: o.keyOps(listOps), infosMax: noLimit}}
+		b := newBase(name, o, 4)
+		return &list{b, b.newKey(o.Tenant, name, history.Txn), skew, ways}
 	}}
 }
 
@@ -35,9 +33,9 @@ func newList(name string, skew bool, ways ...history.Way) maker {
 func (w *list) Draw(r *rand.Rand, _ int) history.Op {
 	op := w.op(history.Txn, "")
 	op.Way = w.ways[r.IntN(len(w.ways))]
-	lists := w.keyForWrite()
+	lists := w.lists.keyForWrite()
 	step := func(i int, appends bool) {
-		m := history.Mop{Part: history.PartRead, Key: spread(w.run, lists, i)}
+		m := history.Mop{Part: history.PartRead, Key: spread(w.Prefix, lists, i)}
 		if appends {
 			w.values++
 			m.Part, m.Value = history.PartAppend, strconv.Itoa(w.values)
@@ -59,9 +57,9 @@ func (w *list) Draw(r *rand.Rand, _ int) history.Op {
 
 // Final implements Workload. It reads each list alone, because they may be in different ranges by now.
 func (w *list) Final() (ops []history.Op) {
-	for _, lists := range w.keys() {
+	for _, lists := range w.lists.keys() {
 		for i := range listKeys {
-			ops = append(ops, w.readTxn([]string{spread(w.run, lists, i)}))
+			ops = append(ops, w.readTxn([]string{spread(w.Prefix, lists, i)}))
 		}
 	}
 	return ops

@@ -3,6 +3,7 @@ package workload
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -27,121 +28,83 @@ const (
 // moves read cursors from several devices of a user, pulls new messages, opens conversations, lists inboxes, checks
 // membership, edits messages, and refreshes presence.
 type messenger struct {
-	base
+	*base
+	users int               // of each tenant
 	of    []messengerTenant // the state of each tenant
 	drawn int               // operations drawn so far
 }
 
 // messengerTenant is one tenant's conversations and users.
 type messengerTenant struct {
-	name    string
-	members []rotating            // a register for each conversation and user
-	edits   []rotating            // a log for each conversation
+	members []*rotating           // a register for each conversation and user
+	edits   []*rotating           // a log for each conversation
 	last    [conversations]uint64 // highest known record number of each conversation
 	sent    history.Op            // last append that did not fail
 	at      int                   // value of messenger.drawn when sent ended
 }
 
 func newMessenger(o Options) Workload {
-	names := o.Tenants
-	if len(names) == 0 {
-		names = []string{o.Tenant}
-	}
-	w := &messenger{base: newBase("messenger", o, messengerClients*len(names))}
-	w.of = make([]messengerTenant, len(names))
-	users := w.user(w.clients-1) + 1
-	for i, n := range names {
-		t := messengerTenant{name: n}
+	w := &messenger{base: newBase("messenger", o, messengerClients, o.Tenants...)}
+	w.users, w.draw = w.user(w.Clients()-1)+1, w.mix
+	for _, name := range w.Tenants {
+		var t messengerTenant
 		for c := range conversations {
-			t.edits = append(t.edits, rotating{
-				name:   fmt.Sprintf("%se/%s", w.prefix, conversation(c)),
-				opsMax: o.keyOps(listOps), infosMax: noLimit,
-			})
-			for u := range users {
-				t.members = append(t.members, rotating{
-					name:   fmt.Sprintf("%sm/%s/%d", w.prefix, conversation(c), u),
-					opsMax: o.keyOps(registerOps), infosMax: registerInfos,
-				})
+			t.edits = append(t.edits, w.newKey(name, w.prefix+"e/"+conversation(c), history.Txn))
+			for u := range w.users {
+				key := fmt.Sprintf("%sm/%s/%d", w.prefix, conversation(c), u)
+				t.members = append(t.members, w.newKey(name, key, history.Read))
 			}
 		}
-		w.of[i] = t
+		w.of = append(w.of, t)
 	}
 	return w
 }
 
-// tenant returns the tenant of the client at place.
-func (w *messenger) tenant(place int) *messengerTenant { return &w.of[place%len(w.of)] }
+func (w *messenger) user(place int) int { return place / len(w.Tenants) / devices }
 
-func (w *messenger) user(place int) int { return place / len(w.of) / devices }
+// mix draws an operation.
+func (w *messenger) mix(r *rand.Rand, place int) history.Op {
+	w.drawn++
+	t, user := &w.of[place%len(w.of)], w.user(place)
+	c := min(r.IntN(conversations), r.IntN(conversations))
+	op, membership := w.op(history.Pull, w.stream(c)), t.members[c*w.users+user]
+	switch percent := r.IntN(200) / 2; {
+	case percent < 20:
+		op = drawWith(r, w.send(r, t, place, c))
+	case percent < 40: // mark messages as read
+		op = w.op(history.Advance, w.inbox(user).Key+"/"+conversation(c))
+		op.Arg = t.back(r, c, pullRecords)
+	case percent < 65: // pull new messages
+		op.Arg, op.Limit = t.back(r, c, pullRecords), pullRecords
+	case percent < 77: // open a conversation
+		op.Limit, op.Backward = latestRecords, true
+	case percent < 82:
+		op = w.inbox(user)
+	case percent < 86: // scroll back
+		op.Arg, op.Limit = t.back(r, c, t.last[c]), pullRecords
+	case percent < 94:
+		op = w.op(history.Read, membership.keyForRead())
+	case percent < 97:
+		op = w.edit(r, t.edits[c].keyForWrite())
+	case percent < 99:
+		op = w.presence(r, place, c)
+	default:
+		op = w.write(history.Write, membership.keyForWrite(), place)
+	}
+	return op
+}
 
 func conversation(c int) string { return fmt.Sprintf("c%d", c) }
 
-func (w *messenger) tenants() (names []string) {
-	for i := range w.of {
-		names = append(names, w.of[i].name)
-	}
-	return names
-}
-
-// share says how many of 200 operations are of one kind.
-type share struct {
-	of   int
-	draw func(*messenger, *rand.Rand, int, int) history.Op // arguments: place, conversation
-}
-
-func shares() []share {
-	return []share{
-		{40, (*messenger).send},
-		{40, (*messenger).advance},
-		{50, (*messenger).pull},
-		{24, (*messenger).latest},
-		{10, (*messenger).inbox},
-		{8, (*messenger).scrollBack},
-		{16, (*messenger).permitted},
-		{6, (*messenger).edit},
-		{4, (*messenger).presence},
-		{2, (*messenger).join},
-	}
-}
-
-// Draw implements Workload.
-func (w *messenger) Draw(r *rand.Rand, place int) history.Op {
-	w.drawn++
-	c := min(r.IntN(conversations), r.IntN(conversations))
-	n := r.IntN(200)
-	for _, s := range shares() {
-		if n -= s.of; n < 0 {
-			op := s.draw(w, r, place, c)
-			op.Tenant = w.tenant(place).name
-			return op
-		}
-	}
-	panic("messenger: the shares are less than 200")
-}
-
 func (w *messenger) stream(c int) string { return w.prefix + "c/" + conversation(c) }
 
-func (w *messenger) send(r *rand.Rand, place, c int) history.Op {
-	t := w.tenant(place)
+func (w *messenger) send(r *rand.Rand, t *messengerTenant, place, c int) history.Op {
 	if t.sent.Key != "" && w.drawn-t.at <= resendWithin && r.IntN(resendOneIn) == 0 {
 		op := w.op(history.Append, t.sent.Key)
-		op.Arg, op.With = t.sent.Arg, drawWith(r)
+		op.Arg = t.sent.Arg
 		return op
 	}
-	op := w.op(history.Append, w.stream(c))
-	op.Arg, op.With = w.value(place), drawWith(r)
-	return op
-}
-
-// cursors returns the key prefix of the cursors of the user to whom the client at place belongs.
-func (w *messenger) cursors(place int) string {
-	return fmt.Sprintf("%su/%d", w.prefix, w.user(place))
-}
-
-func (w *messenger) advance(r *rand.Rand, place, c int) history.Op {
-	op := w.op(history.Advance, w.cursors(place)+"/"+conversation(c))
-	op.Arg = w.tenant(place).back(r, c, pullRecords)
-	return op
+	return w.write(history.Append, w.stream(c), place)
 }
 
 // back returns a random record number of conversation c, between t.last[c]-most and t.last[c].
@@ -149,49 +112,15 @@ func (t *messengerTenant) back(r *rand.Rand, c int, most uint64) string {
 	return strconv.FormatUint(t.last[c]-min(t.last[c], r.Uint64N(most+1)), 10)
 }
 
-func (w *messenger) pull(r *rand.Rand, place, c int) history.Op {
-	op := w.op(history.Pull, w.stream(c))
-	op.Arg, op.Limit = w.tenant(place).back(r, c, pullRecords), pullRecords
-	return op
-}
-
-func (w *messenger) latest(_ *rand.Rand, _, c int) history.Op {
-	op := w.op(history.Pull, w.stream(c))
-	op.Limit, op.Backward = latestRecords, true
-	return op
-}
-
-func (w *messenger) scrollBack(r *rand.Rand, place, c int) history.Op {
-	op := w.op(history.Pull, w.stream(c))
-	t := w.tenant(place)
-	op.Arg, op.Limit = t.back(r, c, t.last[c]), pullRecords
-	return op
-}
-
-func (w *messenger) inbox(_ *rand.Rand, place, _ int) history.Op {
-	op := w.op(history.Inbox, w.cursors(place))
+// inbox reads the cursors of a user. Its key is their common prefix.
+func (w *messenger) inbox(user int) history.Op {
+	op := w.op(history.Inbox, fmt.Sprintf("%su/%d", w.prefix, user))
 	op.Arg = w.prefix + "c/"
 	return op
 }
 
-func (w *messenger) member(place, c int) *rotating {
-	return &w.tenant(place).members[c*w.users()+w.user(place)]
-}
-
-// permitted reads the user's membership in conversation c.
-func (w *messenger) permitted(_ *rand.Rand, place, c int) history.Op {
-	return w.op(history.Read, w.member(place, c).keyForRead())
-}
-
-func (w *messenger) join(_ *rand.Rand, place, c int) history.Op {
-	op := w.op(history.Write, w.member(place, c).keyForWrite())
-	op.Arg = w.value(place)
-	return op
-}
-
 // edit changes a message and appends to the conversation's change log, or reads both.
-func (w *messenger) edit(r *rand.Rand, place, c int) history.Op {
-	log := w.tenant(place).edits[c].keyForWrite()
+func (w *messenger) edit(r *rand.Rand, log string) history.Op {
 	keys := []string{log + "/log", fmt.Sprintf("%s/%d", log, r.IntN(editKeys))}
 	if r.IntN(2) == 0 {
 		return w.readTxn(keys)
@@ -208,7 +137,8 @@ func (w *messenger) edit(r *rand.Rand, place, c int) history.Op {
 func (w *messenger) presence(r *rand.Rand, place, c int) history.Op {
 	op := w.op(history.Peek, fmt.Sprintf("%sp/%d", w.prefix, c))
 	if r.IntN(2) == 0 {
-		op.Kind, op.Arg, op.TTLMs = history.Touch, w.value(place), presenceTTLMs
+		op = w.write(history.Touch, op.Key, place)
+		op.TTLMs = presenceTTLMs
 		if r.IntN(4) == 0 {
 			op.TTLMs = presenceLongMs
 		}
@@ -216,60 +146,38 @@ func (w *messenger) presence(r *rand.Rand, place, c int) history.Op {
 	return op
 }
 
-// users returns the number of users of each tenant.
-func (w *messenger) users() int { return len(w.of[0].members) / conversations }
-
 // Ended implements Workload.
 func (w *messenger) Ended(op *history.Op) {
-	for i := range w.of {
-		if w.of[i].name == op.Tenant {
-			w.of[i].ended(w, op)
-		}
+	w.base.Ended(op)
+	t := &w.of[slices.Index(w.Tenants, op.Tenant)]
+	if op.Kind == history.Append && op.Type != history.Fail {
+		t.sent, t.at = *op, w.drawn
 	}
-}
-
-func (t *messengerTenant) ended(w *messenger, op *history.Op) {
-	switch op.Kind {
-	case history.Write:
-		for i := range t.members {
-			t.members[i].ended(op)
-		}
-	case history.Append:
-		if op.Type != history.Fail {
-			t.sent, t.at = *op, w.drawn
-		}
-	case history.Pull:
-		for c := range t.last {
-			if op.Type != history.OK || op.Key != w.stream(c) {
-				continue
-			}
-			if n, err := strconv.ParseUint(op.Result, 10, 64); err == nil {
-				t.last[c] = max(t.last[c], n)
-			}
+	for c := range t.last {
+		if op.Kind == history.Pull && op.Key == w.stream(c) {
+			n, _ := strconv.ParseUint(op.Result, 10, 64) // 0 if the pull has failed
+			t.last[c] = max(t.last[c], n)
 		}
 	}
 }
 
 // Final implements Workload.
 func (w *messenger) Final() (ops []history.Op) {
-	for i := range w.of {
-		t := &w.of[i]
-		reads := w.reads(history.Read, allKeys(t.members))
+	for i, t := range w.of {
+		reads := w.readAll(t.members)
 		for c := range conversations {
 			reads = append(reads, w.op(history.Stream, w.stream(c)))
 		}
-		for _, log := range allKeys(t.edits) {
+		for _, e := range w.readAll(t.edits) {
 			for k := range editKeys {
-				reads = append(reads, w.readTxn([]string{log + "/log", fmt.Sprintf("%s/%d", log, k)}))
+				reads = append(reads, w.readTxn([]string{e.Key + "/log", fmt.Sprintf("%s/%d", e.Key, k)}))
 			}
 		}
-		for u := range w.users() {
-			op := w.op(history.Inbox, fmt.Sprintf("%su/%d", w.prefix, u))
-			op.Arg = w.prefix + "c/"
-			reads = append(reads, op)
+		for u := range w.users {
+			reads = append(reads, w.inbox(u))
 		}
 		for j := range reads {
-			reads[j].Tenant = t.name
+			reads[j].Tenant = w.Tenants[i]
 		}
 		ops = append(ops, reads...)
 	}

@@ -22,14 +22,6 @@ type Options struct {
 	KeyOps int
 }
 
-// keyOps returns KeyOps, or the workload's default.
-func (o Options) keyOps(otherwise int) int {
-	if o.KeyOps != 0 {
-		return o.KeyOps
-	}
-	return otherwise
-}
-
 // Tenants returns the tenants that a workload uses, in a fixed order. "" means operations without a tenant.
 func Tenants(w Workload) []string {
 	if t, ok := w.(interface{ tenants() []string }); ok {

@@ -39,9 +39,9 @@ func recordID(op *history.Op, r *client.Record) string {
 }
 
 // element returns the element of a set, or a description if key and value do not match.
-func element(op *history.Op, prefix []byte, i *client.Item) string {
+func element(op *history.Op, i *client.Item) string {
 	value := open(op, i.Value)
-	if name := strings.TrimPrefix(string(i.Key), string(prefix)); name != value {
+	if name := strings.TrimPrefix(string(i.Key), op.Key+"/"); name != value {
 		return "key " + name + " with the value " + value
 	}
 	return value

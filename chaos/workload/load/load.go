@@ -17,7 +17,6 @@ import (
 
 const (
 	paceDefault = 40 * time.Millisecond
-	retryPause  = 200 * time.Millisecond // between attempts of an operation that must succeed
 	// how far behind an open loop may be; older operations are dropped
 	lateMax = 5 * time.Second
 )
@@ -100,15 +99,11 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 
 // work runs one client until ctx ends. place is its index among the clients of the workload.
 func (l *Load) work(ctx context.Context, w workload.Workload, place int, r *rand.Rand) {
-	number, pace := l.newClient(), int64(l.cfg.Pace)
+	number, pace := 0, int64(l.cfg.Pace)
 	due := l.Now() + r.Int64N(pace) // so that the clients do not start together
 	for pause(ctx, time.Duration(due-l.Now())) == nil {
 		op := l.draw(w, r, place)
-		op.Client = number
-		l.carryOut(context.Background(), w, &op)
-		if op.Type == history.Info {
-			number = l.newClient()
-		}
+		l.carryOut(context.Background(), w, &number, &op)
 		if l.cfg.Rate > 0 {
 			due = max(due+pace, l.Now()-int64(lateMax))
 		} else {
@@ -119,38 +114,26 @@ func (l *Load) work(ctx context.Context, w workload.Workload, place int, r *rand
 
 // until carries operations out in order, and retries each until it succeeds or ctx ends.
 func (l *Load) until(ctx context.Context, w workload.Workload, ops []history.Op) error {
-	number := l.newClient()
-	for i := range ops {
-		for {
-			op := ops[i]
-			op.Txn = append([]history.Mop(nil), op.Txn...)
-			op.Client = number
-			l.carryOut(ctx, w, &op)
-			if op.Type == history.OK {
-				break
-			}
-			if op.Type == history.Info {
-				number = l.newClient()
-			}
-			if err := pause(ctx, retryPause); err != nil {
-				return fmt.Errorf("%s of %s: %w; the last answer: %s", op.Kind, op.Key, err, op.Err)
-			}
-		}
-	}
-	return nil
+	number := 0
+	exec := func(op *history.Op) { l.carryOut(ctx, w, &number, op) }
+	return workload.Complete(ctx, wait.Real{}, ops, exec)
 }
 
-// carryOut carries out one operation and records it.
-func (l *Load) carryOut(ctx context.Context, w workload.Workload, op *history.Op) {
-	s := l.cfg.Stores[op.Tenant]
-	if s == nil {
-		panic(fmt.Sprintf("load: workload %s: tenant %q has no store", w.Name(), op.Tenant))
-	}
+// carryOut carries out one operation and records it. *client is the client's number in the history, or 0 if it needs a
+// new one: at its start, and after an unknown outcome.
+func (l *Load) carryOut(ctx context.Context, w workload.Workload, client *int, op *history.Op) {
 	op.Invoke = l.Now()
-	workload.Exec(ctx, s, op)
+	workload.Exec(ctx, l.cfg.Stores[op.Tenant], op)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	op.Return = l.Now()
+	if *client == 0 {
+		l.clients++
+		*client = l.clients
+	}
+	op.Client, op.Return = *client, l.Now()
+	if op.Type == history.Info {
+		*client = 0
+	}
 	w.Ended(op)
 	l.ops = append(l.ops, *op)
 }
@@ -159,13 +142,6 @@ func (l *Load) draw(w workload.Workload, r *rand.Rand, place int) history.Op {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return w.Draw(r, place)
-}
-
-func (l *Load) newClient() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.clients++
-	return l.clients
 }
 
 // Now returns the time of the history's clock, in nanoseconds.

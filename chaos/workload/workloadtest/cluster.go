@@ -1,11 +1,14 @@
 package workloadtest
 
 import (
+	"cmp"
+	"context"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/workload"
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 )
 
@@ -57,7 +60,7 @@ type Cluster struct {
 	r       *rand.Rand
 	last    uint64 // newest timestamp handed out
 	tenants map[string]*tenant
-	order   []string       // tenant names in the order of their creation
+	order   []*tenant      // in the order of their creation
 	behind  sync.WaitGroup // counts the pending delayed writes
 }
 
@@ -71,10 +74,8 @@ func (c *Cluster) Tenant(name string) workload.Store {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tenants[name] == nil {
-		c.tenants[name] = &tenant{
-			c: c, name: name, keys: map[string][]version{}, streams: map[string]*stream{},
-		}
-		c.order = append(c.order, name)
+		c.tenants[name] = &tenant{c, map[string][]version{}, map[string][]client.Record{}}
+		c.order = append(c.order, c.tenants[name])
 	}
 	return c.tenants[name]
 }
@@ -99,41 +100,32 @@ func millisOf(ts uint64) int64 { return proto.Timestamp(ts).Physical() }
 
 func (c *Cluster) hitLocked(share float64) bool { return share > 0 && c.r.Float64() < share }
 
-// hit draws whether a fault with this probability happens.
-func (c *Cluster) hit(share float64) bool {
+// call runs serve under the lock, between the network delays of the request and the response.
+func (c *Cluster) call(ctx context.Context, serve func() error) error {
+	c.travel()
+	defer c.travel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.hitLocked(share)
+	if ctx.Err() != nil || c.hitLocked(c.faults.Refused) {
+		return cmp.Or(ctx.Err(), errRefused)
+	}
+	return serve()
 }
 
-// travel sleeps for the network delay of a request or a response.
-func (c *Cluster) travel() { time.Sleep(c.between(callMax)) }
-
-func (c *Cluster) between(most time.Duration) time.Duration {
+func (c *Cluster) travel() {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return time.Duration(c.r.Int64N(int64(most)))
+	d := time.Duration(c.r.Int64N(int64(callMax)))
+	c.mu.Unlock()
+	time.Sleep(d)
 }
 
-// later calls f under the lock after a random delay.
-func (c *Cluster) later(f func()) {
-	d := c.between(lateMax)
+// laterLocked calls f under the lock after a random delay.
+func (c *Cluster) laterLocked(f func()) {
+	d := time.Duration(c.r.Int64N(int64(lateMax)))
 	c.behind.Go(func() {
 		time.Sleep(d)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		f()
 	})
-}
-
-// otherLocked returns a random other tenant, or t if there is none.
-func (c *Cluster) otherLocked(t *tenant) *tenant {
-	if len(c.order) < 2 {
-		return t
-	}
-	for {
-		if o := c.tenants[c.order[c.r.IntN(len(c.order))]]; o != t {
-			return o
-		}
-	}
 }

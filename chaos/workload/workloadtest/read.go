@@ -2,47 +2,44 @@ package workloadtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/binary"
-	"math"
+	"maps"
 	"slices"
 	"sort"
-	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// read simulates the delay of a call and runs f under the lock. f gets the tenant and the timestamp to read from. The
-// fault Foreign gives it another tenant, and the fault Stale an old timestamp.
-func (t *tenant) read(ctx context.Context, f func(from *tenant, sees uint64)) error {
+// read runs f under the lock, with the tenant and the timestamp to read from: at, or the current one if at is 0. It
+// returns that timestamp. The fault Foreign gives f another tenant, and the fault Stale an older timestamp.
+func (t *tenant) read(ctx context.Context, at uint64, f func(*tenant, uint64)) (uint64, error) {
 	c := t.c
-	c.travel()
-	defer c.travel()
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.hitLocked(c.faults.Refused) {
-		return errRefused
-	}
-	from, sees := t, c.nextLocked()
-	if c.hitLocked(c.faults.Stale) {
-		sees = staleAt()
-	}
-	if c.hitLocked(c.faults.Foreign) {
-		from = c.otherLocked(t)
-	}
-	f(from, sees)
-	return nil
+	err := c.call(ctx, func() error {
+		from, sees := t, c.nextLocked()
+		if c.hitLocked(c.faults.Stale) {
+			sees = staleAt()
+		}
+		if c.hitLocked(c.faults.Foreign) {
+			from = c.order[(slices.Index(c.order, t)+1)%len(c.order)]
+		}
+		f(from, cmp.Or(at, sees))
+		at = cmp.Or(at, c.last)
+		return nil
+	})
+	return at, err
 }
 
-func (c *Cluster) itemLocked(key []byte, v version) client.Item {
-	i := client.Item{Key: bytes.Clone(key), Value: c.garbledLocked(v.value), Version: v.ts}
-	if v.expires != 0 {
-		i.Expires = time.UnixMilli(v.expires)
+// appendItemLocked appends a key to items if it exists at the timestamp sees.
+func (t *tenant) appendItemLocked(items []client.Item, key []byte, sees uint64) []client.Item {
+	if t.c.hitLocked(t.c.faults.Torn) {
+		sees = min(sees, staleAt())
 	}
-	return i
+	if v := t.newestLocked(key, sees); v.ts != 0 {
+		return append(items, client.Item{Key: key, Value: t.c.garbledLocked(v.value), Version: v.ts})
+	}
+	return items
 }
 
 // garbledLocked returns a copy of a value, with one bit flipped if the fault happens.
@@ -56,14 +53,11 @@ func (c *Cluster) garbledLocked(value []byte) []byte {
 
 // Get implements workload.Store.
 func (t *tenant) Get(ctx context.Context, key []byte) (got client.Item, err error) {
-	found := false
-	err = t.read(ctx, func(from *tenant, sees uint64) {
-		var v version
-		if v, found = from.newestLocked(key, sees); found {
-			got = t.c.itemLocked(key, v)
-		}
+	_, err = t.read(ctx, 0, func(from *tenant, sees uint64) {
+		v := from.newestLocked(key, sees)
+		got = client.Item{Key: key, Value: t.c.garbledLocked(v.value), Version: v.ts}
 	})
-	if err == nil && !found {
+	if err == nil && got.Version == 0 {
 		err = client.ErrNotFound
 	}
 	return got, err
@@ -72,116 +66,51 @@ func (t *tenant) Get(ctx context.Context, key []byte) (got client.Item, err erro
 // BatchGet implements workload.Store.
 func (t *tenant) BatchGet(
 	ctx context.Context, keys [][]byte, at uint64,
-) (got []client.Item, claims uint64, err error) {
-	err = t.read(ctx, func(from *tenant, sees uint64) {
-		if claims = t.c.last; at != 0 {
-			claims, sees = at, at
-		}
+) (got []client.Item, _ uint64, err error) {
+	at, err = t.read(ctx, at, func(from *tenant, sees uint64) {
 		for _, k := range keys {
-			if v, ok := from.newestLocked(k, t.tornLocked(sees)); ok {
-				got = append(got, t.c.itemLocked(k, v))
-			}
+			got = from.appendItemLocked(got, k, sees)
 		}
 	})
-	return got, claims, err
+	return got, at, err
 }
 
-// tornLocked returns sees, or an earlier timestamp if the fault happens.
-func (t *tenant) tornLocked(sees uint64) uint64 {
-	if t.c.hitLocked(t.c.faults.Torn) {
-		return min(sees, staleAt())
-	}
-	return sees
-}
-
-// ScanPage implements workload.Store. A resume token consists of the timestamp of the read and the next key.
+// ScanPage implements workload.Store. It returns all items in one page.
 func (t *tenant) ScanPage(
 	ctx context.Context, o client.ScanOptions,
 ) (page client.ScanPage, err error) {
-	limit := math.MaxInt
-	if o.Limit > 0 {
-		limit = o.Limit
-	}
-	if o.PageItems > 0 {
-		limit = min(limit, o.PageItems)
-	}
-	start, end, at := o.Start, o.End, o.At
-	if len(o.ResumeToken) > 0 {
-		if at = binary.BigEndian.Uint64(o.ResumeToken); o.Reverse {
-			end = append(o.ResumeToken[8:], 0)
-		} else {
-			start = o.ResumeToken[8:]
+	page.At, err = t.read(ctx, o.At, func(from *tenant, sees uint64) {
+		outside := func(k string) bool { return !keys.Within([]byte(k), o.Start, o.End) }
+		span := slices.DeleteFunc(slices.Collect(maps.Keys(from.keys)), outside)
+		slices.Sort(span)
+		for _, k := range span {
+			page.Items = from.appendItemLocked(page.Items, []byte(k), sees)
 		}
-	}
-	err = t.read(ctx, func(from *tenant, sees uint64) {
-		if page.At = t.c.last; at != 0 {
-			page.At, sees = at, at
-		}
-		for _, k := range from.spanLocked(start, end, o.Reverse) {
-			if len(page.Items) == limit {
-				page.ResumeToken = append(binary.BigEndian.AppendUint64(nil, page.At), k...)
-				return
-			}
-			if v, ok := from.newestLocked([]byte(k), t.tornLocked(sees)); ok {
-				page.Items = append(page.Items, t.c.itemLocked([]byte(k), v))
-			}
-		}
+		page.Items = limited(page.Items, o.Limit, o.Reverse)
 	})
 	return page, err
 }
 
-// spanLocked lists the keys of [start, end) in the order of the scan.
-func (t *tenant) spanLocked(start, end []byte, reverse bool) (keys []string) {
-	for k := range t.keys {
-		if k >= string(start) && (len(end) == 0 || k < string(end)) {
-			keys = append(keys, k)
-		}
+// limited returns a copy of the first limit items or, with reverse, of the last ones backwards. 0 means no limit.
+func limited[T any](items []T, limit int, reverse bool) []T {
+	if items = slices.Clone(items); reverse {
+		slices.Reverse(items)
 	}
-	sort.Strings(keys)
-	if reverse {
-		slices.Reverse(keys)
-	}
-	return keys
+	return items[:min(len(items), cmp.Or(limit, len(items)))]
 }
 
 // Read implements workload.Store.
 func (t *tenant) Read(
 	ctx context.Context, name string, o client.ReadOptions,
 ) (page client.ReadPage, err error) {
-	limit := 100
-	if o.Limit > 0 {
-		limit = o.Limit
-	}
-	err = t.read(ctx, func(from *tenant, sees uint64) {
-		page.Head.FloorSeq = 1
-		s := from.streams[name]
-		if s == nil {
-			return
-		}
-		n := sort.Search(len(s.records), func(i int) bool { return s.records[i].Version > sees })
-		if n == 0 {
-			return
-		}
-		page.Head.Exists, page.Head.LastSeq = true, uint64(n)
-		page.Head.LastVersion = s.records[n-1].Version
-		first, last := o.After+1, uint64(n)
-		if o.Before != 0 {
-			last = min(last, o.Before-1)
-		}
-		for first <= last {
-			if len(page.Records) == limit {
-				page.More = true
-				return
-			}
-			r := s.records[first-1]
-			if o.Reverse {
-				r = s.records[last-1]
-				last--
-			} else {
-				first++
-			}
-			r.Body = t.c.garbledLocked(r.Body)
-			page.Records = append(page.Records, r)
+	_, err = t.read(ctx, 0, func(from *tenant, sees uint64) {
+		all := from.streams[name]
+		last := uint64(sort.Search(len(all), func(i int) bool { return all[i].Version > sees }))
+		wanted := all[min(o.After, last):last]
+		page.Records = limited(wanted, o.Limit, o.Reverse)
+		page.Head.LastSeq, page.More = last, len(page.Records) < len(wanted)
+		for i, r := range page.Records {
+			page.Records[i].Body = t.c.garbledLocked(r.Body)
 		}
 	})
 	return page, err

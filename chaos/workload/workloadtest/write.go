@@ -1,8 +1,10 @@
 package workloadtest
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -22,55 +24,11 @@ type version struct {
 	expires int64 // milliseconds; 0: never
 }
 
-type stream struct {
-	records []client.Record
-	ids     map[string]uint64 // record number by client id
-}
-
 // tenant holds the data of one tenant. Cluster.mu guards its fields.
 type tenant struct {
 	c       *Cluster
-	name    string
 	keys    map[string][]version // oldest first
-	streams map[string]*stream
-}
-
-// write calls do under the lock, in the manner that the faults require.
-func (t *tenant) write(ctx context.Context, do func(how manner) error) error {
-	c := t.c
-	c.mu.Lock()
-	f := c.faults
-	c.mu.Unlock()
-	c.travel()
-	defer c.travel()
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	switch {
-	case c.hit(f.Refused):
-		return errRefused
-	case c.hit(f.Lost):
-		return t.locked(do, manner{dry: true})
-	case c.hit(f.Late):
-		// if a condition does not hold by then, the write has no effect
-		c.later(func() { _ = do(manner{}) })
-		return rpcerr.Ambiguous("not answered")
-	}
-	how := manner{unchecked: c.hit(f.Unchecked), torn: c.hit(f.Torn)}
-	err := t.locked(do, how)
-	if err != nil {
-		return err
-	}
-	if c.hit(f.Twice) {
-		c.later(func() { _ = do(manner{unchecked: true, again: true}) })
-	}
-	switch {
-	case c.hit(f.LostAnswer):
-		return rpcerr.Ambiguous("the answer was lost")
-	case c.hit(f.Denied):
-		return errRefused
-	}
-	return nil
+	streams map[string][]client.Record
 }
 
 // manner says how a write is applied.
@@ -81,36 +39,19 @@ type manner struct {
 	again     bool // even if its id exists already
 }
 
-func (t *tenant) locked(do func(manner) error, how manner) error {
-	t.c.mu.Lock()
-	defer t.c.mu.Unlock()
-	return do(how)
-}
-
-func (t *tenant) newestLocked(key []byte, at uint64) (version, bool) {
-	versions := t.keys[string(key)]
-	for i := len(versions) - 1; i >= 0; i-- {
-		v := versions[i]
+// newestLocked returns the version of a key at a timestamp, or the zero version if the key does not exist then.
+func (t *tenant) newestLocked(key []byte, at uint64) version {
+	for _, v := range slices.Backward(t.keys[string(key)]) {
 		if v.ts > at {
 			continue
 		}
 		expired := v.expires != 0 && v.expires <= millisOf(at) && !t.c.hitLocked(t.c.faults.Immortal)
-		return v, !v.deleted && !expired
+		if v.deleted || expired {
+			break
+		}
+		return v
 	}
-	return version{}, false
-}
-
-// holdsLocked checks condition number index of a transaction: at the timestamp now, key must have the version want.
-func (t *tenant) holdsLocked(index int, key []byte, want, now uint64) error {
-	v, ok := t.newestLocked(key, now)
-	if !ok {
-		v.ts = 0
-	}
-	if v.ts == want {
-		return nil
-	}
-	return &rpcerr.ConditionFailedError{ConditionFailed: &vipkvpb.ConditionFailed{
-		Index: uint32(index), ActualVersion: v.ts}}
+	return version{}
 }
 
 // Put implements workload.Store.
@@ -128,35 +69,55 @@ func (t *tenant) Put(
 func (t *tenant) Commit(
 	ctx context.Context, x client.Transaction,
 ) (done client.Written, err error) {
-	err = t.write(ctx, func(how manner) error {
-		now := t.c.nextLocked()
-		for i, c := range x.Conditions {
-			if err := t.holdsLocked(i, c.Key, c.Version, now); err != nil && !how.unchecked {
-				return err
-			}
+	c, f := t.c, &t.c.faults
+	err = c.call(ctx, func() (err error) {
+		lost := c.hitLocked(f.Lost)
+		if c.hitLocked(f.Late) { // if a condition does not hold by then, the write has no effect
+			c.laterLocked(func() { _, _ = t.applyLocked(x, manner{}) })
+			return rpcerr.Ambiguous("not answered")
 		}
-		done = client.Written{Version: now}
-		for _, a := range x.Appends {
-			done.Appended = append(done.Appended, t.appendLocked(a.Stream, a.Records, now, how))
+		how := manner{dry: lost, unchecked: c.hitLocked(f.Unchecked), torn: c.hitLocked(f.Torn)}
+		if done, err = t.applyLocked(x, how); err != nil {
+			return err
 		}
-		if how.dry {
-			return nil
+		switch {
+		case c.hitLocked(f.Twice):
+			c.laterLocked(func() { _, _ = t.applyLocked(x, manner{unchecked: true, again: true}) })
+		case c.hitLocked(f.LostAnswer):
+			done, err = client.Written{}, rpcerr.Ambiguous("the answer was lost")
+		case c.hitLocked(f.Denied):
+			done, err = client.Written{}, errRefused
 		}
-		mutations := x.Mutations
-		if how.torn && len(mutations) > 1 {
-			mutations = mutations[:len(mutations)/2]
-		}
-		for _, m := range mutations {
-			v := version{ts: now, value: append([]byte(nil), m.Value...), deleted: m.Delete}
-			if m.TTL != 0 {
-				v.expires = millisOf(now) + m.TTL.Milliseconds()
-			}
-			t.keys[string(m.Key)] = append(t.keys[string(m.Key)], v)
-		}
-		return nil
+		return err
 	})
-	if err != nil {
-		return client.Written{}, err
+	return done, err
+}
+
+func (t *tenant) applyLocked(x client.Transaction, how manner) (done client.Written, err error) {
+	now := t.c.nextLocked()
+	for i, c := range x.Conditions {
+		if v := t.newestLocked(c.Key, now); v.ts != c.Version && !how.unchecked {
+			failed := &vipkvpb.ConditionFailed{Index: uint32(i), ActualVersion: v.ts}
+			return done, &rpcerr.ConditionFailedError{ConditionFailed: failed}
+		}
+	}
+	done.Version = now
+	for _, a := range x.Appends {
+		r := t.appendLocked(a.Stream, a.Records[0], now, how) // workloads append single records
+		done.Appended = append(done.Appended, client.Appended{FirstSeq: r.Seq, Version: r.Version})
+	}
+	if how.dry {
+		return done, nil
+	}
+	if how.torn && len(x.Mutations) > 1 {
+		x.Mutations = x.Mutations[:len(x.Mutations)/2]
+	}
+	for _, m := range x.Mutations {
+		v := version{ts: now, value: bytes.Clone(m.Value), deleted: m.Delete}
+		if m.TTL != 0 {
+			v.expires = millisOf(now) + m.TTL.Milliseconds()
+		}
+		t.keys[string(m.Key)] = append(t.keys[string(m.Key)], v)
 	}
 	return done, nil
 }
@@ -164,43 +125,33 @@ func (t *tenant) Commit(
 // Append implements workload.Store.
 func (t *tenant) Append(
 	ctx context.Context, name string, records []client.Record, _ client.AppendOptions,
-) (done client.Appended, err error) {
-	err = t.write(ctx, func(how manner) error {
-		done = t.appendLocked(name, records, t.c.nextLocked(), how)
-		return nil
-	})
+) (client.Appended, error) {
+	appends := []client.Append{{Stream: name, Records: records}}
+	done, err := t.Commit(ctx, client.Transaction{Appends: appends})
 	if err != nil {
 		return client.Appended{}, err
 	}
-	return done, nil
+	return done.Appended[0], nil
 }
 
-func (t *tenant) appendLocked(name string, records []client.Record, now uint64, how manner) (done client.Appended) {
+// appendLocked appends r and returns it with its number. If its id exists already, it returns the earlier record.
+func (t *tenant) appendLocked(name string, r client.Record, now uint64, how manner) client.Record {
 	s := t.streams[name]
-	if s == nil {
-		s = &stream{ids: map[string]uint64{}}
-		t.streams[name] = s
+	i := slices.IndexFunc(s, func(old client.Record) bool { return old.ClientID == r.ClientID })
+	if i >= 0 && !how.again && !t.c.hitLocked(t.c.faults.Forgetful) {
+		return s[i]
 	}
-	for _, r := range records {
-		seq := s.ids[r.ClientID]
-		if seq != 0 && !how.again && !t.c.hitLocked(t.c.faults.Forgetful) {
-			done = client.Appended{FirstSeq: seq, LastSeq: seq, Duplicate: true,
-				Version: s.records[seq-1].Version}
-			continue
-		}
-		r.Seq, r.Version = uint64(len(s.records))+1, now
-		done = client.Appended{FirstSeq: r.Seq, LastSeq: r.Seq, Version: now}
-		if how.dry {
-			continue
-		}
-		s.ids[r.ClientID] = r.Seq
-		s.records = append(s.records, r)
-		if n := len(s.records); n > 1 && t.c.hitLocked(t.c.faults.Swapped) {
-			a, b := &s.records[n-2], &s.records[n-1]
-			a.ClientID, a.Body, b.ClientID, b.Body = b.ClientID, b.Body, a.ClientID, a.Body
-		}
+	r.Seq, r.Version = uint64(len(s))+1, now
+	if how.dry {
+		return r
 	}
-	return done
+	s = append(s, r)
+	if n := len(s); n > 1 && t.c.hitLocked(t.c.faults.Swapped) {
+		a, b := &s[n-2], &s[n-1]
+		a.ClientID, a.Body, b.ClientID, b.Body = b.ClientID, b.Body, a.ClientID, a.Body
+	}
+	t.streams[name] = s
+	return r
 }
 
 // staleAt returns an old timestamp for stale reads.

@@ -1,0 +1,98 @@
+package workload
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+
+	"github.com/vipkv/vipkv/chaos/history"
+)
+
+// groupSize is the number of clients that share a key, including one reader. With more, counters would have too many
+// conflicts, and the check of a register would be slow.
+const groupSize = 3
+
+// inGroups divides the clients into groups of the given size, each with a rotating key for which draw makes operations.
+func (b *base) inGroups(size int, name string, read history.Kind,
+	draw func(r *rand.Rand, place int, k *rotating) history.Op) Workload {
+	for i := range (b.Clients() + size - 1) / size {
+		b.newKey(b.Tenant, fmt.Sprint(b.prefix, name, i), read)
+	}
+	b.draw = func(r *rand.Rand, place int) history.Op { return draw(r, place, b.keys[place/size]) }
+	return b
+}
+
+// newRegister: groups of clients read, write and compare-and-set one key at a time.
+func newRegister(o Options) Workload {
+	w := newBase("register", o, 4*groupSize)
+	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
+		kind := []history.Kind{history.Read, history.Read, history.Write, history.CAS}[r.IntN(4)]
+		if kind == history.Read || onlyReads(r, place, groupSize) {
+			return w.op(history.Read, k.keyForRead())
+		}
+		return w.write(kind, k.keyForWrite(), place)
+	}
+	return w.inGroups(groupSize, "r", history.Read, draw)
+}
+
+// newMonotonic: in each group of clients one writes increasing values, and the others must never read a decrease.
+func newMonotonic(o Options) Workload {
+	const size = 4
+	w := newBase("monotonic", o, size)
+	return w.inGroups(size, "r", history.Read, func(_ *rand.Rand, place int, k *rotating) history.Op {
+		if place%size > 0 {
+			return w.op(history.Read, k.keyForRead())
+		}
+		op := w.write(history.Write, k.keyForWrite(), place)
+		op.Arg = fmt.Sprintf("%s%09d", w.prefix, w.values)
+		return op
+	})
+}
+
+// newCounter: clients add to sums. Each addition succeeds only if no other client has changed the sum since the read.
+func newCounter(o Options) Workload {
+	const readOneIn, addendMax = 5, 9
+	w := newBase("counter", o, 2*groupSize)
+	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
+		if r.IntN(readOneIn) == 0 || onlyReads(r, place, groupSize) {
+			return w.op(history.Count, k.pick(r))
+		}
+		op := w.op(history.Incr, k.keyForWrite())
+		op.Arg = strconv.Itoa(1 + r.IntN(addendMax))
+		return op
+	}
+	return w.inGroups(groupSize, "", history.Count, draw)
+}
+
+// newSet: clients add elements, each under a key of its own, and read all elements at one timestamp.
+func newSet(o Options) Workload {
+	const readOneIn = 15
+	w := newBase("set", o, groupSize)
+	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
+		if r.IntN(readOneIn) == 0 || onlyReads(r, place, w.Clients()) {
+			return w.op(history.Set, k.pick(r))
+		}
+		return w.write(history.Add, k.keyForWrite(), place)
+	}
+	return w.inGroups(w.Clients(), "", history.Set, draw)
+}
+
+// newStreams: clients append records under unique ids, retry while the outcome is unknown, and read whole streams.
+// Record numbers must have no gaps, and each id must occur once.
+func newStreams(o Options) Workload {
+	const readOneIn = 20
+	w := newBase("streams", o, 3*groupSize)
+	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
+		if r.IntN(readOneIn) == 0 || onlyReads(r, place, groupSize) {
+			return w.op(history.Stream, k.pick(r))
+		}
+		return drawWith(r, w.write(history.Append, k.keyForWrite(), place))
+	}
+	return w.inGroups(groupSize, "", history.Stream, draw)
+}
+
+// drawWith draws how an append is sent: a third are in transactions, and a sixth in batches.
+func drawWith(r *rand.Rand, op history.Op) history.Op {
+	op.With = [6]history.Part{history.PartRead, history.PartWrite, history.PartAppend}[r.IntN(6)]
+	return op
+}
