@@ -70,7 +70,9 @@ func twin(ctx context.Context, in *injection) error {
 	}
 	err = in.holdForEffect(func() error {
 		reason, err := proc.Waits(ctx, http.DefaultTransport, second.HTTP)
-		in.saw(reason != "", "the second process waits: %s", cmp.Or(reason, fmt.Sprint(err)))
+		// Other reasons, such as "the node is starting", do not show that the cluster has refused the process.
+		refused := strings.Contains(reason, "another process")
+		in.saw(refused, "the second process waits: %s", cmp.Or(reason, fmt.Sprint(err)))
 		return nil // after an error, it may not listen yet
 	})
 	return errors.Join(err, second.Close())
