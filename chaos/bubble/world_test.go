@@ -61,9 +61,9 @@ func (w *world) startLoad(tenant string) {
 func refused(o *history.Op) bool { return strings.Contains(o.Err, "condition 0 failed") }
 
 // count counts the operations that returned after from, without the refused ones.
-func (w *world) count(from int64) load.Counts {
+func (w *world) count(from int64) history.Counts {
 	ops := slices.DeleteFunc(w.load.Ops(), func(o history.Op) bool { return refused(&o) || o.Return < from })
-	return load.Count(ops)
+	return history.CountAll(ops)
 }
 
 // during runs fault and requires at least the given number of acknowledged writes meanwhile. It returns the

@@ -9,16 +9,12 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// Dump is the content of a store after all clients have stopped and no operation is in progress.
+// Dump is the content of a store after all clients have stopped and no operation is in progress. It has all
+// versions that were ever written, so the store must not have collected garbage.
 type Dump struct {
 	Keys []DumpKey `json:"keys,omitempty"`
 	// Streams have one version for each record, in the order of their numbers, from 1.
 	Streams []DumpKey `json:"streams,omitempty"`
-	// NewestOnly is true if only the newest version of each key was read.
-	NewestOnly bool `json:"newest_only,omitempty"`
-	// SafePoint is the timestamp up to which garbage was collected. A version may be missing if its key has a newer
-	// version at or below SafePoint. 0: no version was collected.
-	SafePoint uint64 `json:"safe_point,omitempty"`
 }
 
 // DumpKey is one key, or one stream.
@@ -39,14 +35,14 @@ type DumpVersion struct {
 //
 // It also returns the history with the writes of unknown outcome resolved, which makes later searches faster. A
 // write that is in the store becomes acknowledged, with a return time by which it had taken effect; any other
-// becomes refused. Where the dump may lack old versions, missing writes stay unknown.
+// becomes refused. A missing write with a time to live stays unknown.
 //
 // The dump must contain only data that the history's workloads wrote.
 //
 // Anomalies: lost-write, moved-write (there at another version), double-apply, wrong-value, wrong-number,
 // refused-write, phantom-version, torn-transaction, duplicate-version.
 func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
-	a := &audit{dump: d, f: &findings{}, keys: map[space]*audited{}, streams: map[space]*audited{},
+	a := &audit{f: &findings{}, keys: map[space]*audited{}, streams: map[space]*audited{},
 		found: map[*history.Op]*foundWrite{}}
 	for i := range d.Keys {
 		k := &d.Keys[i]
@@ -76,7 +72,6 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 
 // audit is the state of one call of Audit.
 type audit struct {
-	dump    *Dump
 	f       *findings
 	keys    map[space]*audited
 	streams map[space]*audited
@@ -128,13 +123,6 @@ func (a *audit) collect(o *history.Op) {
 	}
 }
 
-// mayBeGone tells whether an acknowledged version may be missing from the dump because the key has a newer one.
-func (a *audit) mayBeGone(k *audited, version uint64) bool {
-	return slices.ContainsFunc(k.versions, func(v DumpVersion) bool {
-		return v.Version > version && (a.dump.NewestOnly || v.Version <= a.dump.SafePoint)
-	})
-}
-
 func (a *audit) checkKey(name space, k *audited) {
 	sortBy(k.writes, func(w keyWrite) int64 { return w.op.Invoke })
 	for i := 1; i < len(k.versions); i++ {
@@ -153,8 +141,7 @@ func (a *audit) checkKey(name space, k *audited) {
 		}
 	}
 	for _, w := range k.writes {
-		if w.op.Type == history.OK && w.version == 0 && a.found[w.op] == nil && !a.dump.NewestOnly &&
-			a.dump.SafePoint == 0 && w.value != "" {
+		if w.op.Type == history.OK && w.version == 0 && a.found[w.op] == nil && w.value != "" {
 			a.f.found("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
 		}
 	}
@@ -163,7 +150,7 @@ func (a *audit) checkKey(name space, k *audited) {
 func (a *audit) checkAcknowledged(name space, k *audited, w keyWrite) {
 	i := k.find(w.version)
 	if i < 0 {
-		if a.mayBeGone(k, w.version) || w.op.TTLMs > 0 {
+		if w.op.TTLMs > 0 {
 			return
 		}
 		moved := slices.IndexFunc(k.versions, func(v DumpVersion) bool {
@@ -247,8 +234,7 @@ func (a *audit) own(o *history.Op, k *audited, i int) {
 func (a *audit) whole(o *history.Op, version uint64) bool {
 	for _, w := range writesOf(o) {
 		k := a.keys[w.key]
-		i := k.find(version)
-		if i < 0 && !a.mayBeGone(k, version) || i >= 0 && !a.explains(w, k, k.versions[i]) {
+		if i := k.find(version); i < 0 || !a.explains(w, k, k.versions[i]) {
 			return false
 		}
 	}
@@ -271,12 +257,8 @@ func (a *audit) explains(w keyWrite, k *audited, v DumpVersion) bool {
 	if w.value != "" && w.value != v.Value {
 		return false
 	}
-	i := k.find(v.Version)
-	if a.dump.NewestOnly || i == 0 && a.dump.SafePoint != 0 {
-		return true // the version before it is not known
-	}
 	before := DumpVersion{}
-	if i > 0 {
+	if i := k.find(v.Version); i > 0 {
 		before = k.versions[i-1]
 	}
 	if base, conditional := baseOf(w); conditional && base != before.Version {
@@ -324,9 +306,7 @@ func addDecimal(a, b string) string {
 func (a *audit) checkWhole() {
 	for _, o := range byTime(slices.Collect(maps.Keys(a.found)), invokedAt) {
 		for _, w := range writesOf(o) {
-			k := a.keys[w.key]
-			version := a.found[o].version
-			if k.find(version) < 0 && !a.mayBeGone(k, version) {
+			if version := a.found[o].version; a.keys[w.key].find(version) < 0 {
 				a.f.found("torn-transaction", evidence(o),
 					"The transaction is stored as version %d, but is missing on %s", version, w.key)
 			}

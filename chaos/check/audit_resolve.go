@@ -80,7 +80,7 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 		}
 		found := a.found[&ops[i]]
 		if found == nil {
-			if o.TTLMs == 0 && !a.dump.NewestOnly && a.dump.SafePoint == 0 || o.Kind == history.Append {
+			if o.TTLMs == 0 {
 				o.Type, o.Err = history.Fail, "it is not in the final state ("+o.Err+")"
 			}
 			continue
@@ -103,20 +103,9 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 // an operation that saw or wrote this version, or a newer one, of one of its keys. Without such an operation, it is
 // the end of the history.
 func latestBy(ops []history.Op) func(o *history.Op, version uint64) int64 {
-	facts := map[space][]peak{}
-	end := int64(math.MinInt64)
+	facts, end := knownVersions(ops), int64(math.MinInt64)
 	for i := range ops {
-		o := &ops[i]
-		end = max(end, o.Return)
-		if o.Type != history.OK {
-			continue
-		}
-		for _, w := range writesOf(o) {
-			facts[w.key] = append(facts[w.key], peak{o.Return, w.version, o})
-		}
-		for _, s := range sightsOf(o) {
-			facts[s.key] = append(facts[s.key], peak{o.Return, s.version, o})
-		}
+		end = max(end, ops[i].Return)
 	}
 	return func(o *history.Op, version uint64) int64 {
 		by := end

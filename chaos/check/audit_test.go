@@ -9,21 +9,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// newestOnly reduces a dump to the newest version of each key.
-func newestOnly(d check.Dump) check.Dump {
-	d.Keys = slices.Clone(d.Keys)
-	for i := range d.Keys {
-		v := d.Keys[i].Versions
-		d.Keys[i].Versions = v[len(v)-1:]
-	}
-	d.NewestOnly = true
-	return d
-}
-
 // TestAuditOfCorrectStores: the final state agrees with the history. Audit resolves every unknown outcome such that
 // all checkers still pass, and porcupine can then decide histories with any number of them.
 func TestAuditOfCorrectStores(t *testing.T) {
-	resolved, kept := 0, 0
+	resolved := 0
 	for seed := range uint64(worlds) {
 		w := live(t, seed, 3, everything()...)
 		d := w.dump
@@ -46,19 +35,9 @@ func TestAuditOfCorrectStores(t *testing.T) {
 				t.Fatalf("seed %d, resolved: %v", seed, v.Err())
 			}
 		}
-		d = newestOnly(d)
-		v, ops = check.Audit(w.ops, &d)
-		if v.Outcome != check.Pass {
-			t.Fatalf("seed %d, newest only: %v", seed, v.Err())
-		}
-		for i := range ops {
-			if ops[i].Type == history.Info {
-				kept++
-			}
-		}
 	}
-	if resolved < worlds || kept < worlds {
-		t.Fatalf("%d unknown outcomes were resolved, %d kept where versions are missing", resolved, kept)
+	if resolved < worlds {
+		t.Fatalf("%d unknown outcomes were resolved", resolved)
 	}
 }
 
@@ -171,24 +150,6 @@ func TestRefusedWriteIsAudited(t *testing.T) {
 		Versions: []check.DumpVersion{{Version: 5, Value: "v"}}}}})
 	if len(v.Anomalies) != 1 || v.Anomalies[0].Name != "refused-write" {
 		t.Fatalf("%+v", v)
-	}
-}
-
-// TestCollectedVersionsAreNotMissed: below the safe point only the newest version must be there.
-func TestCollectedVersionsAreNotMissed(t *testing.T) {
-	write := func(at int64, value string, version uint64) history.Op {
-		return history.Op{Client: 1, Kind: history.Write, Key: "a", Arg: value, Invoke: at, Return: at + 1, Type: history.OK,
-			Version: version}
-	}
-	ops := []history.Op{write(1, "x", 10), write(3, "y", 20), write(5, "z", 30)}
-	keys := []check.DumpKey{{Key: "a", Versions: []check.DumpVersion{{Version: 20, Value: "y"}, {Version: 30, Value: "z"}}}}
-	if v, _ := check.Audit(ops, &check.Dump{Keys: keys, SafePoint: 25}); v.Outcome != check.Pass {
-		t.Error(v.Err())
-	}
-	for _, safe := range []uint64{0, 15} {
-		if v, _ := check.Audit(ops, &check.Dump{Keys: keys, SafePoint: safe}); v.Outcome != check.Fail {
-			t.Errorf("safe point %d: %s", safe, v.Outcome)
-		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -13,102 +12,94 @@ import (
 // Anomaly: causal-reverse.
 func NewCausalReverse() Checker {
 	return checker{"causal-reverse", func(ops []history.Op, f *findings) {
-		c := causal{keyHistories(ops), map[space][]*history.Op{}, f}
-		for i := range ops {
-			if o := &ops[i]; o.Kind == history.Add && mayHaveHappened(o) {
-				c.adds[spaceOf(o)] = append(c.adds[spaceOf(o)], o)
+		adds, keys := group(ops, &findings{}, history.Add), keyHistories(ops)
+		for o := range succeeded(ops) {
+			c := causal{read: o}
+			if read := txnObservations(o); len(read) > 1 {
+				for _, s := range read {
+					k := entry(keys, s.key)
+					c.see(k.writer(&s))
+					c.miss(k.missing(&s))
+				}
+			} else if o.Kind == history.Set {
+				c.readSet(adds[spaceOf(o)])
+			} else {
+				continue
 			}
-		}
-		for i := range ops {
-			o := &ops[i]
-			switch {
-			case o.Type != history.OK:
-			case o.Kind == history.Txn && len(txnSights(o)) > 1:
-				c.checkTxn(o)
-			case o.Kind == history.Set:
-				c.checkSet(o)
+			f.saw(o)
+			if c.missing != nil && c.seen != nil && before(c.missing, c.seen) {
+				f.found("causal-reverse", evidence(c.missing, c.seen, o),
+					"A read saw a write, but missed another acknowledged %d ns before that write began",
+					c.seen.Invoke-c.missing.Return)
 			}
 		}
 	}}
 }
 
+// causal is a read with two writes of other operations.
 type causal struct {
-	keys map[space]*keyHistory
-	adds map[space][]*history.Op
-	f    *findings
+	read    *history.Op
+	seen    *history.Op // of the writes that it saw, the one that began last
+	missing *history.Op // of the acknowledged writes that it missed, the one that ended first
+}
+
+func (c *causal) see(w *history.Op) {
+	if w != nil && w != c.read && mayHaveHappened(w) && (c.seen == nil || w.Invoke > c.seen.Invoke) {
+		c.seen = w
+	}
+}
+
+func (c *causal) miss(w *history.Op) {
+	if w != nil && w != c.read && w.Type == history.OK {
+		c.missing = endedFirst(c.missing, w)
+	}
+}
+
+func (c *causal) readSet(adds []*history.Op) {
+	in := listed(c.read)
+	for _, a := range adds {
+		if in[a.Arg] {
+			c.see(a)
+		} else {
+			c.miss(a)
+		}
+	}
+}
+
+// keyHistory holds the writes of one key that may have taken effect.
+type keyHistory struct {
+	timeline
+	// earliest[i] is the operation that was acknowledged first among versions[i] and all newer ones.
+	earliest []*history.Op
+}
+
+func keyHistories(ops []history.Op) map[space]*keyHistory {
+	keys := map[space]*keyHistory{}
+	for key, l := range timelines(ops) {
+		k := &keyHistory{*l, make([]*history.Op, len(l.versions)+1)}
+		for i, v := range slices.Backward(k.versions) {
+			k.earliest[i] = endedFirst(k.earliest[i+1], v.op)
+		}
+		keys[key] = k
+	}
+	return keys
 }
 
 // missing returns the write that was acknowledged first among those that are newer than the state that s saw.
-func (k *keyHistory) missing(s *sight) *history.Op {
-	if s.known && len(k.versions) > 0 {
-		i, _ := k.find(s.version + 1)
+func (k *keyHistory) missing(s *observation) *history.Op {
+	if i, _ := k.find(s.version + 1); s.known && i < len(k.versions) {
 		return k.earliest[i]
 	}
-	if !s.valued || s.value != "" {
-		return nil // without versions it is not known which writes are older than a value
-	}
-	var first *history.Op
-	for i := range k.all {
-		if o := k.all[i].op; o.Type == history.OK {
-			first = endedFirst(first, o)
-		}
-	}
-	return first
+	return nil
 }
 
 // writer returns the operation that wrote the value that s saw; nil: not known.
-func (k *keyHistory) writer(s *sight) *history.Op {
+func (k *keyHistory) writer(s *observation) *history.Op {
 	if i, ok := k.find(s.version); ok {
 		return k.versions[i].op
 	}
-	return k.byValue[s.value]
-}
-
-// find searches k.versions for a version.
-func (k *keyHistory) find(version uint64) (at int, ok bool) {
-	return slices.BinarySearchFunc(k.versions, version, func(w keyWrite, v uint64) int {
-		return cmp.Compare(w.version, v)
-	})
-}
-
-func (c *causal) checkTxn(o *history.Op) {
-	var lastSeen, firstMissing *history.Op
-	for _, s := range txnSights(o) {
-		k := entry(c.keys, s.key)
-		if w := k.writer(&s); w != nil && w != o && (lastSeen == nil || w.Invoke > lastSeen.Invoke) {
-			lastSeen = w
-		}
-		if m := k.missing(&s); m != nil && m != o {
-			firstMissing = endedFirst(firstMissing, m)
-		}
+	if fit := k.open[s.value]; len(fit) == 1 && len(k.open[""]) == 0 {
+		return fit[0].op
 	}
-	c.f.saw(o)
-	c.judge(firstMissing, lastSeen, o)
-}
-
-func (c *causal) checkSet(o *history.Op) {
-	in := map[string]bool{}
-	for _, id := range o.List {
-		in[id] = true
-	}
-	var lastSeen, firstMissing *history.Op
-	for _, a := range c.adds[spaceOf(o)] {
-		if in[a.Arg] {
-			if lastSeen == nil || a.Invoke > lastSeen.Invoke {
-				lastSeen = a
-			}
-		} else if a.Type == history.OK && (firstMissing == nil || a.Return < firstMissing.Return) {
-			firstMissing = a
-		}
-	}
-	c.f.saw(o)
-	c.judge(firstMissing, lastSeen, o)
-}
-
-func (c *causal) judge(missing, seen, read *history.Op) {
-	if missing != nil && seen != nil && missing != seen && before(missing, seen) {
-		c.f.found("causal-reverse", evidence(missing, seen, read),
-			"A read saw a write, but missed another acknowledged %d ns before that write began",
-			seen.Invoke-missing.Return)
-	}
+	return nil
 }

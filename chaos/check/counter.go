@@ -15,14 +15,7 @@ import (
 //
 // Anomalies: lost-increment (the sum is too small), double-apply (too large), went-back, same-sum (two additions
 // return the same sum), not-a-number.
-func NewCounter() Checker {
-	return checker{"counter", func(ops []history.Op, f *findings) {
-		counters := group(ops, f, history.Incr, history.Count)
-		for _, name := range sorted(counters) {
-			checkCounter(name, counters[name], f)
-		}
-	}}
-}
+func NewCounter() Checker { return perKey("counter", checkCounter, history.Incr, history.Count) }
 
 // sumRead is a sum that a client received.
 type sumRead struct {

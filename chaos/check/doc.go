@@ -25,6 +25,6 @@
 // anomaly that such an operation would explain. Its effect may be seen, and once it was seen it must stay.
 //
 // The checkers use only the history, whichever way of running has recorded it. They read the real clock only to limit
-// searches. How to test it: go test ./chaos/check. The tests simulate a small correct store with a thousand seeds, in
+// searches. How to test it: go test ./chaos/check. The tests simulate a small correct store with a hundred seeds, in
 // which no checker may find an anomaly. Then they corrupt its histories in each way that a checker claims to detect.
 package check

@@ -3,6 +3,7 @@ package check
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -15,8 +16,8 @@ const anomaliesMax = 5
 
 // findings collects the results of a checker, from which verdict makes its Verdict.
 type findings struct {
-	ops       int             // operations judged
-	workloads map[string]bool // workloads of these operations
+	ops       int    // operations judged
+	workload  string // of these operations; empty if there are several
 	anomalies []Anomaly
 	counts    map[string]int // anomalies by name, including those beyond anomaliesMax
 	undecided []string       // reasons recorded by giveUp
@@ -35,11 +36,11 @@ func (f *findings) tooLittle(format string, args ...any) {
 
 // saw counts an operation as judged.
 func (f *findings) saw(o *history.Op) {
-	if f.workloads == nil {
-		f.workloads = map[string]bool{}
+	if f.ops++; f.ops == 1 {
+		f.workload = o.Workload
+	} else if f.workload != o.Workload {
+		f.workload = ""
 	}
-	f.ops++
-	f.workloads[o.Workload] = true
 }
 
 // evidence lists the operations that show an anomaly, in the order of the explanation. nil ones are left out.
@@ -67,12 +68,7 @@ func (f *findings) found(name string, ops []*history.Op, format string, args ...
 }
 
 func (f *findings) verdict() Verdict {
-	v := Verdict{Outcome: Pass, Ops: f.ops, Anomalies: f.anomalies}
-	if len(f.workloads) == 1 {
-		for w := range f.workloads {
-			v.Workload = w
-		}
-	}
+	v := Verdict{Outcome: Pass, Ops: f.ops, Anomalies: f.anomalies, Workload: f.workload}
 	switch {
 	case len(f.anomalies) > 0:
 		v.Outcome = Fail
@@ -118,6 +114,36 @@ func group(ops []history.Op, f *findings, kinds ...history.Kind) map[space][]*hi
 		}
 	}
 	return out
+}
+
+// perKey returns a checker that judges the operations of the given kinds, one key at a time.
+func perKey(name string, judge func(space, []*history.Op, *findings), of ...history.Kind) Checker {
+	return checker{name, func(ops []history.Op, f *findings) {
+		keys := group(ops, f, of...)
+		for _, key := range sorted(keys) {
+			judge(key, keys[key], f)
+		}
+	}}
+}
+
+// succeeded yields the operations with the outcome OK.
+func succeeded(ops []history.Op) iter.Seq[*history.Op] {
+	return func(yield func(*history.Op) bool) {
+		for i := range ops {
+			if ops[i].Type == history.OK && !yield(&ops[i]) {
+				return
+			}
+		}
+	}
+}
+
+// listed returns the elements of o.List as a set.
+func listed(o *history.Op) map[string]bool {
+	in := make(map[string]bool, len(o.List))
+	for _, id := range o.List {
+		in[id] = true
+	}
+	return in
 }
 
 // sorted returns the keys of a map in order.

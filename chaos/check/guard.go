@@ -10,15 +10,11 @@ import (
 // Guard returns a pass if at least minOK operations succeeded and each fault had a visible effect. Otherwise the run
 // proves nothing, and Guard returns a void verdict that lists the unmet requirements.
 func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
-	f := &findings{ops: 1} // keeps verdict from reporting an empty history on its own
-	acknowledged := 0
+	f := &findings{}
 	for i := range ops {
 		f.saw(&ops[i])
-		if ops[i].Type == history.OK {
-			acknowledged++
-		}
 	}
-	if acknowledged < minOK {
+	if acknowledged := history.CountAll(ops).OK; acknowledged < minOK {
 		f.tooLittle("%d operations were acknowledged, at least %d must be", acknowledged, minOK)
 	}
 	for _, x := range faults {
@@ -27,6 +23,7 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 				time.Duration(x.Start).Round(time.Millisecond), cmp.Or(x.Evidence, "there is no evidence"))
 		}
 	}
+	f.ops++ // keeps verdict from reporting an empty history on its own
 	v := f.verdict()
 	v.Checker, v.Ops = "guard", len(ops)
 	return v

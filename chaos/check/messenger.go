@@ -21,10 +21,8 @@ func NewMessenger() Checker {
 	return checker{"messenger", func(ops []history.Op, f *findings) {
 		m := messenger{f: f, streams: map[space]*streamFacts{}, cursors: map[space]*cursor{}}
 		m.gather(ops)
-		for i := range ops {
-			if o := &ops[i]; o.Type == history.OK {
-				m.judge(o)
-			}
+		for o := range succeeded(ops) {
+			m.judge(o)
 		}
 		for _, name := range sorted(m.streams) {
 			m.streams[name].heads.checkRises(func(from, to peak) {
@@ -58,17 +56,12 @@ type cursor struct {
 }
 
 func (m *messenger) gather(ops []history.Op) {
-	appends := map[space][]*history.Op{}
 	for i := range ops {
-		o := &ops[i]
-		switch o.Kind {
-		case history.Append:
-			appends[spaceOf(o)] = append(appends[spaceOf(o)], o)
-		case history.Advance:
-			m.gatherCursor(o)
+		if ops[i].Kind == history.Advance {
+			m.gatherCursor(&ops[i])
 		}
 	}
-	for name, as := range appends {
+	for name, as := range group(ops, &findings{}, history.Append) {
 		t := m.stream(name)
 		t.elements = newElements(as, history.Append)
 		for _, e := range t.all {

@@ -7,22 +7,16 @@ import (
 )
 
 // NewMonotonic checks that no client sees a key go back: after it has seen or written a version, it never reads an
-// older one. In a history without versions, the order of the writes that did not overlap decides, so values must be
-// unique there. The checker also judges reads of whole streams, which only grow. It ignores reads at a past
-// timestamp.
+// older one. The checker also judges reads of whole streams, which only grow. It ignores reads at a past timestamp.
 //
 // Anomalies: went-back, not-own-write (older than a write of the client itself).
 func NewMonotonic() Checker {
 	return checker{"monotonic", func(ops []history.Op, f *findings) {
-		m := monotonic{keyHistories(ops), map[session]*sight{}, f}
-		var order []*history.Op
-		for i := range ops {
-			if o := &ops[i]; o.Type == history.OK && !o.Past {
-				order = append(order, o)
+		m := monotonic{map[session]*observation{}, f}
+		for _, o := range byTime(slices.Collect(succeeded(ops)), invokedAt) {
+			if !o.Past {
+				m.step(o)
 			}
-		}
-		for _, o := range byTime(order, invokedAt) {
-			m.step(o)
 		}
 	}}
 }
@@ -35,39 +29,39 @@ type session struct {
 }
 
 type monotonic struct {
-	keys   map[space]*keyHistory
-	newest map[session]*sight // newest value that the client saw or wrote
+	newest map[session]*observation // newest value that the client saw or wrote
 	f      *findings
 }
 
 func (m *monotonic) step(o *history.Op) {
-	sights, writes := sightsOf(o), writesOf(o)
+	observations, writes := observedBy(o), writesOf(o)
 	if o.Kind == history.Stream { // the length of a stream serves as its version
-		sights = []sight{{key: spaceOf(o), version: uint64(len(o.List)), known: true, op: o}}
+		observations = []observation{{key: spaceOf(o), version: uint64(len(o.List)), known: true, op: o}}
 	}
-	if len(sights)+len(writes) == 0 {
+	if len(observations)+len(writes) == 0 {
 		return
 	}
 	m.f.saw(o)
-	for i := range sights {
-		m.see(&sights[i], false)
+	for i := range observations {
+		m.see(&observations[i], false)
 	}
 	for _, w := range writes {
-		m.see(&sight{w.key, w.value, w.version, w.version != 0, w.value != "", o}, true)
+		m.see(&observation{w.key, w.value, w.version, w.version != 0, w.value != "", o}, true)
 	}
 }
 
 // see compares s with the newest state of the key that its client knows. own is true if the client wrote s itself.
-func (m *monotonic) see(s *sight, own bool) {
+func (m *monotonic) see(s *observation, own bool) {
 	at := session{s.op.Client, s.key, s.op.Kind == history.Stream}
 	had := m.newest[at]
 	if had != nil && had.op.Return >= s.op.Invoke && had.op != s.op {
 		return // concurrent operations of one client have no order
 	}
-	switch k := entry(m.keys, s.key); {
-	case had == nil || own || k.older(had, s):
+	switch {
+	case !s.known:
+	case had == nil || own || had.version < s.version:
 		m.newest[at] = s
-	case k.older(s, had):
+	case s.version < had.version:
 		name, what := "went-back", "a version it had seen"
 		if slices.ContainsFunc(writesOf(had.op), func(w keyWrite) bool { return w.key == s.key }) {
 			name, what = "not-own-write", "its own write"

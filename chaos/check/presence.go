@@ -1,9 +1,7 @@
 package check
 
 import (
-	"math"
 	"slices"
-	"sort"
 
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/proto"
@@ -107,13 +105,9 @@ func expiry(touch *history.Op) int64 {
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
 	ended peaks // timestamps, by the end of their operations
-	begun []laterMinimum
-}
-
-// laterMinimum is the least timestamp of all operations that began at or after a moment.
-type laterMinimum struct {
-	at    int64
-	least uint64
+	// begun has the timestamps by the start of their operations. Times and values are inverted, so that peaks.before
+	// finds the least timestamp after a moment.
+	begun peaks
 }
 
 func clockOf(ops []history.Op) *storeClock {
@@ -128,13 +122,10 @@ func clockOf(ops []history.Op) *storeClock {
 			continue
 		}
 		c.ended.add(o.Return, at, o)
-		c.begun = append(c.begun, laterMinimum{o.Invoke, at})
+		c.begun.add(-o.Invoke, ^at, o)
 	}
 	c.ended.sort()
-	sortBy(c.begun, func(m laterMinimum) int64 { return m.at })
-	for i := len(c.begun) - 2; i >= 0; i-- {
-		c.begun[i].least = min(c.begun[i].least, c.begun[i+1].least)
-	}
+	c.begun.sort()
 	return c
 }
 
@@ -145,9 +136,6 @@ func (c *storeClock) earliest(o *history.Op) int64 {
 }
 
 func (c *storeClock) latest(o *history.Op) int64 {
-	i := sort.Search(len(c.begun), func(i int) bool { return c.begun[i].at > o.Return })
-	if i == len(c.begun) {
-		return math.MaxInt64
-	}
-	return proto.Timestamp(c.begun[i].least).Physical()
+	ts, _ := c.begun.before(-o.Return)
+	return proto.Timestamp(^ts).Physical()
 }

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -33,9 +34,7 @@ type RegisterOptions struct {
 // read finds no value after a write), stale-read, wrong-cas, not-linearizable (a write completes the
 // contradiction).
 func NewRegisters(o RegisterOptions) Checker {
-	if o.Limit == 0 {
-		o.Limit = 20 * time.Second
-	}
+	o.Limit = cmp.Or(o.Limit, 20*time.Second)
 	return checker{"registers", func(ops []history.Op, f *findings) { checkRegisters(ops, f, o) }}
 }
 
@@ -91,15 +90,11 @@ func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 func ruleRegister(name space, ops []*history.Op, o RegisterOptions) (r ruling) {
 	model := registerModel()
 	searched := registerOperations(ops, math.MaxInt64)
-	if o.HTML == "" {
-		r.result = porcupine.CheckOperationsTimeout(model, searched, o.Limit)
-	} else {
-		var info porcupine.LinearizationInfo
-		r.result, info = porcupine.CheckOperationsVerbose(model, searched, o.Limit)
-		if r.result != porcupine.Ok {
-			file := filepath.Join(o.HTML, "register-"+fileName(name)+".html")
-			r.err = porcupine.VisualizePath(model, info, file)
-		}
+	r.result = porcupine.CheckOperationsTimeout(model, searched, o.Limit)
+	if r.result != porcupine.Ok && o.HTML != "" {
+		_, info := porcupine.CheckOperationsVerbose(model, searched, o.Limit)
+		file := filepath.Join(o.HTML, "register-"+fileName(name)+".html")
+		r.err = porcupine.VisualizePath(model, info, file)
 	}
 	if r.result == porcupine.Illegal {
 		r.ops = shrinkRegister(ops)

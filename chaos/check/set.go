@@ -8,18 +8,15 @@ import (
 // element that one read saw is in every later read. Each set needs a final read, as for NewStreams.
 //
 // Anomalies: lost-element, duplicate-element, refused-element, phantom-element, future-element, stale-read.
-func NewSets() Checker {
-	return checker{"sets", func(ops []history.Op, f *findings) {
-		sets := group(ops, f, history.Add, history.Set)
-		for _, name := range sorted(sets) {
-			s := newElements(sets[name], history.Add)
-			for _, r := range s.reads {
-				s.checkRead(name, r, f)
-			}
-			s.checkSeen(name, f)
-			s.checkFinal(name, f)
-		}
-	}}
+func NewSets() Checker { return perKey("sets", checkSet, history.Add, history.Set) }
+
+func checkSet(name space, ops []*history.Op, f *findings) {
+	s := newElements(ops, history.Add)
+	for _, r := range s.reads {
+		s.checkRead(name, r, f)
+	}
+	s.checkSeen(name, f)
+	s.checkFinal(name, f)
 }
 
 // checkSeen checks that an element of unknown outcome, once a read has seen it, is in every read that begins later.
@@ -31,10 +28,7 @@ func (s *elements) checkSeen(name space, f *findings) {
 		}
 	}
 	for _, r := range s.reads {
-		in := map[string]bool{}
-		for _, id := range r.List {
-			in[id] = true
-		}
+		in := listed(r)
 		for _, e := range s.all {
 			seen := firstSeen[e.id]
 			if seen != nil && seen.Return < r.Invoke && !in[e.id] && e.end() >= r.Invoke {

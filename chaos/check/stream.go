@@ -16,20 +16,17 @@ import (
 //
 // Anomalies: lost-record, duplicate-record, wrong-number, two-numbers (a retry returned another number),
 // wrong-order, refused-record, phantom-record, future-record, stale-read, diverging-reads.
-func NewStreams() Checker {
-	return checker{"streams", func(ops []history.Op, f *findings) {
-		streams := group(ops, f, history.Append, history.Stream)
-		for _, name := range sorted(streams) {
-			s := newElements(streams[name], history.Append)
-			s.checkRetries(name, streams[name], f)
-			s.checkNumbers(name, f)
-			for _, r := range s.reads {
-				s.checkRead(name, r, f)
-			}
-			s.checkAgreement(name, f)
-			s.checkFinal(name, f)
-		}
-	}}
+func NewStreams() Checker { return perKey("streams", checkStream, history.Append, history.Stream) }
+
+func checkStream(name space, ops []*history.Op, f *findings) {
+	s := newElements(ops, history.Append)
+	s.checkRetries(name, ops, f)
+	s.checkNumbers(name, f)
+	for _, r := range s.reads {
+		s.checkRead(name, r, f)
+	}
+	s.checkAgreement(name, f)
+	s.checkFinal(name, f)
 }
 
 // element is one record of a stream or one element of a set, with the operations that tried to write it.
@@ -81,11 +78,7 @@ func newElements(ops []*history.Op, write history.Kind) *elements {
 		e.failed = e.failed && o.Type == history.Fail
 		if o.Type == history.OK && (e.acknowledged == nil || o.Return < e.acknowledged.Return) {
 			e.acknowledged = o
-		}
-	}
-	for _, e := range s.all {
-		if e.acknowledged != nil && write == history.Append {
-			e.number, _ = strconv.Atoi(e.acknowledged.Result)
+			e.number, _ = strconv.Atoi(o.Result) // an element of a set has no result
 		}
 	}
 	slices.SortStableFunc(s.all, func(a, b *element) int { return cmp.Compare(a.end(), b.end()) })
@@ -142,7 +135,7 @@ func (s *elements) checkRead(name space, r *history.Op, f *findings) {
 		number := i + 1
 		e := s.byID[id]
 		if at[id] != 0 {
-			f.found("duplicate-"+s.noun, evidence(firstOf(e), r),
+			f.found("duplicate-"+s.noun, evidence(cmp.Or(e, &element{}).first, r),
 				"%s: %s is there twice, as %d and %d", name, id, at[id], number)
 			continue
 		}
@@ -153,13 +146,6 @@ func (s *elements) checkRead(name space, r *history.Op, f *findings) {
 		}
 	}
 	s.checkMissing(name, r, at, f)
-}
-
-func firstOf(e *element) *history.Op {
-	if e == nil {
-		return nil
-	}
-	return e.first
 }
 
 // checkPresent checks that the read r may have seen id.

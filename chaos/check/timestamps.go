@@ -33,15 +33,21 @@ type TimestampOptions struct {
 // their numbers).
 func NewTimestamps(o TimestampOptions) Checker {
 	return checker{"timestamps", func(ops []history.Op, f *findings) {
-		t := &timestamps{o: o, f: f, keys: map[space]*timeline{}, resolved: map[*history.Op]uint64{}}
-		if !t.collect(ops) {
+		t := &timestamps{o: o, f: f, keys: timelines(ops), resolved: map[*history.Op]uint64{}}
+		for o := range succeeded(ops) {
+			if o.Version != 0 || o.At != 0 ||
+				slices.ContainsFunc(o.Txn, func(m history.Mop) bool { return m.Version != 0 }) {
+				f.saw(o)
+			}
+		}
+		if f.ops == 0 {
 			f.tooLittle("the history has no timestamps")
 			return
 		}
 		t.resolve(ops)
 		t.checkUnique()
 		for i := range ops {
-			t.checkSights(&ops[i])
+			t.checkObservations(&ops[i])
 			t.checkConditions(&ops[i])
 		}
 		t.checkPointReads(ops)
@@ -84,47 +90,32 @@ func (l *timeline) insert(s stamp) {
 	l.versions = slices.Insert(l.versions, at, s)
 }
 
-func (t *timestamps) timeline(k space) *timeline {
-	l := t.keys[k]
-	if l == nil {
-		l = &timeline{open: map[string][]keyWrite{}}
-		t.keys[k] = l
-	}
-	return l
-}
+func (t *timestamps) timeline(k space) *timeline { return entry(t.keys, k) }
 
-// collect gathers the writes, and returns whether the history has timestamps.
-func (t *timestamps) collect(ops []history.Op) (any bool) {
+// timelines gathers the writes of each key.
+func timelines(ops []history.Op) map[space]*timeline {
+	keys := map[space]*timeline{}
 	for i := range ops {
-		o := &ops[i]
-		stamped := o.Version != 0 || o.At != 0 ||
-			slices.ContainsFunc(o.Txn, func(m history.Mop) bool { return m.Version != 0 })
-		if stamped && o.Type == history.OK {
-			any = true
-			t.f.saw(o)
-		}
-		for _, w := range writesOf(o) {
-			l := t.timeline(w.key)
-			switch {
-			case o.Type == history.Fail:
+		for _, w := range writesOf(&ops[i]) {
+			switch l := entry(keys, w.key); {
+			case w.op.Type == history.Fail:
 				l.refused = append(l.refused, w)
-			case o.Type == history.OK && w.version != 0:
-				l.versions = append(l.versions, stamp{w.version, w.value, o})
+			case w.op.Type == history.OK && w.version != 0:
+				l.insert(stamp{w.version, w.value, w.op})
+			case l.open == nil:
+				l.open = map[string][]keyWrite{w.value: {w}}
 			default:
 				l.open[w.value] = append(l.open[w.value], w)
 			}
 		}
 	}
-	for _, l := range t.keys {
-		sortBy(l.versions, func(s stamp) uint64 { return s.version })
-	}
-	return any
+	return keys
 }
 
 // resolve finds the writers of versions that reads saw but no acknowledgement named.
 func (t *timestamps) resolve(ops []history.Op) {
 	for i := range ops {
-		for _, s := range sightsOf(&ops[i]) {
+		for _, s := range observedBy(&ops[i]) {
 			if s.known && s.version != 0 {
 				t.explain(&s)
 			}
@@ -133,7 +124,7 @@ func (t *timestamps) resolve(ops []history.Op) {
 }
 
 // explain finds the write of the version that s saw, and reports an anomaly if no write fits.
-func (t *timestamps) explain(s *sight) {
+func (t *timestamps) explain(s *observation) {
 	l := t.timeline(s.key)
 	if at, ok := l.find(s.version); ok {
 		if v := &l.versions[at]; v.value != "" && s.valued && v.value != s.value {
@@ -155,7 +146,7 @@ func (t *timestamps) explain(s *sight) {
 }
 
 // settle records that o took effect at the version that s saw, on all its keys.
-func (t *timestamps) settle(o *history.Op, s *sight) {
+func (t *timestamps) settle(o *history.Op, s *observation) {
 	if had, ok := t.resolved[o]; ok {
 		t.timeline(s.key).insert(stamp{s.version, s.value, o})
 		t.f.found("double-apply", evidence(o, s.op),
@@ -172,7 +163,7 @@ func (t *timestamps) settle(o *history.Op, s *sight) {
 }
 
 // unexplained reports a version that no write of unknown outcome explains.
-func (t *timestamps) unexplained(s *sight, l *timeline) {
+func (t *timestamps) unexplained(s *observation, l *timeline) {
 	same := func(value string) bool { return s.valued && value == s.value }
 	if i := slices.IndexFunc(l.versions, func(v stamp) bool {
 		return v.op != nil && v.version != s.version && same(v.value)

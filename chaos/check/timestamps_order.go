@@ -23,7 +23,7 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			continue
 		}
 		greatest := max(o.Version, o.At)
-		for _, s := range sightsOf(o) {
+		for _, s := range observedBy(o) {
 			greatest = max(greatest, s.version)
 		}
 		if greatest != 0 {

@@ -16,8 +16,8 @@ type keyWrite struct {
 	op      *history.Op
 }
 
-// sight is an observation: the state of one key as an operation saw it, before any write of its own to that key.
-type sight struct {
+// observation is the state of one key as an operation saw it, before any write of its own to that key.
+type observation struct {
 	key     space
 	value   string
 	version uint64 // 0: the key did not exist, if known is true
@@ -29,29 +29,19 @@ type sight struct {
 // writesOf lists the writes of o to keys, even if o failed. The elements of a set are keys of their own.
 func writesOf(o *history.Op) []keyWrite {
 	w := keyWrite{key: spaceOf(o), value: o.Arg, version: o.Version, op: o}
-	switch o.Kind {
-	case history.Write, history.Touch:
-		return []keyWrite{w}
-	case history.Advance:
-		if !o.Writes() || o.Type == history.OK && o.Result == o.Expect {
-			return nil // the cursor did not change
-		}
-		return []keyWrite{w}
-	case history.CAS:
-		if o.Type == history.OK && o.Result != "true" {
-			return nil
-		}
-		return []keyWrite{w}
-	case history.Add:
-		w.key = elementKey(o.Tenant, o.Key, o.Arg)
-		return []keyWrite{w}
-	case history.Incr:
-		w.value = o.Result
-		return []keyWrite{w}
-	case history.Txn:
+	switch {
+	case o.Kind == history.Txn:
 		return txnWrites(o)
+	case o.Kind == history.Append, !o.Writes(), unmatched(o):
+		return nil
+	case o.Kind == history.Advance && o.Type == history.OK && o.Result == o.Expect:
+		return nil // the cursor did not change
+	case o.Kind == history.Add:
+		w.key = elementKey(o.Tenant, o.Key, o.Arg)
+	case o.Kind == history.Incr:
+		w.value = o.Result
 	}
-	return nil
+	return []keyWrite{w}
 }
 
 // elementKey returns the key of a set's element.
@@ -81,44 +71,44 @@ func txnWrites(o *history.Op) []keyWrite {
 	return out
 }
 
-// sightsOf lists the states of keys that o saw, if it succeeded.
-func sightsOf(o *history.Op) []sight {
+// observedBy lists the states of keys that o saw, if it succeeded.
+func observedBy(o *history.Op) []observation {
 	if o.Type != history.OK {
 		return nil
 	}
-	s := sight{key: spaceOf(o), value: o.Result, version: o.Version, op: o}
+	s := observation{key: spaceOf(o), value: o.Result, version: o.Version, op: o}
 	switch o.Kind {
 	case history.Read, history.Count:
 		s.valued, s.known = true, s.version != 0 || s.value == ""
-		return []sight{s}
+		return []observation{s}
 	case history.CAS:
 		s.value, s.version, s.valued = o.Expect, o.Base, true
 		s.known = s.version != 0 || s.value == "" && o.Version != 0
 		if o.Result != "true" {
 			return nil // it did not match, and the value that it found is not recorded
 		}
-		return []sight{s}
+		return []observation{s}
 	case history.Incr:
 		s.version, s.value, s.valued = o.Base, sumBefore(o), true
 		s.known = s.version != 0 || s.value == "0" && o.Version != 0
 		if s.value == "0" && s.version == 0 {
 			s.value = ""
 		}
-		return []sight{s}
+		return []observation{s}
 	case history.Advance:
 		s.version, s.value, s.valued = o.Base, o.Expect, true
 		if s.value == "0" {
 			s.value = ""
 		}
 		s.known = s.version != 0 || s.value == ""
-		return []sight{s}
+		return []observation{s}
 	case history.Peek: // an empty result may also mean that the value has expired
 		s.valued, s.known = true, s.version != 0
 		if s.known {
-			return []sight{s}
+			return []observation{s}
 		}
 	case history.Txn:
-		return txnSights(o)
+		return txnObservations(o)
 	}
 	return nil
 }
@@ -133,9 +123,9 @@ func sumBefore(o *history.Op) string {
 	return strconv.FormatInt(sum-amount, 10)
 }
 
-// txnSights returns the first state of each key that a transaction saw.
-func txnSights(o *history.Op) []sight {
-	var out []sight
+// txnObservations returns the first state of each key that a transaction saw.
+func txnObservations(o *history.Op) []observation {
+	var out []observation
 	seen := map[string]bool{}
 	for i := range o.Txn {
 		m := &o.Txn[i]
@@ -143,7 +133,7 @@ func txnSights(o *history.Op) []sight {
 			continue
 		}
 		seen[m.Key] = true
-		s := sight{key: space{o.Tenant, m.Key}, version: m.Version, op: o}
+		s := observation{key: space{o.Tenant, m.Key}, version: m.Version, op: o}
 		if m.Part == history.PartRead {
 			s.value, s.valued = m.Result, true
 		}
@@ -153,67 +143,18 @@ func txnSights(o *history.Op) []sight {
 	return out
 }
 
-// keyHistory holds the writes of one key that may have taken effect.
-type keyHistory struct {
-	all      []keyWrite
-	versions []keyWrite // the acknowledged writes with a known version, in order
-	// earliest[i] is the operation that was acknowledged first among versions[i] and all newer ones.
-	earliest []*history.Op
-	// byValue has the writer of each value, or nil if the value was written more than once. It is empty if the value
-	// of some write is not known.
-	byValue map[string]*history.Op
-}
-
-// keyHistories returns the history of each key that was written.
-func keyHistories(ops []history.Op) map[space]*keyHistory {
-	keys := map[space]*keyHistory{}
-	for i := range ops {
-		for _, w := range writesOf(&ops[i]) {
-			if k := entry(keys, w.key); mayHaveHappened(w.op) {
-				k.all = append(k.all, w)
-			}
+// knownVersions returns the versions of each key that successful operations saw or wrote, with the times of their ends.
+func knownVersions(ops []history.Op) map[space]peaks {
+	known := map[space]peaks{}
+	for o := range succeeded(ops) {
+		for _, w := range writesOf(o) {
+			known[w.key] = append(known[w.key], peak{o.Return, w.version, o})
+		}
+		for _, s := range observedBy(o) {
+			known[s.key] = append(known[s.key], peak{o.Return, s.version, o})
 		}
 	}
-	for _, k := range keys {
-		k.index()
-	}
-	return keys
-}
-
-// index derives the other fields from k.all.
-func (k *keyHistory) index() {
-	k.byValue = map[string]*history.Op{}
-	for _, w := range k.all {
-		if _, twice := k.byValue[w.value]; twice {
-			k.byValue[w.value] = nil
-		} else {
-			k.byValue[w.value] = w.op
-		}
-		if w.version != 0 && w.op.Type == history.OK {
-			k.versions = append(k.versions, w)
-		}
-	}
-	if _, unknown := k.byValue[""]; unknown {
-		clear(k.byValue)
-	}
-	sortBy(k.versions, func(w keyWrite) uint64 { return w.version })
-	k.earliest = make([]*history.Op, len(k.versions)+1)
-	for i, w := range slices.Backward(k.versions) {
-		k.earliest[i] = endedFirst(k.earliest[i+1], w.op)
-	}
-}
-
-// older tells whether b certainly replaced a. Versions decide. Without them, only values that were written once can be
-// compared, and only if their writes did not overlap.
-func (k *keyHistory) older(a, b *sight) bool {
-	if a.known && b.known {
-		return a.version < b.version
-	}
-	if !a.valued || !b.valued || a.value == b.value || b.value == "" {
-		return false
-	}
-	wa, wb := k.byValue[a.value], k.byValue[b.value]
-	return a.value == "" || wa != nil && wb != nil && before(wa, wb)
+	return known
 }
 
 // endedFirst returns the operation that ended first. a may be nil.

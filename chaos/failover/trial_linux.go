@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/check"
+	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/machine"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
@@ -165,7 +166,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	time.Sleep(rest)
 	stop := probe.Now()
 	writes := probe.Stop()
-	counts, gaps := load.Count(writes), check.Measure(writes, check.ByKey)
+	counts, gaps := history.CountAll(writes), check.Measure(writes, check.ByKey)
 	t.Writes, t.Failed, t.Errors = counts.Writes, counts.Failed+counts.Unknown, map[string]int{}
 	for i := range writes {
 		if writes[i].Err != "" {

@@ -73,10 +73,8 @@ func judgeTwice(t *testing.T, ops []history.Op) {
 			{Tenant: "t", Key: "b"}},
 		Streams: []check.DumpKey{{Key: "b", Versions: []check.DumpVersion{{Version: 2, Value: "x"}, {Value: "x"}}}},
 	}
-	newest := dump
-	newest.NewestOnly = true
 	before := clone(ops)
-	for _, d := range []*check.Dump{nil, &dump, &newest} {
+	for _, d := range []*check.Dump{nil, &dump} {
 		o := judge.Options{RegisterLimit: time.Second, Dump: d}
 		first := judge.All(ops, nil, o)
 		if !reflect.DeepEqual(ops, before) {

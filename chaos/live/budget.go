@@ -13,7 +13,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/report"
-	"github.com/vipkv/vipkv/chaos/workload/load"
 )
 
 func percent(s string) (float64, error) {
@@ -80,7 +79,7 @@ func (m *measured) compare(name, limit string) (value string, kept bool, err err
 	case name == "errors.max":
 		most, err := percent(limit)
 		all := max(1, len(m.probes))
-		failed := 100 * float64(all-load.Count(m.probes).OK) / float64(all)
+		failed := 100 * float64(all-history.CountAll(m.probes).OK) / float64(all)
 		return fmt.Sprintf("%.2f%%", failed), failed <= most && probed, err
 	case name == "ops.min":
 		least, err := strconv.ParseFloat(limit, 64)

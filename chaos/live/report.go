@@ -13,7 +13,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/report"
-	"github.com/vipkv/vipkv/chaos/workload/load"
 )
 
 // opsMin is the number of acknowledged operations that a verdict needs.
@@ -44,7 +43,7 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 	ctx, cancel := context.WithTimeout(ctx, finalWithin)
 	defer cancel()
 	rep.AddProblem(r.probes.Final(ctx))
-	m := &measured{faults: rep.Faults, recovery: r.mu.recovery, ok: load.Count(rep.Ops).OK}
+	m := &measured{faults: rep.Faults, recovery: r.mu.recovery, ok: history.CountAll(rep.Ops).OK}
 	probes, shift := r.probes.Ops(), r.probes.Began.Sub(r.work.Began).Nanoseconds()
 	for i := range probes {
 		probes[i].Invoke, probes[i].Return = probes[i].Invoke+shift, probes[i].Return+shift
@@ -55,7 +54,7 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 	rep.Ops, rep.Group = append(rep.Ops, probes...), groupOf
 	// This checker finds a lost write of a probe: the final read then has an older version.
 	rep.Verdicts = append(rep.Verdicts, check.NewTimestamps(check.TimestampOptions{}).Check(probes))
-	rep.AddFact("probes saw", "%v", load.Count(probes))
+	rep.AddFact("probes saw", "%v", history.CountAll(probes))
 	rep.AddFact("recovery", "%v at most, from an undo until the cluster was healthy",
 		m.recovery.Round(100*time.Millisecond))
 	r.gapFacts(m)

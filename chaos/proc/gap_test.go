@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/vipkv/vipkv/chaos/check"
+	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
@@ -55,7 +56,7 @@ func TestAcceptWriteGap(t *testing.T) {
 		all := check.Measure(writes, check.ByKey)
 		before, after := check.Longest(all, killed-int64(gapWarm), killed), check.Longest(all, killed, end)
 		t.Logf("trial %d: node %d killed: gap %v (%v before); %v", trial+1, victim,
-			after.Round(time.Millisecond), before.Round(time.Millisecond), load.Count(writes))
+			after.Round(time.Millisecond), before.Round(time.Millisecond), history.CountAll(writes))
 		gaps, quiet = append(gaps, after), append(quiet, before)
 		must(t, c.Start(victim))
 		must(t, c.WaitHealthy(ctx, 3))

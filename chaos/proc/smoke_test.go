@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/judge"
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
@@ -83,7 +84,7 @@ func TestSmoke(t *testing.T) {
 	ops := run.Ops()
 	after, err := c.Ranges(ctx)
 	must(t, err)
-	all, elections := load.Count(ops), after.Terms()-before.Terms()
+	all, elections := history.CountAll(ops), after.Terms()-before.Terms()
 	t.Logf("in all: %v; %d elections, %d ranges at the end", all, elections, len(after))
 	if elections < 2 {
 		t.Errorf("too little happened for a verdict: %v, %d elections", all, elections)

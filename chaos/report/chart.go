@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -186,20 +185,4 @@ func (c *chart) linearScale(most float64) (y func(float64) float64) {
 // y returns the coordinate at a fraction of the plot's height.
 func (c *chart) y(fraction float64) float64 {
 	return float64(c.Plot.Bottom) - float64(c.Plot.Height)*min(1, max(0, fraction))
-}
-
-// line builds a path through points.
-type line struct {
-	b    strings.Builder
-	down bool // the pen is down: the next point continues the line
-}
-
-func (l *line) to(x, y float64) {
-	if l.down {
-		l.b.WriteByte('L')
-	} else {
-		l.b.WriteByte('M')
-	}
-	l.down = true
-	l.b.WriteString(num(x) + " " + num(y))
 }

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -57,10 +58,7 @@ func (d *drawing) arrange() {
 			d.lanes = append(d.lanes, lane{Name: f.Name, Color: n % colors, Y: top + n*laneHeight,
 				TextY: top + n*laneHeight + laneHeight - 6})
 		}
-		end := f.End
-		if end == 0 {
-			end = d.a.to
-		}
+		end := cmp.Or(f.End, d.a.to)
 		x0, x1 := d.a.x(f.Start), d.a.x(max(end, f.Start))
 		b := band{X: num(x0), Width: num(max(x1-x0, 1.5)), Y: d.lanes[n].Y, Color: d.lanes[n].Color,
 			Bit: f.Bit, Open: f.End == 0, Text: d.about(f, end)}
@@ -139,8 +137,8 @@ func (d *drawing) latency() chart {
 	}
 	c.Legend = []key{
 		{"ok", fmt.Sprintf("ok (%d)", d.s.counts.OK)},
-		{"fail", fmt.Sprintf("× failed without effect (%d)", d.s.counts.Fail)},
-		{"info", fmt.Sprintf("+ outcome unknown (%d)", d.s.counts.Info)},
+		{"fail", fmt.Sprintf("× failed without effect (%d)", d.s.counts.Failed)},
+		{"info", fmt.Sprintf("+ outcome unknown (%d)", d.s.counts.Unknown)},
 	}
 	if n < len(drawn) {
 		c.Note = fmt.Sprintf("%d of %d operations are drawn: an even sample and the slowest ones.",
@@ -154,7 +152,7 @@ func (d *drawing) latency() chart {
 func (d *drawing) sample() []bool {
 	ops := d.s.byReturn
 	drawn := make([]bool, len(ops))
-	ok, seldom := d.s.counts.OK, d.s.counts.Fail+d.s.counts.Info
+	ok, seldom := d.s.counts.OK, d.s.counts.Failed+d.s.counts.Unknown
 	wantOK, wantSeldom := ok, seldom
 	if len(ops) > pointsMax {
 		wantSeldom = min(seldom, max(seldomMax, pointsMax-ok))
@@ -187,39 +185,41 @@ func (d *drawing) windows() (size int64, n int) {
 	return size, int((d.a.to-d.a.from)/size) + 1
 }
 
-func (d *drawing) middle(i int, size int64) float64 {
-	return d.a.x(min(d.a.to, d.a.from+int64(i)*size+size/2))
+// line adds a line to c, with a point for each of n windows. It has a gap where y returns false.
+func (d *drawing) line(c *chart, k key, n int, y func(window int) (float64, bool)) {
+	size, _ := d.windows()
+	points, pen := "", "M"
+	for i := range n {
+		if at, ok := y(i); ok {
+			middle := d.a.x(min(d.a.to, d.a.from+int64(i)*size+size/2))
+			points, pen = points+pen+num(middle)+" "+num(at), "L"
+		} else {
+			pen = "M"
+		}
+	}
+	c.Paths, c.Legend = append(c.Paths, path{"line " + k.Class, points}), append(c.Legend, k)
 }
 
 // rate draws the number of operations that ended per second, by outcome.
 func (d *drawing) rate() chart {
 	size, n := d.windows()
 	c := newChart("Operations that ended, per second", 130, d.a, d.bands)
-	by := make([]counts, n)
+	n = max(1, n-1) // the last window is incomplete
+	rates, most := map[history.Type][]float64{}, 0.0
+	legend := []key{{"ok", "ok"}, {"fail", "failed"}, {"info", "unknown"}}
+	for _, k := range legend {
+		rates[history.Type(k.Class)] = make([]float64, n)
+	}
 	for _, op := range d.s.byReturn {
-		by[(op.Return-d.a.from)/size].add(op.Type)
-	}
-	if n > 1 { // the last window is incomplete
-		n--
-		by = by[:n]
-	}
-	perSecond := func(v int) float64 { return float64(v) * 1e9 / float64(size) }
-	most := 0.0
-	for i := range by {
-		most = max(most, perSecond(max(by[i].OK, by[i].Fail, by[i].Info)))
+		if i := int((op.Return - d.a.from) / size); i < len(rates[op.Type]) {
+			rates[op.Type][i] += 1e9 / float64(size)
+			most = max(most, rates[op.Type][i])
+		}
 	}
 	y := c.linearScale(most)
-	var ok, fail, info line
-	for i := range by {
-		x := d.middle(i, size)
-		ok.to(x, y(perSecond(by[i].OK)))
-		fail.to(x, y(perSecond(by[i].Fail)))
-		info.to(x, y(perSecond(by[i].Info)))
+	for _, k := range legend {
+		d.line(&c, k, n, func(i int) (float64, bool) { return y(rates[history.Type(k.Class)][i]), true })
 	}
-	c.Paths = []path{
-		{"line ok", ok.b.String()}, {"line info", info.b.String()}, {"line fail", fail.b.String()},
-	}
-	c.Legend = []key{{"ok", "ok"}, {"fail", "failed"}, {"info", "unknown"}}
 	c.Note = "Each point is the average over " + span(size) + "."
 	return c
 }
@@ -244,26 +244,13 @@ func (d *drawing) quantiles() chart {
 		}
 	}
 	y := c.logScale(least, most)
-	var p50, p99, top line
-	for i := range all {
-		x := d.middle(i, size)
-		if len(times[i]) == 0 {
-			p50.down, p99.down, top.down = false, false, false
-			continue
-		}
-		p50.to(x, y(all[i].P50))
-		p99.to(x, y(all[i].P99))
-		top.to(x, y(all[i].Max))
+	line := func(class, format string, of func(quantiles) int64) {
+		k := key{class, fmt.Sprintf(format, span(of(d.s.latency)))}
+		d.line(&c, k, n, func(i int) (float64, bool) { return y(of(all[i])), len(times[i]) > 0 })
 	}
-	c.Paths = []path{
-		{"line most", top.b.String()}, {"line high", p99.b.String()}, {"line half", p50.b.String()},
-	}
-	q := d.s.latency
-	c.Legend = []key{
-		{"half", "median (" + span(q.P50) + " over the run)"},
-		{"high", "99 % (" + span(q.P99) + ")"},
-		{"most", "slowest (" + span(q.Max) + ")"},
-	}
+	line("half", "median (%s over the run)", func(q quantiles) int64 { return q.P50 })
+	line("high", "99 %% (%s)", func(q quantiles) int64 { return q.P99 })
+	line("most", "slowest (%s)", func(q quantiles) int64 { return q.Max })
 	c.Note = "Each point covers " + span(size) + ". In a gap, no operation was acknowledged."
 	return c
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-
-	"github.com/vipkv/vipkv/chaos/check"
 )
 
 type junitSuite struct {
@@ -37,27 +35,22 @@ type junitResult struct {
 func JUnit(w io.Writer, r *Run) error {
 	s := junitSuite{Name: r.Name, Time: fmt.Sprintf("%.3f", r.Ended.Sub(r.Began).Seconds()),
 		Began: r.Began.UTC().Format("2006-01-02T15:04:05"), Facts: r.Facts}
-	for i := range r.Verdicts {
-		s.add(verdictCase(&r.Verdicts[i]))
+	for _, v := range r.Verdicts {
+		result := junitResult{Message: string(v.Outcome) + ": " + v.Reason}
+		for _, a := range v.Anomalies {
+			result.Text += fmt.Sprintf("%s: %s\n\n", a.Name, a.Text)
+		}
+		s.add("check."+v.Checker, title(&v), Outcome(v.Outcome), result)
 	}
 	for _, b := range r.Budgets {
-		c := junitCase{Class: "budget", Name: b.Name}
-		if !b.OK {
-			c.Failure = &junitResult{Message: fmt.Sprintf("%s, the limit is %s", b.Value, b.Limit)}
+		outcome := Fail
+		if b.OK {
+			outcome = Pass
 		}
-		s.add(c)
+		s.add("budget", b.Name, outcome, junitResult{Message: b.Value + ", the limit is " + b.Limit})
 	}
 	outcome, reasons := r.Conclude()
-	c := junitCase{Class: "run", Name: "outcome"}
-	result := &junitResult{Message: string(outcome), Text: strings.Join(reasons, "\n")}
-	switch outcome {
-	case Pass:
-	case Fail:
-		c.Failure = result
-	default:
-		c.Error = result
-	}
-	s.add(c)
+	s.add("run", "outcome", outcome, junitResult{string(outcome), strings.Join(reasons, "\n")})
 	text, err := xml.MarshalIndent(s, "", "  ") // replaces the characters that XML does not allow
 	if err == nil {
 		_, err = fmt.Fprintf(w, "%s%s\n", xml.Header, text)
@@ -65,29 +58,16 @@ func JUnit(w io.Writer, r *Run) error {
 	return err
 }
 
-func (s *junitSuite) add(c junitCase) {
-	s.Cases = append(s.Cases, c)
-	s.Tests++
-	switch {
-	case c.Failure != nil:
+// add adds a case. It has the result unless it has passed.
+func (s *junitSuite) add(class, name string, outcome Outcome, result junitResult) {
+	c := junitCase{Class: class, Name: name}
+	if outcome == Fail {
+		c.Failure = &result
 		s.Failures++
-	case c.Error != nil:
+	} else if outcome != Pass {
+		c.Error = &result
 		s.Errors++
 	}
-}
-
-func verdictCase(v *check.Verdict) junitCase {
-	c := junitCase{Class: "check." + v.Checker, Name: title(v)}
-	switch v.Outcome {
-	case check.Pass:
-	case check.Fail:
-		var text strings.Builder
-		for i := range v.Anomalies {
-			fmt.Fprintf(&text, "%s: %s\n\n", v.Anomalies[i].Name, v.Anomalies[i].Text)
-		}
-		c.Failure = &junitResult{v.Reason, text.String()}
-	default:
-		c.Error = &junitResult{Message: string(v.Outcome) + ": " + v.Reason}
-	}
-	return c
+	s.Cases = append(s.Cases, c)
+	s.Tests++
 }

@@ -1,12 +1,12 @@
 package report
 
 import (
-	_ "embed" // the page and its style
+	_ "embed"
 	"fmt"
 	"html/template"
 	"io"
 
-	"github.com/vipkv/vipkv/chaos/check"
+	"github.com/vipkv/vipkv/chaos/history"
 )
 
 //go:embed page.html
@@ -40,11 +40,11 @@ type page struct {
 	Anomalies []anomaly
 	// The fields More* count the items that were cut from each list.
 	MoreAnomalies int
-	FaultRows     []faultRow
+	FaultRows     []history.Fault
 	MoreFaults    int
-	EventRows     []Fact
+	EventRows     []Event
 	MoreEvents    int
-	Groups        []groupRow
+	Groups        []groupFact
 	MoreGroups    int
 	Style         template.CSS
 }
@@ -56,29 +56,21 @@ type anomaly struct {
 	Open                bool // shown expanded when the page loads
 }
 
-type faultRow struct {
-	Color                               int
-	Name, Target, Start, Took, Evidence string
-	Bit                                 bool
-}
-
-type groupRow struct {
-	Name, Share, Gap, At string
-	Ops                  int
-}
-
 // HTML writes the page.
 func HTML(w io.Writer, r *Run) error {
-	t, err := template.New("page").Parse(pageText)
+	d := newDrawing(r, summarize(r))
+	t, err := template.New("page").Funcs(template.FuncMap{
+		"span": span, "clock": d.a.clock, "title": title, "share": share,
+		"lasted": func(f history.Fault) string { return span(f.End - f.Start) },
+	}).Parse(pageText)
 	if err != nil {
 		return err
 	}
-	return t.Execute(w, newPage(r))
+	return t.Execute(w, newPage(d))
 }
 
-func newPage(r *Run) *page {
-	s := summarize(r)
-	d := newDrawing(r, s)
+func newPage(d *drawing) *page {
+	r, s := d.r, d.s
 	p := &page{Run: r, Style: template.CSS(styleText)}
 	p.Outcome, p.Reasons = r.Conclude()
 	p.Headline = headline(p.Outcome, r, s)
@@ -95,7 +87,9 @@ func newPage(r *Run) *page {
 		p.Strip = d.strip()
 	}
 	p.anomalies()
-	p.tables(d)
+	p.FaultRows = firstOf(r.Faults, faultsMax, &p.MoreFaults)
+	p.EventRows = firstOf(r.Events, eventsMax, &p.MoreEvents)
+	p.Groups = firstOf(s.groups, groupsMax, &p.MoreGroups)
 	return p
 }
 
@@ -107,7 +101,7 @@ func headline(o Outcome, r *Run, s *summary) string {
 			faults = fmt.Sprintf("during %s, of which %d had a visible effect", number(n, "fault"), r.bit())
 		}
 		return fmt.Sprintf("No promise was broken: %s passed on %s, %s.",
-			number(len(r.Verdicts), "checker"), number(s.counts.all(), "operation"), faults)
+			number(len(r.Verdicts), "checker"), number(s.counts.All(), "operation"), faults)
 	case Fail:
 		return "A promise or a budget was broken."
 	case Aborted:
@@ -132,16 +126,14 @@ func number(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
+// share formats the share of acknowledged operations. It rounds down, so that 100 % means all.
+func share(c history.Counts) string { return fmt.Sprintf("%.2f %%", float64(c.OK*1e4/c.All())/100) }
+
 func (p *page) figures(s *summary) {
 	c := s.counts
-	p.Figures = []Fact{{"operations", fmt.Sprint(c.all())}}
-	if c.all() > 0 {
-		share := 100 * float64(c.OK) / float64(c.all())
-		text := fmt.Sprintf("%.2f %%", share)
-		if c.OK < c.all() && text == "100.00 %" {
-			text = "99.99 %"
-		}
-		p.Figures = append(p.Figures, Fact{"acknowledged", text}, Fact{"median", span(s.latency.P50)},
+	p.Figures = []Fact{{"operations", fmt.Sprint(c.All())}}
+	if c.All() > 0 {
+		p.Figures = append(p.Figures, Fact{"acknowledged", share(c)}, Fact{"median", span(s.latency.P50)},
 			Fact{"99 %", span(s.latency.P99)}, Fact{"slowest", span(s.latency.Max)})
 		if len(s.groups) > 0 {
 			p.Figures = append(p.Figures, Fact{"longest gap", span(s.groups[0].Gap)})
@@ -169,29 +161,8 @@ func (p *page) anomalies() {
 	}
 }
 
-func (p *page) tables(d *drawing) {
-	for i, f := range firstOf(p.Faults, faultsMax, &p.MoreFaults) {
-		took := "not undone"
-		if f.End > 0 {
-			took = span(f.End - f.Start)
-		}
-		p.FaultRows = append(p.FaultRows, faultRow{
-			d.bands[i].Color, f.Name, f.Target, d.a.clock(f.Start), took, f.Evidence, f.Bit})
-	}
-	for _, e := range firstOf(p.Events, eventsMax, &p.MoreEvents) {
-		p.EventRows = append(p.EventRows, Fact{d.a.clock(e.At), e.Text})
-	}
-	for _, g := range firstOf(d.s.groups, groupsMax, &p.MoreGroups) {
-		share := fmt.Sprintf("%.2f %%", 100*float64(g.OK)/float64(g.all()))
-		p.Groups = append(p.Groups, groupRow{g.Name, share, span(g.Gap), d.a.clock(g.GapAt), g.all()})
-	}
-}
-
 // firstOf returns the first n items at most, and sets more to the number of the others.
 func firstOf[T any](items []T, n int, more *int) []T {
 	*more = max(0, len(items)-n)
 	return items[:len(items)-*more]
 }
-
-// Title returns the names of a verdict's checker and workload.
-func (p *page) Title(v check.Verdict) string { return title(&v) }

@@ -2,8 +2,8 @@ package report
 
 import (
 	"fmt"
+	"math"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -34,20 +34,10 @@ func levels() []key {
 	}
 }
 
+// level returns the index of a share in levels, or -1 for an empty window.
 func level(share float64) int {
-	switch {
-	case share >= 1:
-		return 0
-	case share >= .95:
-		return 1
-	case share >= .8:
-		return 2
-	case share >= .5:
-		return 3
-	case share > 0:
-		return 4
-	}
-	return 5
+	least := []float64{1, .95, .8, .5, math.SmallestNonzeroFloat64, 0}
+	return slices.IndexFunc(least, func(l float64) bool { return share >= l })
 }
 
 func (d *drawing) strip() strip {
@@ -62,16 +52,12 @@ func (d *drawing) strip() strip {
 		s.Note += fmt.Sprintf(" Shown are the %d groups with the longest gaps, of %d.",
 			len(groups), len(d.s.groups))
 	}
-	prefix := samePrefix(groups)
-	if prefix > 0 {
-		s.Note += fmt.Sprintf(" All names begin with %s.", groups[0].Name[:prefix])
-	}
 	for i := range groups {
 		g := &groups[i]
 		y := top + i*rowHeight
-		full := fmt.Sprintf("%s: %d operations, longest gap %s at %s", g.Name, g.all(), span(g.Gap),
+		full := fmt.Sprintf("%s: %d operations, longest gap %s at %s", g.Name, g.All(), span(g.Gap),
 			d.a.clock(g.GapAt))
-		r := row{short(g.Name[prefix:]), full, y, y + rowHeight - 4, d.cells(g, size, y)}
+		r := row{short(g.Name), full, y, y + rowHeight - 4, d.cells(g, size, y)}
 		s.Rows = append(s.Rows, r)
 	}
 	return s
@@ -82,25 +68,15 @@ func (d *drawing) cells(g *groupFact, size int64, y int) []path {
 	n := int((d.a.to-d.a.from)/size) + 1
 	share := shares(g.ops, d.a.from, size, n)
 	at := func(i int) float64 { return d.a.x(min(d.a.to, d.a.from+int64(i)*size)) }
-	var by [6]strings.Builder
-	for i := 0; i < n; {
-		j := i + 1
-		if share[i] < 0 {
-			i = j
-			continue
-		}
+	var out []path
+	for i, j := 0, 0; i < n; i = j {
 		l := level(share[i])
-		for j < n && share[j] >= 0 && level(share[j]) == l {
+		for j < n && level(share[j]) == l {
 			j++
 		}
-		w := num(max(at(j)-at(i), .8))
-		fmt.Fprintf(&by[l], "M%s %dh%sv%dh-%sz", num(at(i)), y+1, w, rowHeight-2, w)
-		i = j
-	}
-	var out []path
-	for l := range by {
-		if by[l].Len() > 0 {
-			out = append(out, path{levels()[l].Class, by[l].String()})
+		if w := num(max(at(j)-at(i), .8)); l >= 0 {
+			rectangle := fmt.Sprintf("M%s %dh%sv%dh-%sz", num(at(i)), y+1, w, rowHeight-2, w)
+			out = append(out, path{levels()[l].Class, rectangle})
 		}
 	}
 	return out
@@ -109,11 +85,11 @@ func (d *drawing) cells(g *groupFact, size int64, y int) []path {
 // shares returns the share of successful operations in each window; -1: no operation was in progress. If operations
 // were in progress and none ended, the share is 0.
 func shares(ops []*history.Op, from, size int64, n int) []float64 {
-	ended := make([]counts, n)
+	ended := make([]history.Counts, n)
 	waits := make([]int, n+1) // change in the number of operations that wait through the whole window
 	for _, op := range ops {
 		i, j := (op.Invoke-from)/size, (op.Return-from)/size
-		ended[j].add(op.Type)
+		ended[j].Add(op)
 		if i+1 < j {
 			waits[i+1]++
 			waits[j]--
@@ -123,7 +99,7 @@ func shares(ops []*history.Op, from, size int64, n int) []float64 {
 	waiting := 0
 	for i := range out {
 		waiting += waits[i]
-		switch all := ended[i].all(); {
+		switch all := ended[i].All(); {
 		case all > 0:
 			out[i] = float64(ended[i].OK) / float64(all)
 		case waiting > 0:
@@ -133,28 +109,6 @@ func shares(ops []*history.Op, from, size int64, n int) []float64 {
 		}
 	}
 	return out
-}
-
-// samePrefix returns the length of the prefix that all names share. It returns 0 if all names are short enough, or
-// if one name has nothing after the prefix.
-func samePrefix(groups []groupFact) int {
-	long := func(g groupFact) bool { return short(g.Name) != g.Name }
-	if len(groups) < 2 || !slices.ContainsFunc(groups, long) {
-		return 0
-	}
-	same := groups[0].Name
-	for i := range groups {
-		for !strings.HasPrefix(groups[i].Name, same) {
-			_, n := utf8.DecodeLastRuneInString(same)
-			same = same[:len(same)-n]
-		}
-	}
-	for i := range groups {
-		if len(groups[i].Name) == len(same) {
-			return 0
-		}
-	}
-	return len(same)
 }
 
 // short shortens a name to fit in the margin left of the plot.

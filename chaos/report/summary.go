@@ -9,26 +9,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// counts has the number of operations by outcome.
-type counts struct {
-	OK   int `json:"ok"`
-	Fail int `json:"fail"`
-	Info int `json:"info"`
-}
-
-func (c *counts) add(t history.Type) {
-	switch t {
-	case history.OK:
-		c.OK++
-	case history.Fail:
-		c.Fail++
-	case history.Info:
-		c.Info++
-	}
-}
-
-func (c *counts) all() int { return c.OK + c.Fail + c.Info }
-
 // quantiles are the latencies of acknowledged operations, in nanoseconds.
 type quantiles struct {
 	P50  int64 `json:"p50_ns"`
@@ -51,7 +31,7 @@ func quantilesOf(times []int64) quantiles {
 // groupFact has the counts and the longest gap of one group of keys.
 type groupFact struct {
 	Name string `json:"group"`
-	counts
+	history.Counts
 	// Gap is the longest time without an acknowledged operation, between the first call and the last return of the
 	// group. GapAt is its beginning.
 	Gap   int64 `json:"longest_gap_ns"`
@@ -63,41 +43,31 @@ type groupFact struct {
 // summary has the numbers that the report shows.
 type summary struct {
 	from, to int64 // first and last time in the run; to is greater
-	counts   counts
+	counts   history.Counts
 	latency  quantiles
 	groups   []groupFact // by longest gap, descending
 	byReturn []*history.Op
 }
 
 func summarize(r *Run) *summary {
-	s := &summary{}
-	first := true
-	see := func(times ...int64) {
-		for _, t := range times {
-			if first {
-				s.from, s.to, first = t, t, false
-			}
-			s.from, s.to = min(s.from, t), max(s.to, t)
-		}
-	}
-	var times []int64
+	s := &summary{counts: history.CountAll(r.Ops)}
+	var moments, times []int64
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		see(op.Invoke, op.Return)
-		s.counts.add(op.Type)
+		moments = append(moments, op.Invoke, op.Return)
 		s.byReturn = append(s.byReturn, op)
 		if op.Type == history.OK {
 			times = append(times, op.Return-op.Invoke)
 		}
 	}
-	for i := range r.Faults {
-		see(r.Faults[i].Start)
-		if r.Faults[i].End > 0 {
-			see(r.Faults[i].End)
-		}
+	for _, f := range r.Faults {
+		moments = append(moments, f.Start, cmp.Or(f.End, f.Start))
 	}
-	for i := range r.Events {
-		see(r.Events[i].At)
+	for _, e := range r.Events {
+		moments = append(moments, e.At)
+	}
+	if len(moments) > 0 {
+		s.from, s.to = slices.Min(moments), slices.Max(moments)
 	}
 	s.to = max(s.to, s.from+1)
 	s.latency = quantilesOf(times)
@@ -125,7 +95,7 @@ func (s *summary) findGroups(r *Run) {
 	}
 	for _, op := range s.byReturn {
 		if i, ok := by[group(op)]; ok {
-			s.groups[i].add(op.Type)
+			s.groups[i].Add(op)
 			s.groups[i].ops = append(s.groups[i].ops, op)
 		}
 	}

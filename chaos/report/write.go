@@ -55,11 +55,11 @@ func JSON(w io.Writer, r *Run) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
 	return enc.Encode(struct {
-		Outcome      Outcome     `json:"outcome"`
-		Reasons      []string    `json:"reasons,omitempty"`
-		Counts       counts      `json:"operations"`
-		Latency      quantiles   `json:"latency"`
-		Availability []groupFact `json:"availability,omitempty"`
+		Outcome      Outcome        `json:"outcome"`
+		Reasons      []string       `json:"reasons,omitempty"`
+		Counts       history.Counts `json:"operations"`
+		Latency      quantiles      `json:"latency"`
+		Availability []groupFact    `json:"availability,omitempty"`
 		*Run
 	}{outcome, reasons, s.counts, s.latency, s.groups, r})
 }

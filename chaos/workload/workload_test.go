@@ -73,7 +73,7 @@ func TestCorrectStorePasses(t *testing.T) {
 		for seed := range uint64(2) {
 			t.Run(fmt.Sprint(name, seed), func(t *testing.T) {
 				o := run(t, name, workload.Options{Prefix: "p/", Tenant: []string{"", "t"}[seed]}, honest(), seed)
-				n := load.Count(o.ops)
+				n := history.CountAll(o.ops)
 				unknown := n.Unknown > 0 || name == "streams" // it retries until the outcome is known
 				if n.Writes < 100 || !unknown || n.Failed < 5 {
 					t.Errorf("too little happened: %v", n)

@@ -172,10 +172,11 @@ func (l *Load) Ops() []history.Op {
 }
 
 // Since counts the operations that have returned since a time of the history's clock.
-func (l *Load) Since(from int64) Counts {
+func (l *Load) Since(from int64) history.Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Count(l.ops[sort.Search(len(l.ops), func(i int) bool { return l.ops[i].Return >= from }):])
+	first := sort.Search(len(l.ops), func(i int) bool { return l.ops[i].Return >= from })
+	return history.CountAll(l.ops[first:])
 }
 
 // pause waits for d. It returns early with an error if ctx ends.

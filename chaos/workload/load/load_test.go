@@ -172,7 +172,7 @@ func TestSetupAndFinal(t *testing.T) {
 		if err := l.Final(t.Context()); err != nil {
 			t.Error(err)
 		}
-		n := load.Count(l.Ops())
+		n := history.CountAll(l.Ops())
 		if n.Failed < 50 || n.OK < 3 {
 			t.Errorf("what failed is not in the history: %v", n)
 		}
@@ -224,7 +224,7 @@ func TestProbeKeepsUnknownOutcomes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := load.StartProbe(unanswered{}, [][]byte{[]byte("k")})
 		time.Sleep(time.Second)
-		if c := load.Count(p.Stop()); c.Unknown == 0 || c.Failed+c.OK > 0 {
+		if c := history.CountAll(p.Stop()); c.Unknown == 0 || c.Failed+c.OK > 0 {
 			t.Error(c)
 		}
 	})
