@@ -58,7 +58,7 @@ type Cluster struct {
 	// identities numbers the identity directories, so that each gets a new name.
 	identities int
 	members    []*member
-	unpowered  []*life // nodes that lost power; Close waits for them
+	unpowered  []*process // nodes that lost power; Close waits for them
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
@@ -66,12 +66,12 @@ type member struct {
 	addr  string // IP address of the node's host
 	host  *Host  // nil after a loss of power
 	dirs  Dirs
-	alive *life        // nil while the node does not run
+	alive *process     // nil while the node does not run
 	ahead atomic.Int64 // how many milliseconds the node's wall clock is fast; negative: slow
 }
 
-// life is one run of a node.
-type life struct {
+// process is one run of a node, from its start to its end.
+type process struct {
 	cancel context.CancelFunc
 	done   chan error          // result of node.Run, capacity 1
 	ready  chan node.Addresses // capacity 1
@@ -160,13 +160,13 @@ func (c *Cluster) Start(n int) error {
 }
 
 // launch starts node n. With init, a node with empty directories creates a new cluster.
-func (c *Cluster) launch(n int, init bool) *life {
+func (c *Cluster) launch(n int, init bool) *process {
 	m := c.members[n-1]
 	if m.host == nil {
 		m.host = c.Net.Up(m.addr)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &life{cancel: cancel, done: make(chan error, 1), ready: make(chan node.Addresses, 1)}
+	l := &process{cancel: cancel, done: make(chan error, 1), ready: make(chan node.Addresses, 1)}
 	cfg := c.config(n)
 	cfg.Ready = func(a node.Addresses) { l.ready <- a }
 	cfg.Init = init

@@ -18,8 +18,8 @@ type conn struct {
 
 	err           error     // why this end no longer works; nil: it works
 	pendingSince  time.Time // when the oldest unacknowledged data was sent; zero: there is none
-	readDeadline  deadline
-	writeDeadline deadline
+	readDeadline  time.Time
+	writeDeadline time.Time
 }
 
 // pipe is one direction of a connection. Reader and writer wait on the same condition.
@@ -72,26 +72,8 @@ func (p *pipe) dropLocked(now time.Time) {
 	}
 }
 
-// deadline is the deadline for reads or for writes.
-type deadline struct {
-	at    time.Time
-	timer *time.Timer
-}
-
-// setLocked sets the deadline, and broadcasts on wake now and when the deadline passes.
-func (d *deadline) setLocked(t time.Time, wake *sync.Cond) {
-	if d.timer != nil {
-		d.timer.Stop()
-		d.timer = nil
-	}
-	d.at = t
-	if left := time.Until(t); !t.IsZero() && left > 0 {
-		d.timer = time.AfterFunc(left, wake.Broadcast)
-	}
-	wake.Broadcast()
-}
-
-func (d *deadline) passedLocked() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
+// passed reports whether a deadline is set and has passed.
+func passed(deadline time.Time) bool { return !deadline.IsZero() && !time.Now().Before(deadline) }
 
 func (c *conn) fail(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
@@ -106,7 +88,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		if c.err != nil {
 			return 0, c.fail("read", c.err)
 		}
-		if c.readDeadline.passedLocked() {
+		if passed(c.readDeadline) {
 			return 0, c.fail("read", os.ErrDeadlineExceeded)
 		}
 		if c.arrivedLocked() {
@@ -151,7 +133,7 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 		if c.err != nil {
 			return sent, c.fail("write", c.err)
 		}
-		if c.writeDeadline.passedLocked() {
+		if passed(c.writeDeadline) {
 			return sent, c.fail("write", os.ErrDeadlineExceeded)
 		}
 		if len(b) == 0 {
@@ -184,7 +166,7 @@ func (c *conn) unacknowledgedLocked() {
 		c.host.net.mu.Lock()
 		defer c.host.net.mu.Unlock()
 		if c.pendingSince.Equal(now) {
-			c.breakLocked(errTimedOut())
+			c.breakLocked(os.NewSyscallError("read", syscall.ETIMEDOUT))
 		}
 	})
 }
@@ -225,8 +207,6 @@ func (c *conn) Close() error {
 	n := c.host.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c.readDeadline.setLocked(time.Time{}, c.in.cond)
-	c.writeDeadline.setLocked(time.Time{}, c.out.cond)
 	if c.err != nil {
 		c.err = net.ErrClosed
 		return nil
@@ -252,7 +232,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 func (c *conn) SetReadDeadline(t time.Time) error {
 	c.host.net.mu.Lock()
 	defer c.host.net.mu.Unlock()
-	c.readDeadline.setLocked(t, c.in.cond)
+	c.readDeadline = t
+	c.in.wakeAtLocked(t)
 	return nil
 }
 
@@ -260,6 +241,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.host.net.mu.Lock()
 	defer c.host.net.mu.Unlock()
-	c.writeDeadline.setLocked(t, c.out.cond)
+	c.writeDeadline = t
+	c.out.wakeAtLocked(t)
 	return nil
 }

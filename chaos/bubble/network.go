@@ -1,13 +1,13 @@
 package bubble
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
-	"strconv"
+	"net/netip"
 	"sync"
 	"syscall"
 	"time"
@@ -138,10 +138,7 @@ func (n *Network) HealAll() {
 func (n *Network) Delay(from, to string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if d == 0 {
-		d = latency
-	}
-	n.linkLocked(from, to).delay = d
+	n.linkLocked(from, to).delay = cmp.Or(d, latency)
 }
 
 // retransmitLocked acts as a TCP retransmission on every connection whose hosts reach each other. The connection
@@ -196,12 +193,8 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 }
 
 func splitAddr(addr string) (host string, port int, err error) {
-	host, p, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", 0, err
-	}
-	port, err = strconv.Atoi(p)
-	return host, port, err
+	at, err := netip.ParseAddrPort(addr)
+	return at.Addr().String(), int(at.Port()), err
 }
 
 // Dial implements node.Network. While the two hosts cannot reach each other, it retries until ctx ends. The connection
@@ -298,9 +291,6 @@ func (l *listener) closeLocked() {
 }
 
 func (l *listener) Addr() net.Addr { return l.addr }
-
-// errTimedOut returns the error of a connection whose data was not acknowledged within userTimeout.
-func errTimedOut() error { return os.NewSyscallError("read", syscall.ETIMEDOUT) }
 
 // pause waits for d. It returns early with an error if ctx ends.
 func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }

@@ -64,7 +64,7 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 	for _, k := range sorted(a.streams) {
 		a.checkStream(k, a.streams[k])
 	}
-	a.checkWhole()
+	a.checkAtomic()
 	v := a.f.verdict()
 	v.Checker = "audit"
 	return v, a.resolve(ops)
@@ -183,7 +183,7 @@ func claimed(k *audited, version uint64) bool {
 }
 
 // attribute finds the writer of k.versions[i], a version that no acknowledgement names. If several writes fit, it takes
-// the one that began first, because that write explains every read that the others would.
+// the earliest, which is consistent with every read that a later one would be consistent with.
 func (a *audit) attribute(name space, k *audited, i int) {
 	v := k.versions[i]
 	var other, refused, part *history.Op
@@ -200,7 +200,7 @@ func (a *audit) attribute(name space, k *audited, i int) {
 				other = o
 			}
 		case !a.explains(w, k, v):
-		case !a.whole(o, v.Version):
+		case !a.storedOnAllKeys(o, v.Version):
 			part = o
 		default:
 			a.own(o, k, i)
@@ -230,8 +230,8 @@ func (a *audit) own(o *history.Op, k *audited, i int) {
 	}
 }
 
-// whole tells whether all keys that o writes hold its effect at this version.
-func (a *audit) whole(o *history.Op, version uint64) bool {
+// storedOnAllKeys tells whether all keys that o writes hold its effect at this version.
+func (a *audit) storedOnAllKeys(o *history.Op, version uint64) bool {
 	for _, w := range writesOf(o) {
 		k := a.keys[w.key]
 		if i := k.find(version); i < 0 || !a.explains(w, k, k.versions[i]) {
@@ -302,8 +302,8 @@ func addDecimal(a, b string) string {
 	return strconv.FormatInt(x+y, 10)
 }
 
-// checkWhole checks that a transaction of unknown outcome took effect on all of its keys or on none.
-func (a *audit) checkWhole() {
+// checkAtomic checks that a transaction of unknown outcome took effect on all of its keys or on none.
+func (a *audit) checkAtomic() {
 	for _, o := range byTime(slices.Collect(maps.Keys(a.found)), invokedAt) {
 		for _, w := range writesOf(o) {
 			if version := a.found[o].version; a.keys[w.key].find(version) < 0 {

@@ -18,7 +18,7 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 		f.tooLittle("%d operations were acknowledged, at least %d must be", acknowledged, minOK)
 	}
 	for _, x := range faults {
-		if !x.Bit {
+		if !x.Effective {
 			f.tooLittle("the fault %s of %s at %v had no effect: %s", x.Name, x.Target,
 				time.Duration(x.Start).Round(time.Millisecond), cmp.Or(x.Evidence, "there is no evidence"))
 		}

@@ -63,7 +63,7 @@ func TestMeasure(t *testing.T) {
 func TestGuard(t *testing.T) {
 	fault := history.Fault{Name: "kill", Target: "node 1", Start: 305e6, End: 405e6, Evidence: "the process lived"}
 	bitten := fault
-	bitten.Bit = true
+	bitten.Effective = true
 	for want, c := range map[string]struct {
 		ops   int
 		fault history.Fault

@@ -47,7 +47,8 @@ func checkForks(reads []*history.Op, f *findings) {
 		sortBy(seen[i], func(s observation) string { return s.key.key })
 	}
 	slices.SortStableFunc(seen, func(a, b []observation) int {
-		return slices.CompareFunc(a, b, func(x, y observation) int { return cmp.Compare(x.version, y.version) })
+		byVersion := func(x, y observation) int { return cmp.Compare(x.version, y.version) }
+		return slices.CompareFunc(a, b, byVersion)
 	})
 	for i := 1; i < len(seen); i++ {
 		a, b := seen[i-1], seen[i]

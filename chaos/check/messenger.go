@@ -27,7 +27,7 @@ func NewMessenger() Checker {
 		for _, name := range sorted(m.streams) {
 			m.streams[name].heads.checkRises(func(from, to peak) {
 				f.found("stale-read", evidence(from.op, to.op),
-					"Stream %s: it had %d records, and now %d", name, from.value, to.value)
+					"Stream %s: a read reports %d records, and a later one %d", name, from.value, to.value)
 			})
 		}
 	}}
@@ -171,7 +171,7 @@ func (m *messenger) checkPull(o *history.Op) {
 	}
 	if missing {
 		m.f.found("lost-record", evidence(by, o),
-			"Stream %s: a read ends before record %d, which was there", name, newest)
+			"Stream %s: a read ends before the acknowledged record %d", name, newest)
 	}
 }
 
@@ -231,7 +231,7 @@ func (m *messenger) checkInbox(o *history.Op) {
 		t := m.stream(stream)
 		if newest, by := t.numbers.before(o.Invoke); u.Last < newest {
 			m.f.found("lost-record", evidence(by, o),
-				"Stream %s: it ends before record %d, which was there", stream, newest)
+				"Stream %s: an inbox shows an end before the acknowledged record %d", stream, newest)
 		}
 		m.checkHead(stream, t, u.Last, o)
 		if u.Last < u.Cursor {

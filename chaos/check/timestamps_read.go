@@ -20,7 +20,7 @@ func (l *timeline) newestUpTo(ts uint64, o *history.Op) *stamp {
 	return nil
 }
 
-// checkObservations checks that a read at a timestamp sees, for each key, the newest version at or below that timestamp.
+// checkObservations checks that a read at a timestamp sees, for each key, the newest version at or below it.
 func (t *timestamps) checkObservations(o *history.Op) {
 	if o.Type != history.OK || o.At == 0 || o.Kind == history.Set {
 		return
@@ -69,7 +69,7 @@ func (t *timestamps) checkConditions(o *history.Op) {
 			name = "lost-update"
 		}
 		t.f.found(name, evidence(n.op, o),
-			"%s: version %d came between version %d, which was found, and version %d, which was written",
+			"%s: version %d came between version %d, which was read, and version %d, which was written",
 			s.key, n.version, s.version, version)
 	}
 }
@@ -100,8 +100,8 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 	}
 }
 
-// checkSets checks that a scan at a timestamp has exactly the elements added at or below it. Each element is added once.
-// If its version is unknown, it must be in all scans from the first one that has it.
+// checkSets checks that a scan at a timestamp has exactly the elements added at or below it. Each element is added
+// once. If its version is unknown, it must be in all scans from the first one that has it.
 func (t *timestamps) checkSets(ops []history.Op) {
 	adds, scans := group(ops, &findings{}, history.Add), group(ops, &findings{}, history.Set)
 	seenBy := map[*history.Op]*history.Op{} // for an add, a scan with its element

@@ -24,17 +24,18 @@ const (
 // Disk is an ext4 file system on a loop device of its own.
 type Disk struct {
 	image *os.File  // the file is removed after the loop device is attached
+	size  int64     // of the image, in bytes
 	loop  *os.File  // the loop device
 	mount string    // directory at which the file system is mounted
 	watch *exec.Cmd // the watchdog process; nil unless the disk is frozen
-	ttl   *os.File  // the watchdog's input; closing it thaws the disk
+	input *os.File  // the watchdog's input; closing it thaws the disk
 	down  bool      // true between PowerOff and PowerOn
 }
 
 // New creates a disk with this many bytes and mounts it at dir, which it creates. The sparse image file is in the
 // parent directory of dir.
 func New(dir string, bytes int64) (d *Disk, err error) {
-	d = &Disk{mount: dir}
+	d = &Disk{mount: dir, size: bytes}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Close())
@@ -56,7 +57,7 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 	if d.loop, err = attach(d.image); err != nil {
 		return d, err
 	}
-	return d, d.mountIt()
+	return d, d.mountDevice()
 }
 
 func format(path string) error {
@@ -96,7 +97,7 @@ func attach(image *os.File) (*os.File, error) {
 	return nil, errors.New("no free loop device")
 }
 
-func (d *Disk) mountIt() error {
+func (d *Disk) mountDevice() error {
 	err := unix.Mount(d.loop.Name(), d.mount, "ext4", unix.MS_NOATIME, mountOptions)
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", d.loop.Name(), err)
@@ -119,7 +120,7 @@ func (d *Disk) Attach() error {
 	if d.mounted() {
 		return fmt.Errorf("attach %s: it is mounted", d.mount)
 	}
-	return cmp.Or(os.RemoveAll(d.mount), os.Mkdir(d.mount, 0o700), d.mountIt())
+	return cmp.Or(os.RemoveAll(d.mount), os.Mkdir(d.mount, 0o700), d.mountDevice())
 }
 
 // Path returns the directory where the disk is mounted.
@@ -167,5 +168,5 @@ func (d *Disk) Replace() error {
 	if err := format(d.loop.Name()); err != nil {
 		return err
 	}
-	return d.mountIt()
+	return d.mountDevice()
 }

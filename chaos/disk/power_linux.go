@@ -31,7 +31,7 @@ func (d *Disk) PowerOn() (evidence string, err error) {
 	if err := d.Detach(); err != nil {
 		return "", err
 	}
-	if err := d.mountIt(); err != nil {
+	if err := d.mountDevice(); err != nil {
 		return "", err
 	}
 	_, err = os.Stat(filepath.Join(d.mount, lostName))

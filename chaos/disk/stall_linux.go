@@ -24,7 +24,7 @@ const watchdog = `timeout "$2" cat >/dev/null; exec fsfreeze -u "$1"`
 
 // Freeze blocks all writers until Thaw, or for at most limit.
 func (d *Disk) Freeze(limit time.Duration) error {
-	if d.ttl != nil {
+	if d.input != nil {
 		return errors.New("the disk is frozen already")
 	}
 	in, out, err := os.Pipe()
@@ -39,7 +39,7 @@ func (d *Disk) Freeze(limit time.Duration) error {
 	if err := d.watch.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start the watchdog: %w", err), out.Close())
 	}
-	d.ttl = out
+	d.input = out
 	if err := d.control(freezeIoctl, 0); err != nil {
 		return errors.Join(fmt.Errorf("freeze: %w", err), d.Thaw())
 	}
@@ -48,16 +48,16 @@ func (d *Disk) Freeze(limit time.Duration) error {
 
 // Thaw unblocks the writers. It does nothing if the disk is not frozen.
 func (d *Disk) Thaw() error {
-	if d.ttl == nil {
+	if d.input == nil {
 		return nil
 	}
 	err := d.control(thawIoctl, 0)
 	if errors.Is(err, unix.EINVAL) {
 		err = nil // the watchdog has thawed the disk, or it was never frozen
 	}
-	err = errors.Join(err, d.ttl.Close())
+	err = errors.Join(err, d.input.Close())
 	_ = d.watch.Wait() // fails because the disk is thawed already
-	d.ttl, d.watch = nil, nil
+	d.input, d.watch = nil, nil
 	return err
 }
 

@@ -160,7 +160,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	if err != nil {
 		return t, err
 	}
-	if !done.Bit {
+	if !done.Effective {
 		return t, fmt.Errorf("%s had no visible effect: %s", m.Name, done.Evidence)
 	}
 	time.Sleep(rest)

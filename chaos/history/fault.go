@@ -10,10 +10,9 @@ type Fault struct {
 	Nodes  []uint64 `json:"nodes,omitempty"` // ids of the affected nodes
 	Start  int64    `json:"start_ns"`
 	End    int64    `json:"end_ns"` // when it was undone; 0: never
-	// Bit (as in "the fault bit") is true if the fault had a visible effect: the process was gone, packets were
-	// dropped, the disk stalled.
-	Bit      bool   `json:"bit"`
-	Evidence string `json:"evidence,omitempty"` // how the effect was seen, or why it was not
+	// Effective is true if the fault had a visible effect: the process was gone, packets were dropped, the disk stalled.
+	Effective bool   `json:"bit"`
+	Evidence  string `json:"evidence,omitempty"` // how the effect was seen, or why it was not
 }
 
 func (f *Fault) validate() error {

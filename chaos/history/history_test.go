@@ -82,7 +82,7 @@ func TestString(t *testing.T) {
 
 func TestFaultsRoundTrip(t *testing.T) {
 	faults := []history.Fault{
-		{Name: "kill", Target: "node 2", Nodes: []uint64{2}, Start: 5, End: 9, Bit: true, Evidence: "the process ended"},
+		{Name: "kill", Target: "node 2", Nodes: []uint64{2}, Start: 5, End: 9, Effective: true, Evidence: "the process ended"},
 		{Name: "wipe", Target: "node 3", Start: 11},
 	}
 	var buf bytes.Buffer

@@ -125,7 +125,7 @@ func TestVoid(t *testing.T) {
 	if v := judge.All(read, faults, judge.Options{}); judge.Passed(v) {
 		t.Error("a history with a fault that did not bite passes")
 	}
-	faults[0].Bit = true
+	faults[0].Effective = true
 	if v := judge.All(read, faults, judge.Options{}); !judge.Passed(v) {
 		t.Errorf("%+v", v)
 	}

@@ -70,7 +70,7 @@ func (m *measured) compare(name, limit string) (value string, kept bool, err err
 		return value, kept && probed, err
 	case len(parts) == 3 && parts[0] == "gap" && parts[2] == "max":
 		_, unknown := fault(parts[1])
-		mine := func(f history.Fault) bool { return f.Name == parts[1] && f.Bit }
+		mine := func(f history.Fault) bool { return f.Name == parts[1] && f.Effective }
 		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), mine))
 		value, kept, err = atMost(m.longest(mine), limit)
 		return fmt.Sprintf("%s, of %d", value, n), kept && probed && n > 0, cmp.Or(unknown, err)

@@ -97,15 +97,9 @@ func (v *view) unhealthy() string {
 func waitHealthy(ctx context.Context, a admin, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for {
-		missing := healthProblem(ctx, a)
-		if missing == "" {
-			return nil
-		}
-		if pause(ctx, 250*time.Millisecond) != nil {
-			return fmt.Errorf("the cluster is not healthy after %v: %s", limit, missing)
-		}
-	}
+	return observe.WaitFor(ctx, limit, "the cluster is not healthy", func() (string, error) {
+		return healthProblem(ctx, a), nil
+	})
 }
 
 // healthProblem returns the reason why the cluster is not healthy now, or "".

@@ -226,7 +226,7 @@ func testCommands(t *testing.T, d *demo) {
 		t.Fatalf("%v\n%s", err, progress.String())
 	}
 	if o, _ := seen.Conclude(); o != report.Pass || len(seen.Faults) != 2 ||
-		!seen.Faults[0].Bit || !seen.Faults[1].Bit {
+		!seen.Faults[0].Effective || !seen.Faults[1].Effective {
 		t.Errorf("%s\n%s", progress.String(), Text(seen))
 	}
 	b, err := os.ReadFile(calls)

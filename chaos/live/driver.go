@@ -33,15 +33,15 @@ type Injection struct {
 	Target string                          // the target, if it is not the node of the Aim
 	Undo   Undo                            // ends the fault
 	Inject func(ctx context.Context) error // starts the fault
-	// Bit reports whether the fault "bit", that is, had a visible effect, and describes the evidence. If Bit is nil,
+	// Effective reports whether the fault had a visible effect, and describes the evidence. If Effective is nil,
 	// the fault counts as effective when the node no longer answers.
-	Bit func(ctx context.Context) (bool, string)
+	Effective func(ctx context.Context) (bool, string)
 }
 
 // Builtin returns the name of the driver that injects a fault without user-written commands: "processes" or "api". ""
 // means that there is none.
 func Builtin(fault string) string {
-	for _, d := range []Driver{&Processes{}, &own{}} {
+	for _, d := range []Driver{&Processes{}, &apiDriver{}} {
 		if d.Can(fault) {
 			return d.Name()
 		}

@@ -19,7 +19,7 @@ import (
 type Template struct {
 	Do    string `yaml:"do"`    // injects the fault
 	Undo  string `yaml:"undo"`  // ends the fault; must be harmless if there is none
-	Check string `yaml:"check"` // exits with 0 while the fault lasts; empty: see Injection.Bit
+	Check string `yaml:"check"` // exits with 0 while the fault lasts; empty: see Injection.Effective
 }
 
 // Exec injects faults by commands that the user writes, for everything that the harness has no driver for.
@@ -58,7 +58,7 @@ func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 	if t.Check == "" {
 		return i, nil
 	}
-	i.Bit = func(ctx context.Context) (bool, string) {
+	i.Effective = func(ctx context.Context) (bool, string) {
 		out, err := command(ctx, check)
 		if err != nil {
 			return false, "its check: " + err.Error()

@@ -13,15 +13,16 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/report"
 )
 
 // injected is a fault on one node or range, from its injection to its undo.
 type injected struct {
 	Injection
-	id  int    // number in the journal
-	bit bool   // true if the fault had a visible effect
-	why string // evidence for bit
+	id        int    // number in the journal
+	effective bool   // true if the fault had a visible effect
+	why       string // evidence for effective
 }
 
 // inject injects one fault, holds it, and undoes it. If ctx ends, the undo comes early.
@@ -39,7 +40,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	}
 	var active []*injected
 	hold := time.Duration(0)
-	f.Bit = true
+	f.Effective = true
 	targets := nodes
 	if len(nodes) == 0 { // a fault of a range or of the clients
 		targets = []Node{{}}
@@ -49,7 +50,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		if err == nil {
 			hold = s.Hold
 		} else {
-			f.Bit = false
+			f.Effective = false
 			f.Evidence = join(f.Evidence, err.Error())
 			r.say("%s on %v FAILED: %v", s.fault.Name, n, err)
 		}
@@ -65,17 +66,17 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	r.say("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
 	until := time.Now().Add(hold) // undo at once if every injection failed
 	for _, i := range active {
-		poll(ctx, min(effectWithin, hold), pollEvery, func() bool {
-			i.bit, i.why = i.Bit(ctx)
-			return i.bit
+		observe.Poll(ctx, min(effectWithin, hold), func() bool {
+			i.effective, i.why = i.Effective(ctx)
+			return i.effective
 		})
 	}
 	_ = pause(ctx, time.Until(until)) // if ctx ends, undo early
 	for _, i := range active {
-		if bit, why := i.Bit(context.WithoutCancel(ctx)); bit || !i.bit {
-			i.bit, i.why = bit, why // the state at the end is better evidence than that at the beginning
+		if effective, why := i.Effective(context.WithoutCancel(ctx)); effective || !i.effective {
+			i.effective, i.why = effective, why // the later evidence is better
 		}
-		f.Bit = f.Bit && i.bit
+		f.Effective = f.Effective && i.effective
 		f.Evidence = join(f.Evidence, i.why)
 		r.end(ctx, s, i)
 	}
@@ -196,8 +197,8 @@ func (r *run) begin(ctx context.Context, s *planned, a Aim) (*injected, error) {
 	if j.Target == "" {
 		j.Target = a.Node.String()
 	}
-	if j.Bit == nil {
-		j.Bit = r.silent(a.Node, s.target.Kind == nemesis.All)
+	if j.Effective == nil {
+		j.Effective = r.silent(a.Node, s.target.Kind == nemesis.All)
 	}
 	i := &injected{Injection: j}
 	o := Open{Fault: s.fault.Name, Target: j.Target, Until: time.Now().Add(s.Hold), Undo: j.Undo}
@@ -210,8 +211,8 @@ func (r *run) begin(ctx context.Context, s *planned, a Aim) (*injected, error) {
 	return i, nil
 }
 
-// silent returns the default for Injection.Bit: a check that node n does not answer although other nodes do. If all is
-// set, the fault hits every node, so the other nodes need not answer.
+// silent returns the default for Injection.Effective: a check that node n does not answer although other nodes do. If
+// all is set, the fault hits every node, so the other nodes need not answer.
 func (r *run) silent(n Node, all bool) func(context.Context) (bool, string) {
 	return func(ctx context.Context) (bool, string) {
 		if r.c.answers(ctx, n) {
@@ -244,7 +245,7 @@ func (r *run) end(ctx context.Context, s *planned, i *injected) {
 		if err == nil {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.mu.mended = time.Now()
+			r.mu.undone = time.Now()
 			return
 		}
 		errs = append(errs, err)

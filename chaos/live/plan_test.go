@@ -50,7 +50,7 @@ func TestPlanRefuses(t *testing.T) {
 
 // The same seed gives the same faults. Each suite has some, and all faults end before the run does.
 func TestSchedule(t *testing.T) {
-	drivers := []Driver{&Processes{}, &own{}}
+	drivers := []Driver{&Processes{}, &apiDriver{}}
 	for _, suite := range Suites() {
 		var times [2][]string
 		for i := range times {
@@ -121,8 +121,8 @@ func TestBudgets(t *testing.T) {
 			write("b", 5000, 12000, history.OK), write("a", 3200, 19_900, history.OK), write("b", 19_000, 20_000, history.OK),
 		},
 		faults: []history.Fault{
-			{Name: "kill", Start: 1000 * ms, End: 2000 * ms, Bit: true},
-			{Name: "kill", Start: 4000 * ms, End: 4500 * ms, Bit: true},
+			{Name: "kill", Start: 1000 * ms, End: 2000 * ms, Effective: true},
+			{Name: "kill", Start: 4000 * ms, End: 4500 * ms, Effective: true},
 			{Name: "pause", Start: 100 * ms, End: 200 * ms}, // without effect
 		}}
 	p := Plan{Budgets: map[string]string{"gap.max": "17s", "gap.kill.max": "11s", "gap.pause.max": "1h", "errors.max": "20%",

@@ -48,18 +48,21 @@ func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
 	if err != nil {
 		return Injection{}, err
 	}
+	ended := func() bool {
+		_, err := p.state()
+		return errors.Is(err, errGone)
+	}
 	return Injection{
 		Text: fmt.Sprintf("kill -%s %d", name, p.PID),
 		Undo: undo,
 		Inject: func(ctx context.Context) error {
-			if err := p.signal(signal); err != nil {
+			if err := p.signal(signal); err != nil || observe.Poll(ctx, within, ended) {
 				return err
 			}
-			return p.ended(ctx, within)
+			return fmt.Errorf("process %d still runs", p.PID)
 		},
-		Bit: func(context.Context) (bool, string) {
-			_, err := p.state()
-			return errors.Is(err, errGone), fmt.Sprintf("process %d has ended", p.PID)
+		Effective: func(context.Context) (bool, string) {
+			return ended(), fmt.Sprintf("process %d has ended", p.PID)
 		},
 	}, nil
 }
@@ -69,7 +72,7 @@ func (d *Processes) pause(p ProcessID) Injection {
 		Text:   fmt.Sprintf("kill -STOP %d", p.PID),
 		Undo:   Undo{Text: fmt.Sprintf("kill -CONT %d", p.PID), Continue: &p},
 		Inject: func(context.Context) error { return p.signal(syscall.SIGSTOP) },
-		Bit: func(context.Context) (bool, string) {
+		Effective: func(context.Context) (bool, string) {
 			state, err := p.state()
 			return err == nil && state == 'T', fmt.Sprintf("process %d is in state T", p.PID)
 		},
@@ -94,14 +97,4 @@ func (d *Processes) start(a Aim) (Undo, error) {
 	undo.Text, undo.Run = rendered, []string{"sh", "-c", rendered}
 	undo.Unless, undo.Detach = a.Node.ClientAddress, true
 	return undo, nil
-}
-
-// ended waits until the process has ended.
-func (p *ProcessID) ended(ctx context.Context, within time.Duration) error {
-	return observe.WaitFor(ctx, within, fmt.Sprintf("process %d ends", p.PID), func() (string, error) {
-		if _, err := p.state(); !errors.Is(err, errGone) {
-			return "it still runs", err
-		}
-		return "", nil
-	})
 }

@@ -60,7 +60,6 @@ const (
 	healWithin   = 2 * time.Minute        // for the cluster to become healthy after the last fault
 	finalWithin  = time.Minute            // for the final reads
 	lookEvery    = 500 * time.Millisecond // between two reads of the cluster's state
-	pollEvery    = 100 * time.Millisecond // between two checks of a single node
 	safeWithin   = 20 * time.Second       // wait for a moment at which a fault loses no quorum
 	settleTime   = 3 * time.Second        // for the cluster's status to reflect an undo
 	effectWithin = 3 * time.Second        // for a fault to show its effect
@@ -91,7 +90,7 @@ type run struct {
 	mu struct { // also guards work.Report while faults are injected
 		sync.Mutex
 		busy   map[uint64]bool // nodes with a fault, or not yet recovered from one
-		mended time.Time       // when the last fault was undone
+		undone time.Time       // when the last fault was undone
 
 		recovery time.Duration // longest time from an undo until the cluster was healthy
 		waiting  bool          // true if the fault phase ended during a recovery
@@ -115,7 +114,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 	}
 	r := &run{c: c, p: p, o: o, clients: map[string]*client.Client{}}
 	r.mu.busy = map[uint64]bool{}
-	drivers := slices.Concat(o.Drivers, p.drivers(), []Driver{&own{r}})
+	drivers := slices.Concat(o.Drivers, p.drivers(), []Driver{&apiDriver{r}})
 	if r.steps, err = r.p.schedule(drivers); err != nil {
 		return nil, &PlanError{err}
 	}
@@ -231,11 +230,11 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 		return nil, err
 	}
 	r.describe(v)
-	breaking, stop := context.WithCancelCause(ctx)
+	injecting, stop := context.WithCancelCause(ctx)
 	watching := sync.WaitGroup{}
-	watching.Go(func() { r.watch(breaking, stop) })
-	r.breakThings(breaking)
-	cause := context.Cause(breaking)
+	watching.Go(func() { r.watch(injecting, stop) })
+	r.injectAll(injecting)
+	cause := context.Cause(injecting)
 	stop(nil)
 	watching.Wait()
 	r.releases.Wait()
@@ -244,7 +243,7 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 	ctx = context.WithoutCancel(ctx)
 	err := waitHealthy(ctx, r.admin, healWithin)
 	if r.mu.waiting { // no other goroutine is left
-		r.mu.recovery = max(r.mu.recovery, time.Since(r.mu.mended))
+		r.mu.recovery = max(r.mu.recovery, time.Since(r.mu.undone))
 	}
 	r.work.Report.AddProblem(err)
 	if err == nil {
@@ -254,9 +253,9 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 	return r.conclude(ctx, cause)
 }
 
-// breakThings injects each fault at its time, until the plan is over or ctx ends. When it returns, all faults are
+// injectAll injects each fault at its time, until the plan is over or ctx ends. When it returns, all faults are
 // undone or listed as problems in the report.
-func (r *run) breakThings(ctx context.Context) {
+func (r *run) injectAll(ctx context.Context) {
 	if pause(ctx, r.p.WarmUp) != nil {
 		return
 	}

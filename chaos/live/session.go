@@ -68,13 +68,11 @@ func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
 
 // Await waits until at least ok operations have succeeded since the time from, and at least the given number of writes.
 func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
-	what := fmt.Sprintf("%d operations and %d writes succeed", ok, writes)
-	return observe.WaitFor(ctx, s.cfg.Patience, what, func() (string, error) {
-		if n := s.Since(from); n.OK < ok || n.Writes < writes {
-			return n.String(), nil
-		}
-		return "", nil
-	})
+	enough := func() bool { return s.Since(from).OK >= ok && s.Since(from).Writes >= writes }
+	if !observe.Poll(ctx, s.cfg.Patience, enough) {
+		return fmt.Errorf("want %d successful operations and %d writes: %v", ok, writes, s.Since(from))
+	}
+	return nil
 }
 
 // Finish stops the clients, reads everything back, judges the history, and returns s.Report. All faults must be over.

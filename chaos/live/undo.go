@@ -55,7 +55,7 @@ func (u *Undo) Do(ctx context.Context) error {
 	if u.Await == "" {
 		return nil
 	}
-	if !poll(ctx, awaitWithin, pollEvery, func() bool { return observe.Listens(ctx, u.Await) }) {
+	if !observe.Poll(ctx, awaitWithin, func() bool { return observe.Listens(ctx, u.Await) }) {
 		return fmt.Errorf("%s: nothing listens at %s", u.Text, u.Await)
 	}
 	return nil
@@ -101,13 +101,3 @@ func inOwnSession(argv []string) *exec.Cmd {
 
 // pause waits for d. It returns early with an error if ctx ends.
 func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
-
-// poll calls done at intervals until it returns true, the limit has passed, or ctx ends. It returns the last result.
-func poll(ctx context.Context, limit, interval time.Duration, done func() bool) bool {
-	for until := time.Now().Add(limit); !done(); {
-		if time.Now().After(until) || pause(ctx, interval) != nil {
-			return false
-		}
-	}
-	return true
-}

@@ -78,7 +78,7 @@ type injection struct {
 
 // saw records whether the fault has had its effect, and the evidence.
 func (in *injection) saw(effect bool, format string, args ...any) {
-	in.record.Bit, in.record.Evidence = effect, fmt.Sprintf(format, args...)
+	in.record.Effective, in.record.Evidence = effect, fmt.Sprintf(format, args...)
 }
 
 // holdForEffect holds a fault whose effect may come late on a busy machine. After in.hold it calls look until that has
@@ -87,7 +87,7 @@ func (in *injection) holdForEffect(look func() error) (err error) {
 	in.hold()
 	extend(func() bool {
 		err = look()
-		return in.record.Bit || err != nil
+		return in.record.Effective || err != nil
 	})
 	return err
 }

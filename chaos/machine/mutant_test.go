@@ -31,7 +31,7 @@ func TestPowerLossFindsWhatWasNotSynced(t *testing.T) {
 		Workloads: []string{"register", "set", "streams"}, Name: "mutant", Canary: tenant,
 	})
 	must(t, err)
-	if f := r.Faults[0]; !f.Bit {
+	if f := r.Faults[0]; !f.Effective {
 		t.Fatalf("the fault had no effect: %s", f.Evidence)
 	}
 	outcome, reasons := r.Conclude()

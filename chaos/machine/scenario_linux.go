@@ -110,8 +110,4 @@ func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Se
 }
 
 // extend waits until done returns true, but at most for extensionMax. The caller judges the result.
-func extend(done func() bool) {
-	for until := time.Now().Add(extensionMax); !done() && time.Now().Before(until); {
-		time.Sleep(100 * time.Millisecond)
-	}
-}
+func extend(done func() bool) { observe.Poll(context.Background(), extensionMax, done) }

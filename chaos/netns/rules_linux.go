@@ -19,11 +19,7 @@ func (n *Network) SetAll(l Link) {
 }
 
 // Mend removes all rules. Packets that are already delayed still arrive late.
-func (n *Network) Mend() {
-	n.router.mu.Lock()
-	defer n.router.mu.Unlock()
-	clear(n.router.mu.links)
-}
+func (n *Network) Mend() { n.SetAll(Link{}) }
 
 // Cut drops all packets from one host to another, but not those in the other direction.
 func (n *Network) Cut(from, to Host) { n.Set(from, to, Link{Cut: true}) }

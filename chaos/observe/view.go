@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -104,23 +105,29 @@ func Listens(ctx context.Context, addr string) bool {
 // WaitFor polls the function missing until that returns "", for at most limit. Any other string says why the wait is
 // not over. If missing returns an error, WaitFor fails at once. what names the awaited event in errors.
 func WaitFor(ctx context.Context, limit time.Duration, what string,
-	missing func() (string, error)) error {
-	until := time.Now().Add(limit)
-	for {
-		m, err := missing()
-		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
-		}
-		if m == "" {
-			return nil
-		}
-		if time.Now().After(until) {
-			return fmt.Errorf("%s: gave up after %v: %s", what, limit, m)
-		}
-		if err := pause(ctx, pollEvery); err != nil {
-			return fmt.Errorf("%s: %w: %s", what, err, m)
+	missing func() (string, error)) (err error) {
+	var why string
+	over := Poll(ctx, limit, func() bool {
+		why, err = missing()
+		return why == "" || err != nil
+	})
+	if !over {
+		err = fmt.Errorf("%w: %s", cmp.Or(ctx.Err(), fmt.Errorf("gave up after %v", limit)), why)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return nil
+}
+
+// Poll calls done until it returns true, the limit has passed, or ctx ends. It returns the last result.
+func Poll(ctx context.Context, limit time.Duration, done func() bool) bool {
+	for until := time.Now().Add(limit); !done(); {
+		if time.Now().After(until) || pause(ctx, pollEvery) != nil {
+			return false
 		}
 	}
+	return true
 }
 
 // pause waits for d. It returns early with an error if ctx ends.

@@ -17,8 +17,7 @@ const killWithin = time.Minute
 // Process is one process of the product. It ends with the program that started it, however that program ends.
 type Process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended; code is set before
-	code int           // exit code; -1 if a signal ended the process
+	done chan struct{} // closed when the process has ended
 }
 
 // Start describes a process to start.
@@ -47,7 +46,8 @@ func (s Start) Process() (*Process, error) {
 		err := p.start(s.Enter)
 		started <- err
 		if err == nil {
-			p.wait()
+			_ = p.cmd.Wait() // the result is in ProcessState
+			close(p.done)
 		}
 		return err
 	}
@@ -68,12 +68,6 @@ func (p *Process) start(enter func() error) error {
 	return p.cmd.Start()
 }
 
-func (p *Process) wait() {
-	_ = p.cmd.Wait() // the result is in ProcessState
-	p.code = p.cmd.ProcessState.ExitCode()
-	close(p.done)
-}
-
 // PID returns the process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
@@ -92,7 +86,7 @@ func (p *Process) Running() bool {
 func (p *Process) Wait(limit time.Duration) (code int, err error) {
 	select {
 	case <-p.done:
-		return p.code, nil
+		return p.cmd.ProcessState.ExitCode(), nil
 	case <-time.After(limit):
 		return 0, fmt.Errorf("process %d is still running after %v", p.PID(), limit)
 	}

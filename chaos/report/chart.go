@@ -49,17 +49,17 @@ type key struct{ Class, Text string }
 
 // band shows the duration of one fault.
 type band struct {
-	X, Width string
-	Y        int // of its lane
-	Color    int
-	Bit      bool   // the fault had a visible effect
-	Open     bool   // the fault was never undone
-	Label    string // empty if there is no room for it
-	LabelX   string
-	LabelY   int
-	Beside   bool // the label is to the right of the band
-	Faint    bool // there are many bands, or the fault had no effect
-	Text     string
+	X, Width  string
+	Y         int // of its lane
+	Color     int
+	Effective bool   // the fault had a visible effect
+	Open      bool   // the fault was never undone
+	Label     string // empty if there is no room for it
+	LabelX    string
+	LabelY    int
+	Beside    bool // the label is to the right of the band
+	Faint     bool // there are many bands, or the fault had no effect
+	Text      string
 }
 
 // num formats a coordinate with one decimal.

@@ -39,7 +39,7 @@ func demo(n int, broken bool) *report.Run {
 	}
 	add := func(name, target string, from, to float64, bit bool, evidence string) {
 		run.Faults = append(run.Faults, history.Fault{Name: name, Target: target, Start: int64(from * 1e9), End: int64(to * 1e9),
-			Bit: bit, Evidence: evidence})
+			Effective: bit, Evidence: evidence})
 	}
 	add("kill", "node 2", 12, 20, true, "the process was gone; ranges 3, 4 and 7 changed leader")
 	add("pause", "node 1", 31, 39, true, "it answered nothing for 8.0 s")
@@ -49,7 +49,7 @@ func demo(n int, broken bool) *report.Run {
 	add("kill", "node 3", 100, 0, true, "the process was gone")
 	down := func(key int, at int64) bool {
 		for i, f := range run.Faults {
-			if f.Bit && at >= f.Start && at < f.Start+1_200_000_000+int64(i)*400_000_000 && (key+i)%3 == 0 {
+			if f.Effective && at >= f.Start && at < f.Start+1_200_000_000+int64(i)*400_000_000 && (key+i)%3 == 0 {
 				return true
 			}
 		}

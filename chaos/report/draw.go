@@ -13,7 +13,7 @@ import (
 
 const (
 	pointsMax  = 20_000 // dots of the scatter plot, besides the slowest of each column
-	seldomMax  = 8_000  // dots reserved for operations that failed or have an unknown outcome
+	notOKMax   = 8_000  // dots reserved for operations that failed or have an unknown outcome
 	laneHeight = 18
 	rowsMax    = 40
 	rowHeight  = 14
@@ -61,8 +61,8 @@ func (d *drawing) arrange() {
 		end := cmp.Or(f.End, d.a.to)
 		x0, x1 := d.a.x(f.Start), d.a.x(max(end, f.Start))
 		b := band{X: num(x0), Width: num(max(x1-x0, 1.5)), Y: d.lanes[n].Y, Color: d.lanes[n].Color,
-			Bit: f.Bit, Open: f.End == 0, Text: d.about(f, end)}
-		b.Faint = len(d.r.Faults) > crowd || !f.Bit
+			Effective: f.Effective, Open: f.End == 0, Text: d.about(f, end)}
+		b.Faint = len(d.r.Faults) > crowd || !f.Effective
 		room := 6 * float64(utf8.RuneCountInString(f.Target))
 		b.LabelY = b.Y + laneHeight - 6
 		switch {
@@ -93,7 +93,7 @@ func (d *drawing) free(f *history.Fault) float64 {
 // about returns the tooltip of a band.
 func (d *drawing) about(f *history.Fault, end int64) string {
 	seen := "visible effect"
-	if !f.Bit {
+	if !f.Effective {
 		seen = "no visible effect"
 	}
 	if f.Evidence != "" {
@@ -152,18 +152,18 @@ func (d *drawing) latency() chart {
 func (d *drawing) sample() []bool {
 	ops := d.s.byReturn
 	drawn := make([]bool, len(ops))
-	ok, seldom := d.s.counts.OK, d.s.counts.Failed+d.s.counts.Unknown
-	wantOK, wantSeldom := ok, seldom
+	ok, notOK := d.s.counts.OK, d.s.counts.Failed+d.s.counts.Unknown
+	wantOK, wantNotOK := ok, notOK
 	if len(ops) > pointsMax {
-		wantSeldom = min(seldom, max(seldomMax, pointsMax-ok))
-		wantOK = min(ok, pointsMax-wantSeldom)
+		wantNotOK = min(notOK, max(notOKMax, pointsMax-ok))
+		wantOK = min(ok, pointsMax-wantNotOK)
 	}
 	slowest := map[int]int{}
-	nOK, nSeldom := 0, 0
+	nOK, nNotOK := 0, 0
 	for i, op := range ops {
 		if op.Type != history.OK {
-			drawn[i] = nSeldom*wantSeldom/seldom != (nSeldom+1)*wantSeldom/seldom
-			nSeldom++
+			drawn[i] = nNotOK*wantNotOK/notOK != (nNotOK+1)*wantNotOK/notOK
+			nNotOK++
 			continue
 		}
 		drawn[i] = nOK*wantOK/ok != (nOK+1)*wantOK/ok

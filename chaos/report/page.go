@@ -98,7 +98,8 @@ func headline(o Outcome, r *Run, s *summary) string {
 	case Pass:
 		faults := "without faults"
 		if n := len(r.Faults); n > 0 {
-			faults = fmt.Sprintf("during %s, of which %d had a visible effect", number(n, "fault"), r.bit())
+			faults = fmt.Sprintf("during %s, of which %d had a visible effect",
+				number(n, "fault"), r.effective())
 		}
 		return fmt.Sprintf("No promise was broken: %s passed on %s, %s.",
 			number(len(r.Verdicts), "checker"), number(s.counts.All(), "operation"), faults)
@@ -140,7 +141,7 @@ func (p *page) figures(s *summary) {
 		}
 	}
 	if n := len(p.Faults); n > 0 {
-		p.Figures = append(p.Figures, Fact{"visible faults", fmt.Sprintf("%d of %d", p.bit(), n)})
+		p.Figures = append(p.Figures, Fact{"visible faults", fmt.Sprintf("%d of %d", p.effective(), n)})
 	}
 }
 

@@ -188,7 +188,7 @@ func TestOddTimes(t *testing.T) {
 
 func TestConclude(t *testing.T) {
 	verdict := func(o check.Outcome) []check.Verdict { return []check.Verdict{{Checker: "c", Outcome: o, Reason: "r"}} }
-	bitten := []history.Fault{{Bit: true}, {}}
+	bitten := []history.Fault{{Effective: true}, {}}
 	for name, c := range map[string]struct {
 		r    report.Run
 		want report.Outcome

@@ -112,7 +112,7 @@ func (r *Run) Conclude() (Outcome, []string) {
 	if len(r.Verdicts) == 0 {
 		doubts = append(doubts, "no checker judged the run")
 	}
-	if bit := r.bit(); len(r.Faults) > 0 && bit == 0 {
+	if effective := r.effective(); len(r.Faults) > 0 && effective == 0 {
 		doubts = append(doubts, fmt.Sprintf("none of %d faults had a visible effect", len(r.Faults)))
 	}
 	switch {
@@ -137,11 +137,11 @@ func (r *Run) Err() error {
 	return errors.Join(fmt.Errorf("%s: %s: %q", r.Name, outcome, reasons), judge.Err(r.Verdicts))
 }
 
-// bit returns the number of faults with a visible effect.
-func (r *Run) bit() int {
+// effective returns the number of faults with a visible effect.
+func (r *Run) effective() int {
 	n := 0
 	for i := range r.Faults {
-		if r.Faults[i].Bit {
+		if r.Faults[i].Effective {
 			n++
 		}
 	}

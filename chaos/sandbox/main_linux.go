@@ -63,23 +63,17 @@ func runInside(dir string) (code int, err error) {
 	}
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
+	defer close(signals)
 	defer signal.Stop(signals)
 	if err := cmd.Start(); err != nil {
 		return 0, err
 	}
-	done := make(chan struct{})
-	go func() { // ends with the child
-		for {
-			select {
-			case s := <-signals:
-				_ = cmd.Process.Signal(s) // fails if the child has ended
-			case <-done:
-				return
-			}
+	go func() { // ends with runInside
+		for s := range signals {
+			_ = cmd.Process.Signal(s) // fails if the child has ended
 		}
 	}()
 	err = cmd.Wait()
-	close(done)
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		return 0, err

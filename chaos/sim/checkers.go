@@ -22,7 +22,7 @@ const (
 	Sizes           = "sizes"               // a range's recorded size is the size of its data
 	Leftovers       = "leftovers"           // a store holds data of its ranges only
 	Rot             = "rot"                 // a flipped bit is detected
-	Timestamps      = "timestamps"          // a new timestamp is above all received earlier
+	Timestamps      = "timestamps"          // a new timestamp is above all earlier ones
 	Time            = "time"                // the oracle's time is near the true time
 	Voters          = "voters"              // no range that had three voters is left with fewer
 	ClearText       = "clear-text"          // no disk and no message contains a value in clear

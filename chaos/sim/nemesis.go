@@ -114,11 +114,11 @@ func (n *nemesis) after(d int64, kind string, step func()) {
 	})
 }
 
-// later schedules mend, which undoes a fault, in d ns. It runs earlier if the nemesis stops before.
-func (n *nemesis) later(d int64, mend func()) {
-	mend = sync.OnceFunc(mend)
-	n.undo = append(n.undo, mend)
-	n.c.k.after(d, 0, "mend", mend)
+// later schedules the end of a fault in d ns. It runs earlier if the nemesis stops before.
+func (n *nemesis) later(d int64, undo func()) {
+	undo = sync.OnceFunc(undo)
+	n.undo = append(n.undo, undo)
+	n.c.k.after(d, 0, "mend", undo)
 }
 
 // stop undoes all faults. It restarts each store with a flipped bit, so that the damage is detected.

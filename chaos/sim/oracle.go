@@ -22,7 +22,7 @@ import (
 //   - committed entries are the same on all replicas, and a write has the term in which it was evaluated
 //   - while a store has a lease on a range, no other store leads its keys
 //   - replicas of a range are identical at the same applied index, as read back from their engines
-//   - no entry is truncated before it is applied, and the commit and applied indexes never go back while a process lives
+//   - no entry is truncated before it is applied, and commit and applied indexes never go back while a process lives
 //   - a removed replica does not come back while its store's process lives
 //   - spans on a store do not overlap
 type oracle struct {

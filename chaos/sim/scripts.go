@@ -103,7 +103,7 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	_, err = s.Commit(ctx, t)
 	s.expect(err != nil, "%q exists, but a condition says otherwise", t.Conditions[0].Key)
 	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown && n%2 == 0 {
-		return err // it may rightly commit after the deletion
+		return err // a correct store may still commit it after the deletion
 	}
 	_, err = s.DeleteRange(ctx, start, end, client.DeleteRangeOptions{At: written.Version})
 	if err != nil {

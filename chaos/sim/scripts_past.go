@@ -32,7 +32,7 @@ func (s *script) overwrite(ctx context.Context, n int64) error {
 	return err
 }
 
-// answeredBy returns the greatest version that overwrite had got at a time.
+// answeredBy returns the greatest version that had been acknowledged to overwrite by the given time.
 func (s *script) answeredBy(time int64) (version uint64) {
 	for _, a := range s.answers {
 		if a.time <= time {

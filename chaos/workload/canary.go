@@ -10,7 +10,7 @@ import (
 // edgeItems is the number of keys that a scan of the workload canary asks for.
 const edgeItems = 20
 
-// newCanary: several tenants do the same operations on the same names, and must never see data of each other. Each
+// newCanary makes a workload in which several tenants use the same names, and must never see each other's data. Each
 // tenant's operations are also checked as in register, set and streams.
 func newCanary(o Options) Workload {
 	if len(o.Tenants) == 0 {

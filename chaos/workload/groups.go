@@ -22,7 +22,7 @@ func (b *base) inGroups(size int, name string, read history.Kind,
 	return b
 }
 
-// newRegister: groups of clients read, write and compare-and-set one key at a time.
+// newRegister makes a workload in which groups of clients read, write and compare-and-set one key at a time.
 func newRegister(o Options) Workload {
 	w := newBase("register", o, 4*groupSize)
 	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
@@ -35,7 +35,7 @@ func newRegister(o Options) Workload {
 	return w.inGroups(groupSize, "r", history.Read, draw)
 }
 
-// newMonotonic: in each group of clients one writes increasing values, and the others must never read a decrease.
+// newMonotonic makes a workload in which one client of each group writes increasing values, and the others read them.
 func newMonotonic(o Options) Workload {
 	const size = 4
 	w := newBase("monotonic", o, size)
@@ -49,7 +49,7 @@ func newMonotonic(o Options) Workload {
 	})
 }
 
-// newCounter: clients add to sums. Each addition succeeds only if no other client has changed the sum since the read.
+// newCounter makes a workload that adds to sums. An addition succeeds only if the sum is unchanged since it was read.
 func newCounter(o Options) Workload {
 	const readOneIn, addendMax = 5, 9
 	w := newBase("counter", o, 2*groupSize)
@@ -64,7 +64,7 @@ func newCounter(o Options) Workload {
 	return w.inGroups(groupSize, "", history.Count, draw)
 }
 
-// newSet: clients add elements, each under a key of its own, and read all elements at one timestamp.
+// newSet makes a workload that adds elements, each under a key of its own, and reads all of them at one timestamp.
 func newSet(o Options) Workload {
 	const readOneIn = 15
 	w := newBase("set", o, groupSize)
@@ -77,8 +77,8 @@ func newSet(o Options) Workload {
 	return w.inGroups(w.Clients(), "", history.Set, draw)
 }
 
-// newStreams: clients append records under unique ids, retry while the outcome is unknown, and read whole streams.
-// Record numbers must have no gaps, and each id must occur once.
+// newStreams makes a workload that appends records under unique ids, retries while the outcome is unknown, and reads
+// whole streams. Record numbers must have no gaps, and each id must occur once.
 func newStreams(o Options) Workload {
 	const readOneIn = 20
 	w := newBase("streams", o, 3*groupSize)

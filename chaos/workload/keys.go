@@ -35,7 +35,7 @@ func (b *base) Name() string { return b.name }
 // Clients implements Workload.
 func (b *base) Clients() int { return b.Options.Clients }
 
-// Draw implements Workload. The clients are dealt out to the tenants in turn.
+// Draw implements Workload. Clients are assigned to the tenants round robin.
 func (b *base) Draw(r *rand.Rand, place int) history.Op {
 	op := b.draw(r, place)
 	op.Tenant = b.Tenants[place%len(b.Tenants)]
@@ -139,7 +139,7 @@ func (r *rotating) keyForRead() string {
 	return r.current()
 }
 
-// oldReads: one in so many reads of pick is of any generation. Earlier ones no longer change.
+// oldReads is how rarely pick draws among all generations: once in so many calls.
 const oldReads = 5
 
 // pick returns the current key, or sometimes an earlier one.

@@ -83,7 +83,7 @@ func (s *sweep) class(k class, when kind) {
 			continue
 		}
 		if found > describedMax {
-			s.f.covered = append(s.f.covered, s.some(set))
+			s.f.covered = append(s.f.covered, s.twoOf(set))
 			continue
 		}
 		cycle := rest.shortest(set, of, first)
@@ -91,13 +91,13 @@ func (s *sweep) class(k class, when kind) {
 			continue
 		}
 		found++
-		cycle = s.h.turn(cycle)
+		cycle = s.h.rotate(cycle)
 		txns := make([]int32, len(cycle))
 		for j := range cycle {
 			txns[j] = cycle[j].from
 		}
 		s.f.covered = append(s.f.covered, txns)
-		s.f.add(name(cycle), txns, func() string { return s.h.tell(cycle) })
+		s.f.add(name(cycle), txns, func() string { return s.h.explain(cycle) })
 	}
 }
 
@@ -111,8 +111,8 @@ func within(txns, of []int32, at int32) bool {
 	return true
 }
 
-// some returns two transactions of a component.
-func (s *sweep) some(set []int32) []int32 {
+// twoOf returns two transactions of a component.
+func (s *sweep) twoOf(set []int32) []int32 {
 	var out []int32
 	for _, state := range set {
 		if t := state / 2; t < s.g.txns && (len(out) == 0 || out[0] != t) {
@@ -155,8 +155,8 @@ func name(cycle []hop) string {
 	return out
 }
 
-// turn rotates a cycle so that it begins with the transaction that was invoked first.
-func (h *transactions) turn(cycle []hop) []hop {
+// rotate rotates a cycle so that it begins with the transaction that was invoked first.
+func (h *transactions) rotate(cycle []hop) []hop {
 	first := 0
 	for i := range cycle {
 		if h.txns[cycle[i].from].op.Invoke < h.txns[cycle[first].from].op.Invoke {
@@ -166,8 +166,8 @@ func (h *transactions) turn(cycle []hop) []hop {
 	return slices.Concat(cycle[first:], cycle[:first])
 }
 
-// tell describes a cycle: its transactions, and why each comes before the next.
-func (h *transactions) tell(cycle []hop) string {
+// explain describes a cycle: its transactions, and why each comes before the next.
+func (h *transactions) explain(cycle []hop) string {
 	var b strings.Builder
 	number := map[int32]int{}
 	keys := map[int32]bool{}

@@ -80,9 +80,9 @@ type findings struct {
 	covered [][]int32
 }
 
-// add counts an anomaly. Unless enough anomalies of that name are described already, it calls tell for a description,
+// add counts an anomaly. Unless enough anomalies of that name are described, it calls explain for a description,
 // which must refer to txns as T1, T2 and so on.
-func (f *findings) add(name string, txns []int32, tell func() string) {
+func (f *findings) add(name string, txns []int32, explain func() string) {
 	if f.count[name] == 0 {
 		f.names = append(f.names, name)
 	}
@@ -90,7 +90,7 @@ func (f *findings) add(name string, txns []int32, tell func() string) {
 	if f.full(name) {
 		return
 	}
-	a := check.Anomaly{Name: name, Text: tell()}
+	a := check.Anomaly{Name: name, Text: explain()}
 	for _, t := range txns {
 		a.Ops = append(a.Ops, *f.h.txns[t].op)
 	}

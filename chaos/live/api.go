@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,85 +15,55 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// own injects faults that need no access to hosts: admin calls on ranges of the run's tenant, and actions of the
+// apiDriver injects faults that need no access to hosts: admin calls on ranges of the run's tenant, and actions of the
 // run's own clients.
-type own struct{ *run }
+type apiDriver struct{ *run }
 
 // Name implements Driver.
-func (*own) Name() string { return "api" }
+func (*apiDriver) Name() string { return "api" }
 
 // Can implements Driver.
-func (*own) Can(fault string) bool {
-	known := []string{"transfer-leader", "ping-pong", "split", "disconnect", "hot-key"}
-	return slices.Contains(known, fault)
-}
+func (d *apiDriver) Can(fault string) bool { return d.faults()[fault] != nil }
 
 // Prepare implements Driver.
-func (d *own) Prepare(_ context.Context, a Aim) (Injection, error) {
-	switch a.Fault {
-	case "transfer-leader":
-		return d.transfer(a, 1)
-	case "ping-pong":
-		return d.transfer(a, 4)
-	case "split":
-		return d.split(a)
-	case "disconnect":
-		return d.disconnect(), nil
-	case "hot-key":
-		return d.hotKey(a), nil
-	}
-	return Injection{}, fmt.Errorf("the api driver does not know %s", a.Fault)
+func (d *apiDriver) Prepare(_ context.Context, a Aim) (Injection, error) {
+	return d.faults()[a.Fault](a)
 }
 
 // transfer moves a range's leadership to another voter. With times above one it goes back and forth.
-func (d *own) transfer(a Aim, times int) (Injection, error) {
+func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 	ranges := a.view.rangesOf(d.tenant)
 	if len(ranges) == 0 {
 		return Injection{}, errors.New("the run has no ranges yet")
 	}
 	r := ranges[a.rand.IntN(len(ranges))]
-	to := transferTo(r, a.rand)
-	if to == 0 {
+	followers := slices.DeleteFunc(slices.Clone(r.Replicas), func(p *vipkvpb.ReplicaInfo) bool {
+		return p.StoreId == r.LeaderStore || !p.Live || p.Role != vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER
+	})
+	if r.LeaderStore == 0 || len(followers) == 0 {
 		return Injection{}, fmt.Errorf("range %d has no other voter that is live, or no leader", r.Id)
 	}
-	done := atomic.Int32{}
+	to, done := followers[a.rand.IntN(len(followers))].StoreId, 0
 	return Injection{
 		Text:   fmt.Sprintf("vipkv range transfer %d s%d", r.Id, to),
 		Target: fmt.Sprintf("range %d", r.Id),
 		Undo:   Undo{Text: "nothing: the placement driver balances leaders by itself"},
 		Inject: func(ctx context.Context) error {
-			for i := range times {
-				at := []uint64{to, r.LeaderStore}[i%2]
+			for ; done < times; done++ {
+				at := []uint64{to, r.LeaderStore}[done%2]
 				if err := d.admin.TransferLeader(ctx, r.Id, at); err != nil {
 					return err
 				}
-				done.Add(1)
 			}
 			return nil
 		},
-		Bit: func(context.Context) (bool, string) {
-			n := done.Load()
-			return n > 0, fmt.Sprintf("%d transfers were carried out, s%d to s%d", n, r.LeaderStore, to)
+		Effective: func(context.Context) (bool, string) {
+			return done > 0, fmt.Sprintf("%d transfers between s%d and s%d", done, r.LeaderStore, to)
 		},
 	}, nil
 }
 
-// transferTo returns a random live voter that is not the leader, or 0 if there is none.
-func transferTo(r *vipkvpb.RangeInfo, rnd *rand.Rand) uint64 {
-	var others []uint64
-	for _, p := range r.Replicas {
-		follows := r.LeaderStore != 0 && p.StoreId != r.LeaderStore
-		if follows && p.Live && p.Role == vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER {
-			others = append(others, p.StoreId)
-		}
-	}
-	if len(others) == 0 {
-		return 0
-	}
-	return others[rnd.IntN(len(others))]
-}
-
-func (d *own) split(a Aim) (Injection, error) {
+func (d *apiDriver) split(a Aim) (Injection, error) {
 	key := keys.Plain(d.tenant, []byte(d.sampleKey(a.rand)))
 	var at []byte
 	prefix := keys.Plain(d.tenant, nil)
@@ -106,21 +75,21 @@ func (d *own) split(a Aim) (Injection, error) {
 			at, err = d.admin.SplitRange(ctx, key)
 			return err
 		},
-		Bit: func(context.Context) (bool, string) {
+		Effective: func(context.Context) (bool, string) {
 			return at != nil, fmt.Sprintf("a range begins at %q", at[min(len(at), len(prefix)):])
 		},
 	}, nil
 }
 
 // disconnect closes the connections of all clients of the run, which then make new ones.
-func (d *own) disconnect() Injection {
+func (d *apiDriver) disconnect() Injection {
 	n := atomic.Int32{}
 	return Injection{
 		Text:   "close the connections of the run's clients",
 		Target: "clients",
 		Undo:   Undo{Text: "nothing: the clients connect again"},
 		Inject: func(context.Context) error { n.Store(d.conns.close()); return nil },
-		Bit: func(context.Context) (bool, string) {
+		Effective: func(context.Context) (bool, string) {
 			return n.Load() > 0, fmt.Sprintf("%d connections were closed", n.Load())
 		},
 	}
@@ -132,7 +101,7 @@ const (
 )
 
 // hotKey starts clients that read and write one key without a pause while the fault lasts.
-func (d *own) hotKey(a Aim) Injection {
+func (d *apiDriver) hotKey(a Aim) Injection {
 	key := []byte(d.prefix + "hot")
 	n := &atomic.Int64{}
 	return Injection{
@@ -153,7 +122,7 @@ func (d *own) hotKey(a Aim) Injection {
 			}
 			return nil
 		},
-		Bit: func(context.Context) (bool, string) {
+		Effective: func(context.Context) (bool, string) {
 			return n.Load() >= hotEnough, fmt.Sprintf("%d operations on it", n.Load())
 		},
 	}
@@ -167,4 +136,15 @@ func hammer(ctx context.Context, s workload.Store, key []byte) error {
 	}
 	_, err := s.Put(ctx, key, []byte("hot"), client.PutOptions{})
 	return err
+}
+
+// faults returns the functions that prepare the driver's faults, by name.
+func (d *apiDriver) faults() map[string]func(Aim) (Injection, error) {
+	return map[string]func(Aim) (Injection, error){
+		"transfer-leader": func(a Aim) (Injection, error) { return d.transfer(a, 1) },
+		"ping-pong":       func(a Aim) (Injection, error) { return d.transfer(a, 4) },
+		"split":           d.split,
+		"disconnect":      func(Aim) (Injection, error) { return d.disconnect(), nil },
+		"hot-key":         func(a Aim) (Injection, error) { return d.hotKey(a), nil },
+	}
 }
