@@ -62,7 +62,22 @@ func (Real) WithTimeout(
 }
 
 // Go implements Scheduler.
-func (Real) Go(f func()) { go f() }
+func (Real) Go(f func()) {
+	go func() {
+		growStack(0)
+		f()
+	}()
+}
+
+// growStack grows the goroutine's stack to 16 KiB, which is enough to evaluate a command. Growing an empty stack is
+// cheap. Otherwise the runtime doubles the stack several times in deep calls, and adjusts every frame each time. The
+// parameter and the result keep the compiler from removing the array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i]
+}
 
 // Or returns s, or Real if s is nil.
 func Or(s Scheduler) Scheduler {

@@ -51,7 +51,11 @@ func AtOnce[T any](
 			}
 		}
 	}
-	wait.All(c.cfg.Wait, work...)
+	if len(work) == 1 {
+		work[0]() // saves a goroutine
+	} else {
+		wait.All(c.cfg.Wait, work...)
+	}
 	return errors.Join(errs...)
 }
 
