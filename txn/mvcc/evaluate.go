@@ -130,6 +130,8 @@ type eval struct {
 	it           storage.Iter        // over the range's span, made on first use
 	resume       []byte              // Response.ResumeKey
 	limitReached bool                // Response.LimitReached
+
+	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup
 }
 
 func errStale() error { return &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}} }

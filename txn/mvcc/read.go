@@ -10,9 +10,6 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// stepsBeforeSeek is the number of versions of a key to step over one by one before seeking.
-const stepsBeforeSeek = 4
-
 // found is a stored version.
 type found struct {
 	header
@@ -28,6 +25,9 @@ func (f *found) exists(millis int64) bool {
 
 // lookup finds the newest version of a key at or below the timestamp at (0: the newest of all) and leaves the iterator
 // on it. It fails with a *LockedError if the reader meets an intent that it may not ignore.
+//
+// The engine keeps removed intents until a compaction, and a contended key has thousands. Both a search for a missing
+// intent and a Next from an intent step over all of them. So lookup seeks past an intent, and remembers its absence.
 func (e *eval) lookup(key []byte, at proto.Timestamp) (found, error) {
 	it, err := e.iter()
 	if err != nil {
@@ -37,19 +37,24 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (found, error) {
 	if at == 0 {
 		newest = keys.NewestVersion
 	}
-	prefix := keys.Data(key)
-	steps := 0
-	for ok := it.SeekGE(prefix); ok; {
+	target := keys.Version(key, newest)
+	prefix := target[:keys.Split(target)]
+	from := prefix
+	if bytes.Equal(prefix, e.noIntent) {
+		from = target
+	}
+	e.noIntent = prefix // unless the loop finds one
+	for ok := it.SeekGE(from); ok; ok = it.SeekGE(target) {
 		k, v := it.Item()
 		n := keys.Split(k)
 		if !bytes.Equal(k[:n], prefix) {
 			break
 		}
 		if n == len(k) {
+			e.noIntent = nil
 			if err := e.passIntent(key, v, at); err != nil {
 				return found{}, err
 			}
-			ok = it.Next()
 			continue
 		}
 		f, err := parseItem(k, v)
@@ -58,11 +63,6 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (found, error) {
 		}
 		if f.ts <= newest {
 			return f, nil
-		}
-		if steps++; steps > stepsBeforeSeek || f.kind == kindOutcome {
-			ok = it.SeekGE(keys.AppendSuffix(bytes.Clone(prefix), newest))
-		} else {
-			ok = it.Next()
 		}
 	}
 	return found{}, nil

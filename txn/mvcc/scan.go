@@ -10,6 +10,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+// stepsBeforeSeek is the number of versions of a key to step over one by one before seeking.
+const stepsBeforeSeek = 4
+
 // span is the part of a request's span that lies in the range.
 type span struct{ lo, hi []byte }
 
