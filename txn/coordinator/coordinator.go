@@ -65,6 +65,9 @@ type Coordinator struct {
 	settling sync.WaitGroup     // the background goroutines
 	life     context.Context    // the context of the background work
 	end      context.CancelFunc // cancels life
+	draining chan struct{}      // closed by Drain
+
+	contended contended
 
 	mu struct {
 		sync.Mutex
@@ -73,7 +76,9 @@ type Coordinator struct {
 		inAll      int                      // the sum of background
 		large      map[requestKey]*progress // large transactions whose callers wait
 		stalled    int                      // large transactions that are settled in the background
-		stopped    bool                     // Drain was called
+
+		finished map[proto.TenantID]*forgetBatch // the batch that forgetLater adds to
+		stopped  bool                            // Drain was called
 	}
 }
 
@@ -83,7 +88,8 @@ func New(cfg Config) *Coordinator {
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}
-	c := &Coordinator{cfg: cfg}
+	c := &Coordinator{cfg: cfg, draining: make(chan struct{})}
+	c.contended.byKey, c.mu.finished = map[string]int{}, map[proto.TenantID]*forgetBatch{}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.mu.recovering, c.mu.background = map[transactionID]bool{}, map[proto.TenantID]int{}
 	c.mu.large = map[requestKey]*progress{}
@@ -94,7 +100,10 @@ func New(cfg Config) *Coordinator {
 // those transactions are recovered when commands meet their intents. The caller must not call Commit any more.
 func (c *Coordinator) Drain() {
 	c.mu.Lock()
-	c.mu.stopped = true
+	if !c.mu.stopped {
+		c.mu.stopped = true
+		close(c.draining)
+	}
 	c.mu.Unlock()
 	defer time.AfterFunc(drainMax, c.end).Stop()
 	c.settling.Wait()
@@ -139,7 +148,7 @@ func (c *Coordinator) Commit(
 			fault.Reached("two-rounds-after-all")
 			t.oneRound = false // the request needs more time than one round allows
 		}
-		resp, err := t.commit(ctx, attempt > 1)
+		resp, err := t.commit(ctx, attempt > 1 || !t.large() && c.contended.any(t.locks))
 		var again *againError
 		if !errors.As(err, &again) {
 			return resp, err

@@ -83,7 +83,9 @@ func newWorld(t *testing.T) *world {
 func (w *world) coordinator(r coordinator.Ranges) *coordinator.Coordinator {
 	cfg := coordinator.DefaultConfig()
 	cfg.Ranges, cfg.Oracle = r, &w.clock
-	return coordinator.New(cfg)
+	c := coordinator.New(cfg)
+	w.t.Cleanup(c.Drain)
+	return c
 }
 
 func (w *world) split(key string) {

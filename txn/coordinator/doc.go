@@ -20,7 +20,7 @@
 //     coordinator checks the remaining conditions by reading at the commit timestamp, and commits the primary key in a
 //     second round.
 //  4. The transaction is settled in the background, starting with the primary key. The mark preserves the outcome until
-//     no intents are left.
+//     no intents are left. A later command, shared by many transactions, records that in the marks (forget.go).
 //
 // An append is a mutation of its stream's head. The primary key is that of the first mutation or, without mutations,
 // the head of the first stream. Only the primary key's range decides whether the request is a duplicate. For a
@@ -28,8 +28,9 @@
 //
 // If a range refuses its part, the transaction is aborted, first on the primary key. If the cause is the intent of
 // another transaction, the coordinator starts again, this time range by range in the order of the keys, and waits for
-// other transactions. A first attempt never waits while it holds intents, and a retry waits only for keys greater than
-// those it has locked. So there is no deadlock.
+// other transactions. A transaction on keys that are known to be contended begins in this way. A parallel attempt never
+// waits while it holds intents, and an ordered one waits only for keys greater than those it has locked. So there is no
+// deadlock.
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
 // two rounds, and is settled before the answer, unless a range stalls (transaction.commitLarge). Until its primary key
@@ -58,10 +59,10 @@
 //	    becomes a version, and is removed when a command meets it.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
-// running recoveries and the counts of background work. Each transaction has a mutex for its prewrite responses (type
-// answers). Neither mutex is held while waiting.
+// running recoveries, the finished transactions and the counts of background work. The types answers and contended have
+// their own mutexes. No mutex is held while waiting.
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //
-// Decided in ADR 0027 (transactions), 0033 (queues, heartbeats, large transactions).
+// Decided in ADR 0027 (transactions), 0033 (queues, heartbeats, large transactions), 0037 (shared log entries).
 package coordinator

@@ -52,7 +52,7 @@ func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
 	_, _ = cfg.Ranges.Send(ctx, &cmd)
 }
 
-// settle sends r.Step (check, commit, abort or forget) to all ranges that hold r.Keys, and merges their responses.
+// settle sends r.Step (check, commit or abort) to all ranges that hold r.Keys, and merges their responses.
 // Each range gets one batch of keys at a time. A range that fails does not hold up the others.
 func (s *settler) settle(
 	ctx context.Context, r *internalpb.SettleRequest,
@@ -107,12 +107,12 @@ func (s *settler) settleOthers(
 	return s.settle(ctx, r)
 }
 
-// commitOthers turns all other intents into versions after the primary key is committed. Then it records in the primary
-// key's mark that no intents are left. If it fails, the remaining intents are recovered when commands meet them.
+// commitOthers turns all other intents into versions after the primary key is committed. If it fails, the remaining intents
+// are recovered when commands meet them.
 func (s *settler) commitOthers(ctx context.Context, commit proto.Timestamp, others [][]byte) {
 	_, err := s.settleOthers(ctx, internalpb.SettleRequest_STEP_COMMIT, commit, others)
 	if err == nil {
-		_, _ = s.settlePrimary(ctx, internalpb.SettleRequest_STEP_FORGET, 0)
+		s.forgetLater(ctx)
 	}
 }
 

@@ -227,6 +227,10 @@ func (t *transaction) committedBefore(
 
 // prewrite writes all intents and returns the newest of their timestamps.
 func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timestamp, error) {
+	if inOrder && !t.large() {
+		t.c.contended.add(t.locks, 1)
+		defer t.c.contended.add(t.locks, -1)
+	}
 	err := t.prewriteBatches(ctx, inOrder)
 	a := &t.answers
 	switch {
@@ -277,7 +281,9 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	case err != nil && retry == rpcerr.Final:
 		a.refuse(renumber(err, conditions), primary)
 		a.notDuplicate = a.notDuplicate || primary
-		return nil
+		if !primary { // the primary's refusal takes precedence, so only that one ends the attempt
+			return nil
+		}
 	case err != nil && retry == rpcerr.Later:
 		a.again = &againError{err}
 	case err != nil || p == nil || p.Aborted:

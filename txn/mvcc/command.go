@@ -76,6 +76,8 @@ type Command struct {
 	HasTimestamp bool
 	// Settles is true if the command removes the intents of a transaction.
 	Settles bool
+	// Step is true for the writes that a transaction's coordinator sends: prewrite, settle and forget.
+	Step bool
 	// PointRead is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
 	PointRead bool
 	// Spans are the spans that the command latches: the written spans in key order, then the read spans in key order.

@@ -25,6 +25,8 @@ func (c *Command) ofTransactions() error {
 		return c.check(r)
 	case *internalpb.SettleRequest:
 		return c.settle(r)
+	case *internalpb.ForgetRequest:
+		return c.forget(r)
 	case *internalpb.FindAppendsRequest:
 		return c.findAppends(r)
 	case *internalpb.PushRequest:
@@ -63,6 +65,7 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 		return err
 	}
 	c.changes(r.Part)
+	c.Step = true
 	c.Price += len(r.Primary) * intents // each intent has the primary key
 	for _, k := range r.Others {
 		c.Price += len(k)
@@ -119,7 +122,7 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	if commits != (r.Version != 0) {
 		return rpcerr.Invalid("settle.version", "must be set for a commit, and only then")
 	}
-	c.Kind, c.HasTimestamp, c.OneRange = KindWrite, true, true
+	c.Kind, c.HasTimestamp, c.OneRange, c.Step = KindWrite, true, true, true
 	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)
 	c.Settles = commits || r.Step == internalpb.SettleRequest_STEP_ABORT
 	if commits && r.Bytes == 0 {
@@ -133,6 +136,30 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 		}
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.settle(r) }
+	return nil
+}
+
+func (c *Command) forget(r *internalpb.ForgetRequest) error {
+	if len(r.Transactions) == 0 {
+		return rpcerr.Invalid("forget", "needs transactions")
+	}
+	c.Kind, c.HasTimestamp, c.OneRange, c.Step = KindWrite, true, true, true
+	latched := map[string]bool{}
+	for _, t := range r.Transactions {
+		c.Price += versionOverhead + 2*len(t.Primary)
+		if !latched[string(t.Primary)] {
+			latched[string(t.Primary)] = true
+			c.Spans = append(c.Spans, pointSpan(keys.FromRouting(c.Tenant, t.Primary), true))
+		}
+	}
+	c.run = func(e *eval) (gproto.Message, error) {
+		for _, t := range r.Transactions {
+			if err := e.forget(t); err != nil {
+				return nil, err
+			}
+		}
+		return &internalpb.Empty{}, nil
+	}
 	return nil
 }
 

@@ -285,7 +285,7 @@ func TestMarksOfOpenTransactionsAreKept(t *testing.T) {
 	for _, x := range []transaction{open, ended} {
 		x.commit(x.lock("a", "by a transaction"), "a")
 	}
-	ended.settle(internalpb.SettleRequest_STEP_FORGET, 0, true, "a")
+	ended.forget()
 	mustPut(t, c, put("a", "newer"))
 	before := c.store.Bytes(nil, nil)
 	collectAll(t, c)
@@ -297,7 +297,7 @@ func TestMarksOfOpenTransactionsAreKept(t *testing.T) {
 			t.Errorf("a prewrite below the safe point: %v, %v", late, err)
 		}
 	}
-	open.settle(internalpb.SettleRequest_STEP_FORGET, 0, true, "a")
+	open.forget()
 	collectAll(t, c)
 	if after := c.store.Bytes(nil, nil); after >= before || len(c.versions(0)) != 1 {
 		t.Errorf("%d bytes, before %d; versions %v", after, before, c.versions(0))

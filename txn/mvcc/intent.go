@@ -107,9 +107,8 @@ func (in *intent) append(b []byte) []byte {
 
 // parseIntent parses a stored intent. The result aliases b.
 func parseIntent(b []byte) (intent, error) {
-	bad := rpcerr.Integrity(fmt.Sprintf("a stored intent of %d bytes is malformed", len(b)))
 	if len(b) < intentFixedBytes || b[0] != intentFormat || b[1]&^intentFlagsKnown != 0 {
-		return intent{}, bad
+		return intent{}, badIntent(b)
 	}
 	in := intent{
 		start:       proto.Timestamp(binary.BigEndian.Uint64(b[2:])),
@@ -121,9 +120,13 @@ func parseIntent(b []byte) (intent, error) {
 	var ok bool
 	in.keys, in.version, ok = parseKeys(b[intentFixedBytes:])
 	if !ok || !in.primary && len(in.keys) != 1 {
-		return intent{}, bad
+		return intent{}, badIntent(b)
 	}
 	return in, nil
+}
+
+func badIntent(b []byte) error {
+	return rpcerr.Integrity(fmt.Sprintf("a stored intent of %d bytes is malformed", len(b)))
 }
 
 // passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The parameter at is
@@ -161,11 +164,12 @@ func (e *eval) ownIntent(key []byte) (in intent, size int, ok bool, err error) {
 		return intent{}, 0, false, err
 	}
 	bare := keys.Data(key)
-	if !it.SeekGE(bare) {
+	if bytes.Equal(bare, e.noIntent) || !it.SeekGE(bare) {
 		return intent{}, 0, false, nil
 	}
 	k, v := it.Item()
 	if !bytes.Equal(k, bare) {
+		e.noIntent = bare
 		return intent{}, 0, false, nil
 	}
 	in, err = parseIntent(bytes.Clone(v))
@@ -363,7 +367,7 @@ func (e *eval) push(primary []byte) (bool, error) {
 	return o.committed == 0 || o.committed > e.Now, err
 }
 
-// settle applies r.Step (check, commit, abort or forget) to a transaction's keys. It is idempotent.
+// settle applies r.Step (check, commit or abort) to a transaction's keys. It is idempotent.
 func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, error) {
 	e.own = proto.Timestamp(r.Start)
 	resp := &internalpb.SettleResponse{}
@@ -386,9 +390,6 @@ func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, 
 func (e *eval) settleKey(
 	r *internalpb.SettleRequest, key []byte, resp *internalpb.SettleResponse,
 ) error {
-	if r.Step == internalpb.SettleRequest_STEP_FORGET {
-		return e.forget(key)
-	}
 	in, size, ok, err := e.ownIntent(key)
 	if err != nil {
 		return err
@@ -467,13 +468,19 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 }
 
 // forget removes the list of keys from the mark of a committed transaction, once all its intents are gone.
-func (e *eval) forget(key []byte) error {
+func (e *eval) forget(t *internalpb.ForgetRequest_Transaction) error {
+	key := keys.FromRouting(e.Tenant, t.Primary)
+	if err := e.checkHolds(key); err != nil {
+		return err
+	}
+	e.own = proto.Timestamp(t.Start)
 	o, _, err := e.outcomeOf(key)
 	if err != nil || o.committed == 0 || o.ended {
 		return err
 	}
-	e.drop(keys.Mark(key, e.own), o.size)
-	e.decide(key, outcome{committed: o.committed, ended: true})
+	if e.drop(keys.Mark(key, e.own), o.size) > 0 { // 0 if the request lists the transaction twice
+		e.decide(key, outcome{committed: o.committed, ended: true})
+	}
 	return nil
 }
 

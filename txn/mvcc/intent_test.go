@@ -65,6 +65,16 @@ func (x transaction) settle(
 	return mvcc.AnswerOf[*internalpb.SettleResponse](resp)
 }
 
+// forget lists the transaction twice, as a node does that has both coordinated and recovered it.
+func (x transaction) forget() {
+	x.t.Helper()
+	r, own := &internalpb.ForgetRequest{}, &internalpb.ForgetRequest_Transaction{Primary: routing("a"), Start: uint64(x.start)}
+	r.Transactions = append(r.Transactions, own, own)
+	if _, err := x.do(&mvcc.Request{Message: r}); err != nil {
+		x.t.Fatalf("forget: %v", err)
+	}
+}
+
 func (x transaction) check(letters string) *internalpb.SettleResponse {
 	return x.settle(internalpb.SettleRequest_STEP_CHECK, 0, letters == "a", letters)
 }
@@ -152,7 +162,7 @@ func TestCommittedTransaction(t *testing.T) {
 	if late, err := x.prewrite("ab", "new"); err != nil || !late.Aborted {
 		t.Errorf("a late prewrite: %v, %v", late, err)
 	}
-	x.settle(internalpb.SettleRequest_STEP_FORGET, 0, true, "a")
+	x.forget()
 	if got := x.check("a"); !got.Aborted || got.Committed != 0 {
 		t.Errorf("after the end: %v", got)
 	}

@@ -32,8 +32,6 @@ const (
 	SettleRequest_STEP_ABORT SettleRequest_Step = 2
 	// STEP_COMMIT turns intents into versions.
 	SettleRequest_STEP_COMMIT SettleRequest_Step = 3
-	// STEP_FORGET is for the primary key of a committed transaction that has no intents left.
-	SettleRequest_STEP_FORGET SettleRequest_Step = 4
 )
 
 // Enum value maps for SettleRequest_Step.
@@ -43,14 +41,12 @@ var (
 		1: "STEP_CHECK",
 		2: "STEP_ABORT",
 		3: "STEP_COMMIT",
-		4: "STEP_FORGET",
 	}
 	SettleRequest_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED": 0,
 		"STEP_CHECK":       1,
 		"STEP_ABORT":       2,
 		"STEP_COMMIT":      3,
-		"STEP_FORGET":      4,
 	}
 )
 
@@ -807,6 +803,51 @@ func (x *SettleResponse) GetLeft() uint32 {
 	return 0
 }
 
+// ForgetRequest records in the marks of committed transactions that they have no intents left. The response is Empty.
+type ForgetRequest struct {
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Transactions  []*ForgetRequest_Transaction `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetRequest) Reset() {
+	*x = ForgetRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetRequest) ProtoMessage() {}
+
+func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
+func (*ForgetRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ForgetRequest) GetTransactions() []*ForgetRequest_Transaction {
+	if x != nil {
+		return x.Transactions
+	}
+	return nil
+}
+
 // KeepAliveRequest is the heartbeat of a transaction. The leader of the primary key keeps it in memory.
 type KeepAliveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -819,7 +860,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +872,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +885,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeepAliveRequest) GetPrimary() []byte {
@@ -877,7 +918,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +930,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +943,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeepAliveResponse) GetUntilMs() int64 {
@@ -925,7 +966,7 @@ type PushRequest struct {
 
 func (x *PushRequest) Reset() {
 	*x = PushRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +978,7 @@ func (x *PushRequest) String() string {
 func (*PushRequest) ProtoMessage() {}
 
 func (x *PushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +991,7 @@ func (x *PushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRequest.ProtoReflect.Descriptor instead.
 func (*PushRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PushRequest) GetPrimary() []byte {
@@ -983,7 +1024,7 @@ type PushResponse struct {
 
 func (x *PushResponse) Reset() {
 	*x = PushResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1036,7 @@ func (x *PushResponse) String() string {
 func (*PushResponse) ProtoMessage() {}
 
 func (x *PushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1049,7 @@ func (x *PushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResponse.ProtoReflect.Descriptor instead.
 func (*PushResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PushResponse) GetPushed() bool {
@@ -1029,7 +1070,7 @@ type LockOwnerRequest struct {
 
 func (x *LockOwnerRequest) Reset() {
 	*x = LockOwnerRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1082,7 @@ func (x *LockOwnerRequest) String() string {
 func (*LockOwnerRequest) ProtoMessage() {}
 
 func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1095,7 @@ func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwnerRequest.ProtoReflect.Descriptor instead.
 func (*LockOwnerRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LockOwnerRequest) GetKey() []byte {
@@ -1080,7 +1121,7 @@ type LockOwnerResponse struct {
 
 func (x *LockOwnerResponse) Reset() {
 	*x = LockOwnerResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1133,7 @@ func (x *LockOwnerResponse) String() string {
 func (*LockOwnerResponse) ProtoMessage() {}
 
 func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1146,7 @@ func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwnerResponse.ProtoReflect.Descriptor instead.
 func (*LockOwnerResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LockOwnerResponse) GetWait() *v1.LockWait {
@@ -1125,7 +1166,7 @@ type EraseTenantRequest struct {
 
 func (x *EraseTenantRequest) Reset() {
 	*x = EraseTenantRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1178,7 @@ func (x *EraseTenantRequest) String() string {
 func (*EraseTenantRequest) ProtoMessage() {}
 
 func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1191,7 @@ func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
 func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EraseTenantRequest) GetFrom() []byte {
@@ -1171,7 +1212,7 @@ type EraseHistoryRequest struct {
 
 func (x *EraseHistoryRequest) Reset() {
 	*x = EraseHistoryRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1224,7 @@ func (x *EraseHistoryRequest) String() string {
 func (*EraseHistoryRequest) ProtoMessage() {}
 
 func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1237,7 @@ func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseHistoryRequest.ProtoReflect.Descriptor instead.
 func (*EraseHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EraseHistoryRequest) GetKey() []byte {
@@ -1215,7 +1256,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1268,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1281,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EraseResponse) GetBytes() uint64 {
@@ -1263,7 +1304,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1316,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1329,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CheckRequest) GetConditions() []*v1.Condition {
@@ -1327,7 +1368,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1380,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1393,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 type AdminRangeRequest struct {
@@ -1371,7 +1412,7 @@ type AdminRangeRequest struct {
 
 func (x *AdminRangeRequest) Reset() {
 	*x = AdminRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1424,7 @@ func (x *AdminRangeRequest) String() string {
 func (*AdminRangeRequest) ProtoMessage() {}
 
 func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1437,7 @@ func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeRequest.ProtoReflect.Descriptor instead.
 func (*AdminRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AdminRangeRequest) GetRangeId() uint64 {
@@ -1482,7 +1523,7 @@ type ChangeReplicasStep struct {
 
 func (x *ChangeReplicasStep) Reset() {
 	*x = ChangeReplicasStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1494,7 +1535,7 @@ func (x *ChangeReplicasStep) String() string {
 func (*ChangeReplicasStep) ProtoMessage() {}
 
 func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1507,7 +1548,7 @@ func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasStep.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangeReplicasStep) GetAddLearnerStore() uint64 {
@@ -1549,7 +1590,7 @@ type JointStep struct {
 
 func (x *JointStep) Reset() {
 	*x = JointStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1602,7 @@ func (x *JointStep) String() string {
 func (*JointStep) ProtoMessage() {}
 
 func (x *JointStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1615,7 @@ func (x *JointStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JointStep.ProtoReflect.Descriptor instead.
 func (*JointStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JointStep) GetPromoteReplicas() []uint64 {
@@ -1600,7 +1641,7 @@ type TransferLeaderStep struct {
 
 func (x *TransferLeaderStep) Reset() {
 	*x = TransferLeaderStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1612,7 +1653,7 @@ func (x *TransferLeaderStep) String() string {
 func (*TransferLeaderStep) ProtoMessage() {}
 
 func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1625,7 +1666,7 @@ func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderStep.ProtoReflect.Descriptor instead.
 func (*TransferLeaderStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransferLeaderStep) GetToReplica() uint64 {
@@ -1644,7 +1685,7 @@ type SplitStep struct {
 
 func (x *SplitStep) Reset() {
 	*x = SplitStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1697,7 @@ func (x *SplitStep) String() string {
 func (*SplitStep) ProtoMessage() {}
 
 func (x *SplitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1710,7 @@ func (x *SplitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStep.ProtoReflect.Descriptor instead.
 func (*SplitStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SplitStep) GetKey() []byte {
@@ -1688,7 +1729,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1741,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1754,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -1739,7 +1780,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1792,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1805,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -1833,7 +1874,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1886,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1899,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RootKey) GetId() string {
@@ -1889,7 +1930,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +1942,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +1955,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -1969,7 +2010,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +2022,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +2035,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -2027,7 +2068,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2080,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2093,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2125,7 +2166,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2178,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2191,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -2200,7 +2241,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2253,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2266,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -2284,7 +2325,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2337,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2350,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -2448,7 +2489,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2460,7 +2501,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2473,7 +2514,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -2510,7 +2551,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2563,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2576,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -2616,7 +2657,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2669,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2682,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -2700,7 +2741,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2753,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2766,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -2772,7 +2813,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2784,7 +2825,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2797,7 +2838,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -2816,7 +2857,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2869,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2882,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -2861,7 +2902,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +2914,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +2927,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -2914,7 +2955,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +2967,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +2980,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -2974,7 +3015,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3027,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3040,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3032,7 +3073,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3044,7 +3085,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3057,7 +3098,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3076,7 +3117,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3088,7 +3129,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3101,7 +3142,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3119,7 +3160,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3172,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3185,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 type StoreStatus struct {
@@ -3171,7 +3212,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3224,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3237,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3322,7 +3363,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3375,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3388,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -3385,7 +3426,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3438,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3451,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -3465,7 +3506,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3477,7 +3518,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3490,7 +3531,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -3516,7 +3557,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +3569,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +3582,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -3549,6 +3590,58 @@ func (x *ServerCertificateResponse) GetChain() [][]byte {
 		return x.Chain
 	}
 	return nil
+}
+
+type ForgetRequest_Transaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Primary       []byte                 `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"` // in routing form
+	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetRequest_Transaction) Reset() {
+	*x = ForgetRequest_Transaction{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetRequest_Transaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetRequest_Transaction) ProtoMessage() {}
+
+func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetRequest_Transaction.ProtoReflect.Descriptor instead.
+func (*ForgetRequest_Transaction) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10, 0}
+}
+
+func (x *ForgetRequest_Transaction) GetPrimary() []byte {
+	if x != nil {
+		return x.Primary
+	}
+	return nil
+}
+
+func (x *ForgetRequest_Transaction) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
 }
 
 var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
@@ -3600,29 +3693,33 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x12FindAppendsRequest\x121\n" +
 	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"K\n" +
 	"\x13FindAppendsResponse\x124\n" +
-	"\bappended\x18\x01 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"\x9a\x02\n" +
+	"\bappended\x18\x01 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"\x8f\x02\n" +
 	"\rSettleRequest\x125\n" +
 	"\x04step\x18\x01 \x01(\x0e2!.vipkv.node.v1.SettleRequest.StepR\x04step\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04keys\x18\x04 \x03(\fR\x04keys\x12\x18\n" +
 	"\aprimary\x18\x05 \x01(\bR\aprimary\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"^\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"S\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"STEP_CHECK\x10\x01\x12\x0e\n" +
 	"\n" +
 	"STEP_ABORT\x10\x02\x12\x0f\n" +
-	"\vSTEP_COMMIT\x10\x03\x12\x0f\n" +
-	"\vSTEP_FORGET\x10\x04\"\xab\x01\n" +
+	"\vSTEP_COMMIT\x10\x03\"\x04\b\x04\x10\x04\"\xab\x01\n" +
 	"\x0eSettleResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\x04R\tcommitted\x12\x18\n" +
 	"\aaborted\x18\x02 \x01(\bR\aaborted\x12\x18\n" +
 	"\awritten\x18\x03 \x01(\x04R\awritten\x12\x16\n" +
 	"\x06others\x18\x04 \x03(\fR\x06others\x12\x1b\n" +
 	"\tone_round\x18\x05 \x01(\bR\boneRound\x12\x12\n" +
-	"\x04left\x18\x06 \x01(\rR\x04left\"]\n" +
+	"\x04left\x18\x06 \x01(\rR\x04left\"\x9c\x01\n" +
+	"\rForgetRequest\x12L\n" +
+	"\ftransactions\x18\x01 \x03(\v2(.vipkv.node.v1.ForgetRequest.TransactionR\ftransactions\x1a=\n" +
+	"\vTransaction\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\fR\aprimary\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\"]\n" +
 	"\x10KeepAliveRequest\x12\x18\n" +
 	"\aprimary\x18\x01 \x01(\fR\aprimary\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x19\n" +
@@ -3876,7 +3973,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),           // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                     // 1: vipkv.node.v1.Empty
@@ -3889,142 +3986,145 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*FindAppendsResponse)(nil),       // 8: vipkv.node.v1.FindAppendsResponse
 	(*SettleRequest)(nil),             // 9: vipkv.node.v1.SettleRequest
 	(*SettleResponse)(nil),            // 10: vipkv.node.v1.SettleResponse
-	(*KeepAliveRequest)(nil),          // 11: vipkv.node.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),         // 12: vipkv.node.v1.KeepAliveResponse
-	(*PushRequest)(nil),               // 13: vipkv.node.v1.PushRequest
-	(*PushResponse)(nil),              // 14: vipkv.node.v1.PushResponse
-	(*LockOwnerRequest)(nil),          // 15: vipkv.node.v1.LockOwnerRequest
-	(*LockOwnerResponse)(nil),         // 16: vipkv.node.v1.LockOwnerResponse
-	(*EraseTenantRequest)(nil),        // 17: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),       // 18: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),             // 19: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),              // 20: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),             // 21: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),         // 22: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),        // 23: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                 // 24: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),        // 25: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                 // 26: vipkv.node.v1.SplitStep
-	(*AdminRangeResponse)(nil),        // 27: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                  // 28: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                   // 29: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                 // 30: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),               // 31: vipkv.node.v1.JoinRequest
-	(*JoinResponse)(nil),              // 32: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),            // 33: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),           // 34: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),          // 35: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),             // 36: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),         // 37: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),             // 38: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),               // 39: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),         // 40: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),        // 41: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),             // 42: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),             // 43: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),            // 44: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),        // 45: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),       // 46: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),        // 47: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),               // 48: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),               // 49: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),       // 50: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),  // 51: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil), // 52: vipkv.node.v1.ServerCertificateResponse
-	nil,                               // 53: vipkv.node.v1.NodeInfo.LocalityEntry
-	(*v1.CommitRequest)(nil),          // 54: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),         // 55: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),          // 56: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),               // 57: vipkv.v1.LockWait
-	(*v1.Condition)(nil),              // 58: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),              // 59: vipkv.v1.Unchanged
-	(*Epoch)(nil),                     // 60: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                // 61: vipkv.node.v1.Descriptor
-	(v1.NodeState)(0),                 // 62: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 63: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 64: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 65: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 66: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 67: vipkv.v1.DrainNodeRequest
-	(*SnapshotResponse)(nil),          // 68: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 69: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 70: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 71: vipkv.v1.DrainNodeResponse
+	(*ForgetRequest)(nil),             // 11: vipkv.node.v1.ForgetRequest
+	(*KeepAliveRequest)(nil),          // 12: vipkv.node.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),         // 13: vipkv.node.v1.KeepAliveResponse
+	(*PushRequest)(nil),               // 14: vipkv.node.v1.PushRequest
+	(*PushResponse)(nil),              // 15: vipkv.node.v1.PushResponse
+	(*LockOwnerRequest)(nil),          // 16: vipkv.node.v1.LockOwnerRequest
+	(*LockOwnerResponse)(nil),         // 17: vipkv.node.v1.LockOwnerResponse
+	(*EraseTenantRequest)(nil),        // 18: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),       // 19: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),             // 20: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),              // 21: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),             // 22: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),         // 23: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),        // 24: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                 // 25: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),        // 26: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                 // 27: vipkv.node.v1.SplitStep
+	(*AdminRangeResponse)(nil),        // 28: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                  // 29: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                   // 30: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                 // 31: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),               // 32: vipkv.node.v1.JoinRequest
+	(*JoinResponse)(nil),              // 33: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),            // 34: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),           // 35: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),          // 36: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),             // 37: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),         // 38: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),             // 39: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),               // 40: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),         // 41: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),        // 42: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),             // 43: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),             // 44: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),            // 45: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),        // 46: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),       // 47: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),        // 48: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),               // 49: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),               // 50: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),       // 51: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),  // 52: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil), // 53: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil), // 54: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                               // 55: vipkv.node.v1.NodeInfo.LocalityEntry
+	(*v1.CommitRequest)(nil),          // 56: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),         // 57: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),          // 58: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),               // 59: vipkv.v1.LockWait
+	(*v1.Condition)(nil),              // 60: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),              // 61: vipkv.v1.Unchanged
+	(*Epoch)(nil),                     // 62: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),                // 63: vipkv.node.v1.Descriptor
+	(v1.NodeState)(0),                 // 64: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                 // 65: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),             // 66: vipkv.node.v1.SnapshotChunk
+	(*v1.CorrectClockRequest)(nil),    // 67: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),      // 68: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),       // 69: vipkv.v1.DrainNodeRequest
+	(*SnapshotResponse)(nil),          // 70: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 71: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 72: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 73: vipkv.v1.DrainNodeResponse
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	54, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	55, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	56, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	55, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	56, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	57, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	58, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	57, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,  // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	57, // 5: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	57, // 6: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	58, // 7: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	59, // 8: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	60, // 9: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	23, // 10: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	25, // 11: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	26, // 12: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	24, // 13: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	61, // 14: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	53, // 15: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	29, // 16: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	28, // 17: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	28, // 18: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	61, // 19: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	34, // 20: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	28, // 21: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	30, // 22: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	33, // 23: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	36, // 24: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	28, // 25: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	36, // 26: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	22, // 27: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	39, // 28: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	38, // 29: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	61, // 30: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	43, // 31: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	28, // 32: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	30, // 33: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	28, // 34: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	62, // 35: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	33, // 36: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	48, // 37: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	49, // 38: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	38, // 39: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	63, // 40: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	64, // 41: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,  // 42: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	22, // 43: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	31, // 44: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	35, // 45: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	40, // 46: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	42, // 47: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	45, // 48: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	47, // 49: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	51, // 50: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	65, // 51: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	66, // 52: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	67, // 53: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	1,  // 54: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	68, // 55: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 56: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	27, // 57: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	32, // 58: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	37, // 59: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	41, // 60: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	44, // 61: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	46, // 62: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	50, // 63: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	52, // 64: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	69, // 65: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	70, // 66: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	71, // 67: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	54, // [54:68] is the sub-list for method output_type
-	40, // [40:54] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	54, // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	59, // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	59, // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	60, // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	61, // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	62, // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	24, // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	26, // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	27, // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	25, // 14: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	63, // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	55, // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	30, // 17: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	29, // 18: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	29, // 19: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	63, // 20: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	35, // 21: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	29, // 22: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	31, // 23: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	34, // 24: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	37, // 25: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	29, // 26: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	37, // 27: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	23, // 28: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	40, // 29: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	39, // 30: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	63, // 31: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	44, // 32: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	29, // 33: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	31, // 34: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	29, // 35: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	64, // 36: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	34, // 37: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	49, // 38: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	50, // 39: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	39, // 40: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	65, // 41: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	66, // 42: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,  // 43: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	23, // 44: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	32, // 45: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	36, // 46: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	41, // 47: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	43, // 48: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	46, // 49: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	48, // 50: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	52, // 51: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	67, // 52: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	68, // 53: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	69, // 54: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	1,  // 55: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	70, // 56: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 57: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	28, // 58: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	33, // 59: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	38, // 60: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	42, // 61: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	45, // 62: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	47, // 63: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	51, // 64: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	53, // 65: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	71, // 66: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	72, // 67: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	73, // 68: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	55, // [55:69] is the sub-list for method output_type
+	41, // [41:55] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4033,7 +4133,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_raftstore_proto_init()
-	file_vipkv_node_v1_node_proto_msgTypes[21].OneofWrappers = []any{
+	file_vipkv_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
@@ -4044,7 +4144,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

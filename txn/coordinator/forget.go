@@ -1,0 +1,69 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// A tenant's finished transactions are collected for forgetDelay, in batches with about forgetBytes of keys at most.
+const (
+	forgetDelay = 500 * time.Millisecond
+	forgetBytes = 64 << 10
+)
+
+// finished is a committed transaction that has no intents left.
+type finished = internalpb.ForgetRequest_Transaction
+
+// forgetBatch collects the finished transactions of one tenant. Coordinator.mu guards it.
+type forgetBatch struct {
+	list  []*finished
+	bytes int // of the primary keys in list
+}
+
+// forgetLater arranges for the transaction's mark to record that no intents are left, which allows garbage collection
+// to remove the mark (C3). No command waits for this step, so many transactions share its log entry. If the step is
+// lost, garbage collection finds the mark and has the transaction recovered.
+func (s *settler) forgetLater(ctx context.Context) {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.mu.finished[s.tenant]
+	if b == nil || b.bytes >= forgetBytes {
+		b = &forgetBatch{}
+		c.mu.finished[s.tenant] = b
+		sender := &settler{c: c, tenant: s.tenant} // s would keep the whole request in memory
+		ctx, cancel := c.outlive(ctx)
+		c.settling.Add(1)
+		c.cfg.Wait.Go(func() {
+			defer c.settling.Done()
+			defer cancel()
+			sender.forget(ctx, b)
+		})
+	}
+	b.list = append(b.list, &finished{Primary: s.primary, Start: uint64(s.start)})
+	b.bytes += len(s.primary)
+}
+
+// forget waits for forgetDelay or until Drain is called, and then sends a batch as one command for each range.
+func (s *settler) forget(ctx context.Context, b *forgetBatch) {
+	c := s.c
+	delay, cancel := c.cfg.Wait.WithTimeout(ctx, forgetDelay)
+	defer cancel()
+	_ = c.cfg.Wait.Await(delay, c.draining)
+	c.mu.Lock()
+	if c.mu.finished[s.tenant] == b {
+		delete(c.mu.finished, s.tenant)
+	}
+	c.mu.Unlock()
+	ctx, cancel = c.cfg.Wait.WithTimeout(ctx, c.cfg.Deadline)
+	defer cancel()
+	key := func(f *finished) []byte { return keys.FromRouting(s.tenant, f.Primary) }
+	_ = AtOnce(ctx, c, b.list, key, func(part []*finished) error {
+		_, err := s.send(ctx, mvcc.Request{Message: &internalpb.ForgetRequest{Transactions: part}})
+		return err
+	})
+}
