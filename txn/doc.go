@@ -39,7 +39,7 @@
 //
 // While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. So groups grow with the
 // load, and a single write does not wait for others. A write that cannot share a log entry (write.alone) is a
-// group by itself.
+// group by itself. On a busy store, the steps of transactions wait for larger groups (write.patient).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin and Confirm, takes a view, calls Begin
 // again, and is evaluated. For a Get of a key that was read before, a cached version (newest.go) is used instead of a

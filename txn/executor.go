@@ -135,6 +135,7 @@ type Executor struct {
 	requests reqid.Window // accepted ages of request ids; derived from cfg.History
 
 	seen       atomic.Uint64  // the greatest timestamp that this executor got from the oracle
+	groups     atomic.Int32   // groups in flight, in all lanes
 	runners    sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
 	windows    windows
 	newest     *newest
@@ -190,7 +191,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		resp, err = c.retry(ctx, met)
 	}
 	if c.Settles && err == nil {
-		e.locks.settled(cmd)
+		e.locks.wakeNext(cmd, false) // handOver has woken the prewrites
 	}
 	return resp, err
 }

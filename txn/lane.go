@@ -18,6 +18,8 @@ const (
 	// share of the range's log; more load leads to larger groups. No new group starts either while the groups in flight
 	// total groupBytesMax or more, so that other tenants find room in the log between large writes.
 	groupsMax = 4
+	// busyGroups is the number of groups in flight, in all lanes, from which a store counts as busy (write.patient).
+	busyGroups = 4
 )
 
 // write is one write in flight in a lane.
@@ -30,6 +32,9 @@ type write struct {
 	state atomic.Int32 // writeWaiting, then writeTaken or writeLeft; changed by evaluate and leave
 	alone bool         // the write needs a log entry of its own
 	done  chan struct{}
+	// patient is set for a step of a transaction that arrives while the store has busyGroups in flight. Such a write
+	// starts no group while its lane has one in flight. It waits up to one round of replication, to share a log entry.
+	patient bool
 
 	callers int  // number of callers that wait for the outcome; guarded by lane.attempts
 	ended   bool // done is closed; guarded by lane.attempts
@@ -92,6 +97,9 @@ func (l *lane) take() *group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.ready) == 0 || l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
+		return nil
+	}
+	if l.groups > 0 && !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.patient }) {
 		return nil
 	}
 	if w := l.ready[0]; w.alone {

@@ -25,6 +25,9 @@ const (
 	lockPatienceMax = 400 * time.Millisecond
 )
 
+// handOverTime bounds the delay of a write in handOver.
+const handOverTime = time.Millisecond
+
 // locks has the queues of the commands that wait for intents (I10). The queues only decide whose turn it is: the
 // intents themselves protect the data.
 type locks struct {
@@ -41,6 +44,7 @@ type waiter struct {
 	// other commands without an id.
 	issued int64
 	locker proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
+	locked bool            // the prewrite has succeeded, so the commands behind it must keep waiting
 	writes bool
 	asked  proto.Timestamp // the last transaction that the command has tried to push
 	wake   chan struct{}   // signalled when the command should try again
@@ -132,19 +136,35 @@ func (l *locks) leaveLocked(w *waiter, keep int) {
 			continue
 		}
 		l.byKey[key] = q
-		if (w.locker != 0 || q[0].locker != 0) && at < len(q.front()) {
+		if !w.locked && (w.locker != 0 || q[0].locker != 0) && at < len(q.front()) {
 			q.wakeFront()
 		}
 	}
 	w.keys = w.keys[:keep]
 }
 
-// settled is called after c has removed intents. It wakes the commands at the front of the queues for c's keys.
-func (l *locks) settled(c *mvcc.Command) {
+// wakeNext wakes the commands that are next for the keys whose intents c removes: either only prewrites, or only other
+// commands. It reports whether it has woken any.
+func (l *locks) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
 	for _, s := range c.Spans {
-		l.byKey[string(s.Start)].wakeFront()
+		if q := l.byKey[string(s.Start)]; len(q) > 0 && (q[0].locker != 0) == prewrites {
+			q.wakeFront()
+			woken = true
+		}
+	}
+	return woken
+}
+
+// handOver is called for a write that removes intents, after it has entered its lane. It wakes the prewrites that are
+// next for these keys, and gives them handOverTime to enter the lane too. The latches order them after the write, and
+// they join its group. So one log entry passes a contended key from one transaction to the next.
+func (c *command) handOver(ctx context.Context, w *write) {
+	if c.e.locks.wakeNext(c.Command, true) {
+		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, handOverTime)
+		defer cancel()
+		_ = c.e.cfg.Wait.Await(ctx, w.done) // the prewrite starts the group, or else the caller does
 	}
 }
 
@@ -166,6 +186,7 @@ func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Res
 			}
 		}
 		if resp, err := c.execute(ctx); !errors.As(err, &met) {
+			w.locked = mvcc.AnswerOf[*internalpb.PrewriteResponse](resp).GetWritten() != 0
 			return resp, err
 		}
 	}

@@ -28,6 +28,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	// deadlock if it were queued behind a group that is waiting for a timestamp.
 	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{}),
 		alone: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
+	w.patient = c.Step && c.e.groups.Load() >= busyGroups
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -45,6 +46,9 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		l.answer(err, w)
 		c.e.releaseLane(l, 1)
 		return nil, err
+	}
+	if c.Settles {
+		c.handOver(ctx, w)
 	}
 	c.e.startGroups(context.WithoutCancel(ctx), l)
 	return l.outcome(ctx, w)
@@ -81,6 +85,7 @@ func (e *Executor) startGroups(ctx context.Context, l *lane) {
 // carryOut evaluates a group, proposes its writes, and reports the outcomes. The latches are held until the outcome of
 // the proposal is known (I5). The next group is evaluated while this one is replicated.
 func (e *Executor) carryOut(ctx context.Context, l *lane, g *group) {
+	e.groups.Add(1)
 	cmd, err := g.evaluate(ctx)
 	if !g.alone {
 		l.evaluating.Store(false)
@@ -91,6 +96,7 @@ func (e *Executor) carryOut(ctx context.Context, l *lane, g *group) {
 		err = e.cfg.Engine.Propose(ctx, l.id.id, cmd)
 		ended()
 	}
+	e.groups.Add(-1)
 	l.finish(g)
 	l.answer(err, g.writes...)
 	e.startGroups(ctx, l)

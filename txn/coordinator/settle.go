@@ -107,8 +107,8 @@ func (s *settler) settleOthers(
 	return s.settle(ctx, r)
 }
 
-// commitOthers turns all other intents into versions after the primary key is committed. If it fails, the remaining intents
-// are recovered when commands meet them.
+// commitOthers turns all other intents into versions after the primary key is committed. If it fails, the remaining
+// intents are recovered when commands meet them.
 func (s *settler) commitOthers(ctx context.Context, commit proto.Timestamp, others [][]byte) {
 	_, err := s.settleOthers(ctx, internalpb.SettleRequest_STEP_COMMIT, commit, others)
 	if err == nil {
