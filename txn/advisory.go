@@ -23,7 +23,11 @@ const (
 	// advisoryWait bounds the wait of one call. It is shorter than the timeout of one attempt in a router or a client,
 	// which would mistake a longer wait for a failure of this node.
 	advisoryWait = 250 * time.Millisecond
-	// advisoryWaitHolding replaces advisoryWait if the owner has other locks. The gateway then looks for a deadlock.
+	// advisoryWaitBehind replaces advisoryWait behind advisoryFront other waiters, whose calls notice an expired lock.
+	// Frequent calls from a long queue would take processor time from the lock's owner.
+	advisoryWaitBehind = 750 * time.Millisecond
+	advisoryFront      = 4
+	// advisoryWaitHolding replaces both if the owner has other locks. The gateway then looks for a deadlock.
 	advisoryWaitHolding = 50 * time.Millisecond
 	// notedBytesMax limits the total size of the keys that one tenant stores in advisoryLock.note for deadlock
 	// detection. Waits beyond the limit are not recorded, so a deadlock that involves them lasts until a lock expires.
@@ -61,6 +65,7 @@ type advisoryLock struct {
 
 type advisoryWaiter struct {
 	owner   string
+	ahead   int           // number of waiters before this one when it arrived
 	granted chan struct{} // closed when the owner gets the lock
 }
 
@@ -82,10 +87,7 @@ func (c *command) lock(ctx context.Context) (*mvcc.Response, error) {
 func (a *advisory) lock(
 	ctx context.Context, key advisoryKey, r *vipkvpb.LockRequest,
 ) (*mvcc.Response, error) {
-	owner, patience := string(r.Owner.Id), advisoryWait
-	if len(r.Holds) > 0 {
-		patience = advisoryWaitHolding
-	}
+	owner := string(r.Owner.Id)
 	if r.Release {
 		a.release(key, owner)
 		return &mvcc.Response{Message: &vipkvpb.LockResponse{}}, nil
@@ -95,6 +97,12 @@ func (a *advisory) lock(
 		return nil, err
 	}
 	if w != nil {
+		patience := advisoryWait
+		if len(r.Holds) > 0 {
+			patience = advisoryWaitHolding
+		} else if w.ahead >= advisoryFront {
+			patience = advisoryWaitBehind
+		}
 		short, cancel := a.wait.WithTimeout(ctx, patience)
 		defer cancel()
 		_ = a.wait.Await(short, w.granted) // leave reports whether the lock was granted
@@ -119,9 +127,9 @@ func (a *advisory) enter(key advisoryKey, owner string) (*advisoryWaiter, error)
 	if len(l.waiters) >= a.waitersMax {
 		return nil, rpcerr.Throttled("too many transactions wait for the key", advisoryWait)
 	}
-	w := &advisoryWaiter{owner, make(chan struct{})}
 	at, _ := slices.BinarySearchFunc(l.waiters, owner,
 		func(w *advisoryWaiter, owner string) int { return cmp.Compare(w.owner, owner) })
+	w := &advisoryWaiter{owner, at, make(chan struct{})}
 	l.waiters = slices.Insert(l.waiters, at, w)
 	return w, nil
 }

@@ -53,6 +53,23 @@ func TestLockGoesToTheOldestOwner(t *testing.T) {
 	})
 }
 
+// Owners at the back of a long queue have to call again less often than those at its front.
+func TestLongQueueForALockCallsLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, returned := newOneStore(t), make(chan bool, 10)
+		s.lock(s.ctx, 1, false)
+		for owner := range int64(10) {
+			go func() { returned <- s.lock(s.ctx, 2+owner, false) }()
+			synctest.Wait()
+		}
+		for _, want := range []int{4, 10} {
+			if time.Sleep(400 * time.Millisecond); len(returned) != want {
+				t.Errorf("%d calls have returned, want %d", len(returned), want)
+			}
+		}
+	})
+}
+
 func TestLockHoldsUpOnlyOtherOwners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, began := newOneStore(t), time.Now()

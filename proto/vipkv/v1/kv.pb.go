@@ -1075,7 +1075,7 @@ func (x *LockRequest) GetHolds() [][]byte {
 
 type LockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"` // false: the call has waited for up to a quarter of a second; call again
+	Held          bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"` // false: the call has waited for up to 750 ms; call again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
