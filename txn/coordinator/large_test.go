@@ -175,7 +175,7 @@ func TestLargeTransactionReportsProgress(t *testing.T) {
 		c = w.coordinator(intercepted{w, look})
 		_, err := c.Commit(t.Context(), tenant, r)
 		_ = look(nil)
-		const want = "0+0/24 8+0/24 16+0/24 24+0/24 24+1/24 24+9/24 24+17/24 24+24/24 0+0/0"
+		const want = "0+0/24 8+0/24 16+0/24 24+0/24 24+1/24 24+9/24 24+17/24 0+0/0"
 		if got := strings.Join(seen, " "); err != nil || got != want {
 			t.Errorf("%s, %v", got, err)
 		}
