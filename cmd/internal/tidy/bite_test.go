@@ -16,7 +16,7 @@ func TestChecksBite(t *testing.T) {
 		text  string
 		want  string // "": no offence
 	}{
-		{Layers, "proto/x.go", own("raftstore"), "higher floor"},
+		{Layers, "proto/x.go", own("raftstore"), "higher layer"},
 		{Layers, "txn/x.go", own("raftstore"), "sibling"},
 		{Layers, "txn/x_test.go", own("placement"), "sibling"},
 		{Layers, "kv/node/x.go", own("chaos"), "only cmd may import"},
@@ -35,7 +35,7 @@ func TestChecksBite(t *testing.T) {
 		{Layers, "txn/mvcc/x.go", "package x\nfunc f() { go f() }\n", "starts a goroutine"},
 		{Layers, "raftstore/x.go", layers("testing"), "only tests"},
 		{Layers, "raftstore/enginetest/x.go", layers("testing"), ""},
-		{Layers, "stray/x.go", "package x\n", "no floor"},
+		{Layers, "stray/x.go", "package x\n", "no layer"},
 
 		{Calls, "kv/x.go", "package x\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", "fmt.Println"},
 		{Calls, "cmd/vipkv/x.go", "package x\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", ""},
@@ -81,8 +81,8 @@ func TestChecksBite(t *testing.T) {
 	} {
 		tree := newTree()
 		tree.add(c.path, []byte(c.text))
-		if len(tree.broken) > 0 {
-			t.Fatal(tree.broken)
+		if len(tree.parseErrors) > 0 {
+			t.Fatal(tree.parseErrors)
 		}
 		got := fmt.Sprint(c.check(tree))
 		if (c.want == "") != (got == "[]") || !strings.Contains(got, c.want) {
@@ -95,14 +95,14 @@ func TestSizesBite(t *testing.T) {
 	tree := newTree()
 	body := strings.Repeat("\tg()\n", functionLines)
 	tree.add("kv/a.go", []byte("package x\nfunc long() {\n"+body+"}\n"))
-	tree.add("kv/b.go", []byte("package x\nfunc wide(a, b, c, d, e, f int) {}\nvar _ = 1 // "+strings.Repeat("x", lineHard)+"\n"))
+	tree.add("kv/b.go", []byte("package x\nfunc wide(a, b, c, d, e, f int) {}\nvar _ = 1 // "+strings.Repeat("x", lineColumnsMax)+"\n"))
 	tree.add("kv/c.go", []byte("package x\n"+strings.Repeat("//\n", fileLines)))
 	tree.add("kv/d.go", []byte("package x\ntype T interface { a(); b(); c(); d(); e(); f(); g(); h() }\n"))
-	tree.add("kv/e_test.go", []byte("package x\n"+strings.Repeat("//\n", fileHard)))
+	tree.add("kv/e_test.go", []byte("package x\n"+strings.Repeat("//\n", fileLinesHard)))
 	tree.add("kv/f/f.go", []byte("package x\n"+strings.Repeat("const X = 1\n", exportedMax+1)))
 	var got []string
 	for _, s := range Sizes(tree) {
-		got = append(got, fmt.Sprintf("%s %s %d", s.Kind, s.Where, s.Now))
+		got = append(got, fmt.Sprintf("%s %s %d", s.Kind, s.Where, s.Actual))
 	}
 	want := []string{
 		"function kv/a.go:long 72", "columns kv/b.go 133", "parameters kv/b.go:wide 6", "file kv/c.go 501",
@@ -120,18 +120,18 @@ func TestRatchet(t *testing.T) {
 		t.Fatal(rows, err)
 	}
 	want := []string{"b.go: file: 801, over the hard limit of 800: split it"}
-	if got := Overgrown(sizes, rows); len(got) != 1 || got[0].String() != want[0] {
+	if got := CheckRatchet(sizes, rows); len(got) != 1 || got[0].String() != want[0] {
 		t.Errorf("got %v", got)
 	}
-	sizes[0].Now = 601
-	if got := fmt.Sprint(Overgrown(sizes, rows)); !strings.Contains(got, "may only shrink") {
+	sizes[0].Actual = 601
+	if got := fmt.Sprint(CheckRatchet(sizes, rows)); !strings.Contains(got, "may only shrink") {
 		t.Errorf("grown: %v", got)
 	}
-	sizes[0].Now = 599
-	if got := fmt.Sprint(Overgrown(sizes, rows)); !strings.Contains(got, "run with -update") {
+	sizes[0].Actual = 599
+	if got := fmt.Sprint(CheckRatchet(sizes, rows)); !strings.Contains(got, "run with -update") {
 		t.Errorf("shrunk: %v", got)
 	}
-	if got := fmt.Sprint(Overgrown(nil, rows)); !strings.Contains(got, "within its limit") {
+	if got := fmt.Sprint(CheckRatchet(nil, rows)); !strings.Contains(got, "within its limit") {
 		t.Errorf("gone: %v", got)
 	}
 }

@@ -18,7 +18,7 @@ func Calls(t *Tree) []Offence {
 		if s.test || s.generated {
 			continue
 		}
-		out = append(out, selectors(t, s)...)
+		out = append(out, checkBannedCalls(t, s)...)
 		for _, d := range s.file.Decls {
 			f, ok := d.(*ast.FuncDecl)
 			if !ok {
@@ -26,20 +26,20 @@ func Calls(t *Tree) []Offence {
 			}
 			if f.Name.Name == "init" && f.Recv == nil {
 				what := "init: move this work to New, or to another function that is called explicitly"
-				out = append(out, Offence{t.at(s, f.Pos()), what})
+				out = append(out, Offence{t.location(s, f.Pos()), what})
 			}
 			_, allowed := panicsAllowed()[s.path+":"+functionName(f)]
 			allowed = allowed || withinAny(s.folder, panicFolders())
-			if !allowed && !assertions().MatchString(f.Name.Name) {
-				out = append(out, panics(t, s, f)...)
+			if !allowed && !assertionNames().MatchString(f.Name.Name) {
+				out = append(out, checkPanics(t, s, f)...)
 			}
 		}
 	}
 	return out
 }
 
-// selectors reports the uses of bannedCalls in a file.
-func selectors(t *Tree, s *source) []Offence {
+// checkBannedCalls reports the uses of bannedCalls in a file.
+func checkBannedCalls(t *Tree, s *source) []Offence {
 	var out []Offence
 	names := importNames(s.file)
 	ast.Inspect(s.file, func(n ast.Node) bool {
@@ -59,7 +59,7 @@ func selectors(t *Tree, s *source) []Offence {
 				continue
 			}
 			what := fmt.Sprintf("%s.%s: use %s", x.Name, sel.Sel.Name, b.instead)
-			out = append(out, Offence{t.at(s, sel.Pos()), what})
+			out = append(out, Offence{t.location(s, sel.Pos()), what})
 		}
 		return true
 	})
@@ -83,24 +83,24 @@ func importNames(f *ast.File) map[string]string {
 	return names
 }
 
-func panics(t *Tree, s *source, f *ast.FuncDecl) []Offence {
+func checkPanics(t *Tree, s *source, f *ast.FuncDecl) []Offence {
 	var out []Offence
 	ast.Inspect(f, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
 			return true
 		}
-		if id, ok := call.Fun.(*ast.Ident); ok && id.Name == "panic" && !asserts(call) {
+		if id, ok := call.Fun.(*ast.Ident); ok && id.Name == "panic" && !isAssertion(call) {
 			what := "panic: use invariant.Broken for a bug, and return an error for anything else"
-			out = append(out, Offence{t.at(s, call.Pos()), what})
+			out = append(out, Offence{t.location(s, call.Pos()), what})
 		}
 		return true
 	})
 	return out
 }
 
-// asserts reports whether the text of a panic begins with "invariant".
-func asserts(call *ast.CallExpr) bool {
+// isAssertion reports whether the text of a panic begins with "invariant".
+func isAssertion(call *ast.CallExpr) bool {
 	if len(call.Args) != 1 {
 		return false
 	}
@@ -125,8 +125,8 @@ func State(t *Tree) []Offence {
 				continue
 			}
 			for _, spec := range g.Specs {
-				if v, ok := spec.(*ast.ValueSpec); ok && !embedded(g, v) {
-					out = append(out, variables(t, s, v)...)
+				if v, ok := spec.(*ast.ValueSpec); ok && !hasEmbedDirective(g, v) {
+					out = append(out, checkVariables(t, s, v)...)
 				}
 			}
 		}
@@ -134,23 +134,23 @@ func State(t *Tree) []Offence {
 	return out
 }
 
-func variables(t *Tree, s *source, v *ast.ValueSpec) []Offence {
+func checkVariables(t *Tree, s *source, v *ast.ValueSpec) []Offence {
 	var out []Offence
 	for i, name := range v.Names {
 		_, known := varsAllowed()[s.folder+" "+name.Name]
-		if name.Name == "_" || known || (i < len(v.Values) && constant(v.Values[i])) {
+		if name.Name == "_" || known || (i < len(v.Values) && isConstant(v.Values[i])) {
 			continue
 		}
 		const instead = "make it a constant, a function, or a field"
 		what := fmt.Sprintf("var %s: package-level state; %s", name.Name, instead)
-		out = append(out, Offence{t.at(s, name.Pos()), what})
+		out = append(out, Offence{t.location(s, name.Pos()), what})
 	}
 	return out
 }
 
-// constant reports whether e initialises a variable that is constant by convention: an error sentinel, or the result of
-// a function whose name begins with Must or must.
-func constant(e ast.Expr) bool {
+// isConstant reports whether e initialises a variable that is constant by convention: an error sentinel, or the result
+// of a function whose name begins with Must or must.
+func isConstant(e ast.Expr) bool {
 	call, ok := e.(*ast.CallExpr)
 	if !ok {
 		return false
@@ -169,7 +169,7 @@ func constant(e ast.Expr) bool {
 	return false
 }
 
-func embedded(g *ast.GenDecl, v *ast.ValueSpec) bool {
+func hasEmbedDirective(g *ast.GenDecl, v *ast.ValueSpec) bool {
 	embeds := func(c *ast.Comment) bool { return strings.HasPrefix(c.Text, "//go:embed ") }
 	for _, c := range []*ast.CommentGroup{g.Doc, v.Doc} {
 		if c != nil && slices.ContainsFunc(c.List, embeds) {
@@ -187,14 +187,14 @@ func Tests(t *Tree) []Offence {
 			continue
 		}
 		names := importNames(s.file)
-		discards := rapidFunctions(s.file)
+		rapidFuncs := rapidFunctions(s.file)
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			call, ok := n.(*ast.CallExpr)
 			if !ok {
 				return true
 			}
-			if what := testCall(s, names, discards, call); what != "" {
-				out = append(out, Offence{t.at(s, call.Pos()), what})
+			if what := checkTestCall(s, names, rapidFuncs, call); what != "" {
+				out = append(out, Offence{t.location(s, call.Pos()), what})
 			}
 			return true
 		})
@@ -202,9 +202,11 @@ func Tests(t *Tree) []Offence {
 	return out
 }
 
-// testCall returns what is wrong with a call in a test, or "". names maps the file's import names to paths. discards
-// lists the functions in which Skip only discards a generated input (see rapidFunctions).
-func testCall(s *source, names map[string]string, discards []ast.Node, call *ast.CallExpr) string {
+// checkTestCall returns what is wrong with a call in a test, or "". The parameter names is the result of importNames.
+// rapidFuncs lists the functions in which Skip only discards a generated input (see rapidFunctions).
+func checkTestCall(
+	s *source, names map[string]string, rapidFuncs []ast.Node, call *ast.CallExpr,
+) string {
 	sel, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
 		return ""
@@ -215,14 +217,14 @@ func testCall(s *source, names map[string]string, discards []ast.Node, call *ast
 	}
 	switch sel.Sel.Name {
 	case "Sleep":
-		if names[x.Name] == "time" && !within(s.folder, "chaos") && !virtualTime(s) {
+		if names[x.Name] == "time" && !within(s.folder, "chaos") && !usesSynctest(s) {
 			return "time.Sleep: wait for the event, or use testing/synctest"
 		}
 	case "SkipNow", "Skip", "Skipf":
-		discard := slices.ContainsFunc(discards, func(n ast.Node) bool {
+		discard := slices.ContainsFunc(rapidFuncs, func(n ast.Node) bool {
 			return n.Pos() <= call.Pos() && call.Pos() < n.End()
 		})
-		if slices.Contains([]string{"t", "b", "f", "tb"}, x.Name) && !discard && !capability(call) {
+		if slices.Contains([]string{"t", "b", "f", "tb"}, x.Name) && !discard && !statesNeed(call) {
 			return `skips: say which capability is missing: "needs ..."`
 		}
 	}
@@ -267,14 +269,14 @@ func selPackage(sel *ast.SelectorExpr, ok bool) (string, bool) {
 	return x.Name, true
 }
 
-// virtualTime reports whether the file uses testing/synctest, so that its tests may sleep.
-func virtualTime(s *source) bool {
-	synctest := func(i imported) bool { return i.path == "testing/synctest" }
+// usesSynctest reports whether the file uses testing/synctest, so that its tests may sleep.
+func usesSynctest(s *source) bool {
+	synctest := func(i importSpec) bool { return i.path == "testing/synctest" }
 	return slices.ContainsFunc(s.imports, synctest)
 }
 
-// capability reports whether a skip names the capability that the test needs.
-func capability(call *ast.CallExpr) bool {
+// statesNeed reports whether a skip names the capability that the test needs.
+func statesNeed(call *ast.CallExpr) bool {
 	if len(call.Args) == 0 {
 		return false
 	}

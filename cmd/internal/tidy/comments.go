@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// PackageComments checks that each package has a comment that go doc shows. The packages that documented() lists also
+// PackageComments checks that each package has a comment that go doc shows. The packages in packagesNeedingDoc also
 // need a doc.go that answers each of questions().
 func PackageComments(t *Tree) []Offence {
 	var out []Offence
@@ -17,9 +17,9 @@ func PackageComments(t *Tree) []Offence {
 		if within(folder, "tools") {
 			continue
 		}
-		comments, inDocGo, kind := packageComments(t, folder)
+		comments, inDocGo, pkgName := packageComments(t, folder)
 		switch {
-		case kind == "":
+		case pkgName == "":
 			continue // only generated files or tests
 		case len(comments) == 0:
 			out = append(out, Offence{folder, "has no package comment that go doc shows"})
@@ -27,21 +27,21 @@ func PackageComments(t *Tree) []Offence {
 		case len(comments) > 1:
 			out = append(out, Offence{folder, "has more than one package comment: go doc joins them"})
 		}
-		want := "Package " + kind + " "
-		if kind == "main" {
+		want := "Package " + pkgName + " "
+		if pkgName == "main" {
 			want = "Command " + path.Base(folder) + " "
 		}
 		if !strings.HasPrefix(comments[0], want) {
 			out = append(out, Offence{folder, fmt.Sprintf("its comment must begin with %q", want)})
 		}
-		if slices.Contains(documented(), folder) {
-			out = append(out, questionsOf(folder, comments[0], inDocGo)...)
+		if slices.Contains(packagesNeedingDoc(), folder) {
+			out = append(out, unansweredQuestions(folder, comments[0], inDocGo)...)
 		}
 	}
 	return out
 }
 
-func questionsOf(folder, comment string, inDocGo bool) []Offence {
+func unansweredQuestions(folder, comment string, inDocGo bool) []Offence {
 	var out []Offence
 	if !inDocGo {
 		out = append(out, Offence{folder, "its comment belongs in doc.go"})
@@ -57,7 +57,8 @@ func questionsOf(folder, comment string, inDocGo bool) []Offence {
 // packageComments returns the package comments in a folder, ignoring files that need a build tag.
 func packageComments(t *Tree, folder string) (comments []string, inDocGo bool, name string) {
 	for _, s := range t.sources {
-		if s.folder != folder || s.generated || strings.HasSuffix(s.path, "_test.go") || !ordinary(s) {
+		if s.folder != folder || s.generated || strings.HasSuffix(s.path, "_test.go") ||
+			!inDefaultBuild(s) {
 			continue
 		}
 		name = s.file.Name.Name
@@ -72,8 +73,8 @@ func packageComments(t *Tree, folder string) (comments []string, inDocGo bool, n
 	return comments, inDocGo, name
 }
 
-// ordinary reports whether a file is part of a Linux build without tags.
-func ordinary(s *source) bool {
+// inDefaultBuild reports whether a file is part of a Linux build without tags.
+func inDefaultBuild(s *source) bool {
 	for line := range bytes.Lines(s.text) {
 		line = bytes.TrimSpace(line)
 		if bytes.HasPrefix(line, []byte("package ")) {

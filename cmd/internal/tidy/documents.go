@@ -16,20 +16,21 @@ const (
 	readmeExample     = "kv/client/example_test.go"
 )
 
-// Documents checks the Markdown files: relative links must have a target, each direct dependency needs a reason in the
-// ADR, no two ADRs have the same number, and the README's Go code must be part of an example that runs as a test.
+// Documents checks the Markdown files: relative links must have a target, each direct dependency needs a reason in
+// dependenciesADR, no two ADRs have the same number, and the README's Go code must be part of an example that runs as a
+// test.
 func Documents(t *Tree) []Offence {
-	out := append(links(t), adrNumbers(t)...)
+	out := append(brokenLinks(t), duplicateADRNumbers(t)...)
 	if n := bytes.Count(t.texts["docs/architecture.md"], []byte("\n")); n >= architectureLines {
 		what := fmt.Sprintf("%d lines; it must stay below %d", n, architectureLines)
 		out = append(out, Offence{"docs/architecture.md", what})
 	}
-	for _, mod := range append(direct(t.texts["go.mod"]), tools(t.texts["tools/go.mod"])...) {
+	for _, mod := range append(directDeps(t.texts["go.mod"]), toolDeps(t.texts["tools/go.mod"])...) {
 		if !bytes.Contains(t.texts[dependenciesADR], []byte(mod)) {
 			out = append(out, Offence{dependenciesADR, "gives no reason for " + mod})
 		}
 	}
-	example := lines(t.texts[readmeExample])
+	example := trimmedLines(t.texts[readmeExample])
 	for _, line := range goCode(t.texts["README.md"]) {
 		if !slices.Contains(example, line) {
 			out = append(out, Offence{"README.md", fmt.Sprintf("%q is not in %s", line, readmeExample)})
@@ -38,8 +39,8 @@ func Documents(t *Tree) []Offence {
 	return out
 }
 
-// adrNumbers reports ADRs that share a number.
-func adrNumbers(t *Tree) []Offence {
+// duplicateADRNumbers reports ADRs that share a number.
+func duplicateADRNumbers(t *Tree) []Offence {
 	var out []Offence
 	taken := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(t.texts)) {
@@ -55,8 +56,8 @@ func adrNumbers(t *Tree) []Offence {
 	return out
 }
 
-// links reports the relative links in Markdown files whose target does not exist.
-func links(t *Tree) []Offence {
+// brokenLinks reports the relative links in Markdown files whose target does not exist.
+func brokenLinks(t *Tree) []Offence {
 	var out []Offence
 	link := regexp.MustCompile(`\]\(([^)#:]+)\)`)
 	for name, text := range t.texts {
@@ -82,8 +83,8 @@ func (t *Tree) exists(name string) bool {
 	return false
 }
 
-// direct returns the modules that a go.mod requires directly.
-func direct(mod []byte) []string {
+// directDeps returns the modules that a go.mod requires directly.
+func directDeps(mod []byte) []string {
 	var out []string
 	require := regexp.MustCompile(`^\t(\S+) v\S+$`)
 	for _, line := range strings.Split(string(mod), "\n") {
@@ -94,15 +95,15 @@ func direct(mod []byte) []string {
 	return out
 }
 
-// tools returns the tools that a go.mod lists.
-func tools(mod []byte) []string {
+// toolDeps returns the tools that a go.mod lists.
+func toolDeps(mod []byte) []string {
 	_, block, _ := strings.Cut(string(mod), "tool (")
 	block, _, _ = strings.Cut(block, ")")
 	return strings.Fields(block)
 }
 
-// lines returns the lines of a text without their indentation.
-func lines(text []byte) []string {
+// trimmedLines returns the lines of a text without their indentation.
+func trimmedLines(text []byte) []string {
 	var out []string
 	for line := range bytes.Lines(text) {
 		out = append(out, string(bytes.TrimSpace(line)))
@@ -113,14 +114,14 @@ func lines(text []byte) []string {
 // goCode returns the lines in the Go blocks of a Markdown text.
 func goCode(text []byte) []string {
 	var out []string
-	in := false
-	for _, line := range lines(text) {
+	inBlock := false
+	for _, line := range trimmedLines(text) {
 		switch {
 		case line == "```go":
-			in = true
+			inBlock = true
 		case line == "```":
-			in = false
-		case in && line != "":
+			inBlock = false
+		case inBlock && line != "":
 			out = append(out, line)
 		}
 	}

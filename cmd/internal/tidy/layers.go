@@ -16,19 +16,19 @@ func Layers(t *Tree) []Offence {
 				out = append(out, Offence{fmt.Sprintf("%s:%d", s.path, i.line), what})
 			}
 		}
-		if slices.Contains(pure(), s.folder) && !s.test {
-			out = append(out, noGoroutines(t, s)...)
+		if slices.Contains(purePackages(), s.folder) && !s.test {
+			out = append(out, checkNoGoroutines(t, s)...)
 		}
-		if s.folder != "." && floorOf(s.folder) == nil && !within(s.folder, "tools") {
-			out = append(out, Offence{s.path, "has no floor: add its folder to floors in policy.go"})
+		if s.folder != "." && layerOf(s.folder) == nil && !within(s.folder, "tools") {
+			out = append(out, Offence{s.path, "has no layer: add its folder to layers in policy.go"})
 		}
 	}
 	return out
 }
 
-// floorOf returns the floor of a folder, or nil.
-func floorOf(folder string) *floor {
-	for _, f := range floors() {
+// layerOf returns the layer of a folder, or nil.
+func layerOf(folder string) *layer {
+	for _, f := range layers() {
 		if within(folder, f.path) {
 			return &f
 		}
@@ -45,13 +45,14 @@ func checkImport(s *source, target string) []string {
 			}
 		}
 	}
-	if !s.test && slices.Contains(pure(), s.folder) && slices.Contains(impure(), target) {
+	if !s.test && slices.Contains(purePackages(), s.folder) &&
+		slices.Contains(impureImports(), target) {
 		const instead = "let the caller supply time and randomness, and perform I/O"
 		out = append(out, fmt.Sprintf("is PURE and imports %s: %s", target, instead))
 	}
-	folder, own := ours(target)
+	folder, own := moduleFolder(target)
 	if own {
-		out = append(out, checkFloor(s, folder)...)
+		out = append(out, checkLayer(s, folder)...)
 	}
 	for _, r := range importRules() {
 		if !within(s.folder, r.from) || s.test {
@@ -61,48 +62,48 @@ func checkImport(s *source, target string) []string {
 			out = append(out, fmt.Sprintf("imports %s: %s", folder, r.why))
 		}
 		foreign := !own && strings.Contains(strings.SplitN(target, "/", 2)[0], ".")
-		begins := func(prefix string) bool { return strings.HasPrefix(target, prefix) }
-		if foreign && r.others != nil && !slices.ContainsFunc(r.others, begins) {
+		hasPrefix := func(prefix string) bool { return strings.HasPrefix(target, prefix) }
+		if foreign && r.external != nil && !slices.ContainsFunc(r.external, hasPrefix) {
 			out = append(out, fmt.Sprintf("imports %s: %s", target, r.why))
 		}
 	}
 	return out
 }
 
-func checkFloor(s *source, folder string) []string {
-	from, to := floorOf(s.folder), floorOf(folder)
+func checkLayer(s *source, folder string) []string {
+	from, to := layerOf(s.folder), layerOf(folder)
 	switch {
 	case to == nil:
-		return []string{fmt.Sprintf("imports %s, which has no floor", folder)}
+		return []string{fmt.Sprintf("imports %s, which has no layer", folder)}
 	case from == nil || from.path == to.path:
 		return nil
-	case from.height > to.height:
+	case from.level > to.level:
 		return nil
-	case from.height == to.height:
+	case from.level == to.level:
 		const instead = "declare the interface that you need; kv/member connects the two"
 		return []string{fmt.Sprintf("imports its sibling %s: %s", folder, instead)}
 	}
-	return []string{fmt.Sprintf("imports %s from a higher floor", folder)}
+	return []string{fmt.Sprintf("imports %s from a higher layer", folder)}
 }
 
-func noGoroutines(t *Tree, s *source) []Offence {
+func checkNoGoroutines(t *Tree, s *source) []Offence {
 	var out []Offence
 	ast.Inspect(s.file, func(n ast.Node) bool {
 		if g, ok := n.(*ast.GoStmt); ok {
-			out = append(out, Offence{t.at(s, g.Pos()), "is PURE and starts a goroutine"})
+			out = append(out, Offence{t.location(s, g.Pos()), "is PURE and starts a goroutine"})
 		}
 		return true
 	})
 	return out
 }
 
-// SameCores checks that the product and the simulator both import, directly or not, every package that cores() lists.
+// SameCores checks that the product and the simulator both import, directly or not, every package in corePackages.
 func SameCores(t *Tree) []Offence {
 	imports := map[string][]string{}
 	tests := map[string][]string{}
 	for _, s := range t.sources {
 		for _, i := range s.imports {
-			if folder, ok := ours(i.path); ok && strings.HasSuffix(s.path, "_test.go") {
+			if folder, ok := moduleFolder(i.path); ok && strings.HasSuffix(s.path, "_test.go") {
 				tests[s.folder] = append(tests[s.folder], folder)
 			} else if ok {
 				imports[s.folder] = append(imports[s.folder], folder)
@@ -121,7 +122,7 @@ func SameCores(t *Tree) []Offence {
 				todo = append(todo, imports[at]...)
 			}
 		}
-		for _, core := range cores() {
+		for _, core := range corePackages() {
 			if !seen[core] {
 				out = append(out, Offence{root, "does not run " + core})
 			}

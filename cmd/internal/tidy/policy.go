@@ -4,16 +4,16 @@ import "regexp"
 
 const module = "github.com/vipkv/vipkv"
 
-// floor is a top-level folder and its layer in the architecture (height). A package may import packages in its own
-// top-level folder and in those of a lower height.
-type floor struct {
-	path   string
-	height int
+// layer is a top-level folder and its level in the architecture. A package may import packages in its own
+// top-level folder and in those of a lower level.
+type layer struct {
+	path  string
+	level int
 }
 
-// floors lists all top folders. Folders of the same height are siblings, which never import each other.
-func floors() []floor {
-	return []floor{
+// layers lists all top-level folders. Folders of the same level are siblings, which never import each other.
+func layers() []layer {
+	return []layer{
 		{"cmd", 5},
 		{"chaos", 4},
 		{"kv", 3},
@@ -25,10 +25,10 @@ func floors() []floor {
 
 // importRule restricts the imports of a folder and its subfolders.
 type importRule struct {
-	from   string   // folder
-	only   []string // folders of this module that it may import; nil: no restriction
-	others []string // other modules that it may import, by prefix; nil: no restriction
-	why    string
+	from     string   // folder
+	only     []string // folders of this module that it may import; nil: no restriction
+	external []string // other modules that it may import, by prefix; nil: no restriction
+	why      string
 }
 
 func importRules() []importRule {
@@ -37,7 +37,7 @@ func importRules() []importRule {
 		{"kv/client", []string{"proto", "kv/client"}, []string{"google.golang.org/", "golang.org/x/"},
 			"user programs import it, so it depends on proto and grpc only"},
 		{"raftstore/replica", []string{"proto", "raftstore/support"}, nil,
-			"the pure core depends on no engine, transport or shell"},
+			"the pure core depends on no engine, transport or other I/O"},
 		{"raftstore/support", proto, nil, "it watches pairs of stores and does not know ranges"},
 		{"raftstore/engine", []string{"proto", "raftstore/engine"}, nil, "it stores ordered bytes and does not know ranges"},
 		{"raftstore/transport", proto, nil, "it sends messages and does not know replicas"},
@@ -47,61 +47,61 @@ func importRules() []importRule {
 		{"encryption", []string{"proto", "encryption"}, nil, "it has keys and envelopes, and does not know the storage"},
 		{"kv/tenant", []string{"proto", "encryption", "kv/tenant"}, nil, "the registry of tenants does not depend on servers"},
 		{"kv/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/route",
-			"kv/tenant", "kv/peering"}, nil, "the simulator runs it, so it does not depend on a process"},
+			"kv/tenant", "kv/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
 		{"kv/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
 		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/route"}, nil,
 			"it reaches ranges through interfaces that it declares"},
 	}
 }
 
-// restricted is an import that only some folders may use. The restriction also applies to tests.
-type restricted struct {
+// restrictedImport is an import that only some folders may use. The restriction also applies to tests.
+type restrictedImport struct {
 	target string // import path or its prefix
 	only   []string
 	why    string
 }
 
-func restrictions() []restricted {
-	return []restricted{
+func restrictions() []restrictedImport {
+	return []restrictedImport{
 		{"github.com/cockroachdb/pebble", []string{"raftstore/engine"}, "raftstore/engine hides the engine's library"},
 		{"go.etcd.io/raft", []string{"raftstore", "chaos"}, "Raft stays inside raftstore; the simulator drives it"},
 		{module + "/chaos", []string{"chaos", "cmd/vipkv", "cmd/bench"}, "only cmd may import the test harness"},
 		{"github.com/spf13/cobra", []string{"cmd"}, "only cmd parses flags: packages take a Config"},
 		{"go.yaml.in/yaml", []string{"cmd"}, "only cmd reads the configuration file"},
-		{"testing", []string{}, "only tests, and packages with a name that ends in test"},
+		{"testing", []string{}, "only tests, and packages whose name ends in test, may import it"},
 	}
 }
 
-// pure lists the PURE packages, which must be deterministic. The caller supplies time and randomness, and performs any
-// disk or network operations that they ask for.
-func pure() []string {
+// purePackages lists the PURE packages, which must be deterministic. The caller supplies time and randomness, and
+// performs any disk or network operations that they ask for.
+func purePackages() []string {
 	return []string{
 		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage",
 		"raftstore/replica", "raftstore/support", "txn/mvcc", "placement/schedule",
 	}
 }
 
-// impure lists the packages that a pure package must not import directly.
-func impure() []string {
+// impureImports lists the packages that a pure package must not import directly.
+func impureImports() []string {
 	return []string{
 		"time", "net", "os", "sync", "sync/atomic", "context", "math/rand", "math/rand/v2", "crypto/rand",
 		"log", "log/slog", "io/fs", "os/exec", "net/http",
 	}
 }
 
-// cores lists the packages that both the product and the simulator must run.
-func cores() []string { return []string{"raftstore/replica", "kv/member"} }
+// corePackages lists the packages that both the product and the simulator must run.
+func corePackages() []string { return []string{"raftstore/replica", "kv/member"} }
 
-// Size limits. A size above its limit needs a row in ratchet.tsv. No size may exceed a hard limit.
+// Size limits. A size above its limit needs a row in ratchet.tsv. No file may exceed fileLinesHard, even with a row.
 const (
-	fileLines     = 500
-	fileHard      = 800
-	functionLines = 70
-	lineColumns   = 100 // of code; comment lines may have up to lineHard
-	lineHard      = 120
-	interfaceMax  = 7  // methods of an interface
-	exportedMax   = 60 // exported top-level names of a package
-	parameterMax  = 5
+	fileLines      = 500
+	fileLinesHard  = 800
+	functionLines  = 70
+	lineColumns    = 100 // of code; comment lines may have up to lineColumnsMax
+	lineColumnsMax = 120
+	interfaceMax   = 7  // methods of an interface
+	exportedMax    = 60 // exported top-level names of a package
+	parameterMax   = 5
 )
 
 // tableFiles lists files that contain data as code. Size limits do not apply to them.
@@ -109,16 +109,16 @@ func tableFiles() []string {
 	return []string{"proto/rpcerr/table.go", "cmd/internal/tidy/policy.go"}
 }
 
-// banned is a call, or a whole package, that code outside tests must not use.
-type banned struct {
+// bannedCall is a call, or a whole package, that code outside tests must not use.
+type bannedCall struct {
 	pkg     string   // import path
 	name    string   // regular expression for the function's name
 	except  []string // folders and files that may use it anyway
 	instead string   // the replacement, for the message
 }
 
-func bannedCalls() []banned {
-	return []banned{
+func bannedCalls() []bannedCall {
+	return []bannedCall{
 		{"fmt", `^Print(f|ln)?$`, []string{"cmd"}, "return a value, write to an io.Writer, or log by the injected slog.Logger"},
 		{"log", `.`, nil, "an injected *slog.Logger"},
 		{"log/slog", `^(Debug|Info|Warn|Error|Log|Default|SetDefault)(Context|Attrs)?$`, nil, "an injected *slog.Logger"},
@@ -130,8 +130,8 @@ func bannedCalls() []banned {
 	}
 }
 
-// assertions matches the functions that may panic. A panic reports a bug, never an ordinary error.
-func assertions() *regexp.Regexp { return regexp.MustCompile(`^(invariant|must|Must)`) }
+// assertionNames matches the functions that may panic. A panic reports a bug, never an ordinary error.
+func assertionNames() *regexp.Regexp { return regexp.MustCompile(`^(invariant|must|Must)`) }
 
 // panicFolders lists the folders whose code may panic anywhere, because they contain the test harness.
 func panicFolders() []string { return []string{"chaos"} }
@@ -147,8 +147,8 @@ func panicsAllowed() map[string]string {
 		"raftstore/metrics.go:raftLogger.Panic":  "part of raft's logger interface",
 		"raftstore/metrics.go:raftLogger.Panicf": "part of raft's logger interface",
 		"txn/executor.go:NewExecutor":            "a config that Validate refuses is the caller's bug",
-		"proto/wait/wait.go:All":                 "raises the panic of a function again, for the caller of All",
-		"txn/write.go:lane.outcome":              "raises the panic of an evaluation again, for the server of the request",
+		"proto/wait/wait.go:All":                 "passes a function's panic on to the caller of All",
+		"txn/write.go:lane.outcome":              "passes an evaluation's panic on to the request's handler",
 		"raftstore/replica/core.go:Core.guard":   "repeats a panic that is not a failed read of the log",
 		"raftstore/replica/log.go:raftLog.fail":  "raft cannot return an error from a read: Core.guard catches it",
 	}
@@ -167,8 +167,8 @@ func badNames() *regexp.Regexp {
 	return regexp.MustCompile(`^(util|utils|common|misc|helper|helpers|base|shared)$`)
 }
 
-// documented lists the packages that need a doc.go with answers to all questions.
-func documented() []string {
+// packagesNeedingDoc lists the packages that need a doc.go that answers each of questions().
+func packagesNeedingDoc() []string {
 	return []string{
 		"chaos", "encryption",
 		"kv/client", "kv/gateway", "kv/member", "kv/node", "kv/route", "kv/tenant",
@@ -193,14 +193,14 @@ func questions() []question {
 	}
 }
 
-// forbidden is text that no file may contain.
-type forbidden struct {
+// forbiddenPattern is text that no file may contain.
+type forbiddenPattern struct {
 	text *regexp.Regexp
 	why  string
 }
 
-func forbiddenText() []forbidden {
-	return []forbidden{
+func forbiddenText() []forbiddenPattern {
+	return []forbiddenPattern{
 		{regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`), "finish it, or say in the documents that it is not there"},
 		{regexp.MustCompile(`(?m)(^|[\s"'=(:` + "`" + `])/(work|home|root|tmp)/`), "a path of one machine"},
 		{regexp.MustCompile(`(proxy\.golang|sum\.golang|deb\.debian|registry\.npmjs|pypi)\.(org|com)\b`), "a package host"},

@@ -34,8 +34,8 @@ func ParseRatchet(text string) (map[string]int, error) {
 func FormatRatchet(sizes []Size) string {
 	var rows []string
 	for _, s := range sizes {
-		if s.Hard == 0 || s.Now <= s.Hard {
-			rows = append(rows, fmt.Sprintf("%s\t%d\n", s.key(), s.Now))
+		if s.Hard == 0 || s.Actual <= s.Hard {
+			rows = append(rows, fmt.Sprintf("%s\t%d\n", s.key(), s.Actual))
 		}
 	}
 	slices.Sort(rows)

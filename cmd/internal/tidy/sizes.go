@@ -10,13 +10,14 @@ import (
 	"unicode/utf8"
 )
 
-// Size is a size that exceeds its limit.
+// Size is a measurement, such as the length of a function, that exceeds its limit.
 type Size struct {
-	Kind  string // file, function, lines, columns, interface, exported or parameters
-	Where string // a name that stays valid when lines move: file, file:function or folder
-	Now   int    // the measured size
-	Limit int
-	Hard  int // limit that applies even with a row in ratchet.tsv; 0: none
+	// Kind is one of: file, function, lines (the number of long lines), columns, interface, exported, parameters.
+	Kind   string
+	Where  string // a name that stays valid when lines move: file, file:function or folder
+	Actual int    // the measured size
+	Limit  int
+	Hard   int // limit that applies even with a row in ratchet.tsv; 0: none
 }
 
 func (s Size) key() string { return s.Kind + "\t" + s.Where }
@@ -24,7 +25,7 @@ func (s Size) key() string { return s.Kind + "\t" + s.Where }
 // Sizes returns all sizes over their limit, in the order of the tree.
 func Sizes(t *Tree) []Size {
 	var out []Size
-	long := map[string]int{}
+	longLines := map[string]int{}
 	exported := map[string]int{}
 	for _, s := range t.sources {
 		if s.test || s.generated || slices.Contains(tableFiles(), s.path) {
@@ -32,25 +33,25 @@ func Sizes(t *Tree) []Size {
 		}
 		lines := bytes.Split(bytes.TrimSuffix(s.text, []byte("\n")), []byte("\n"))
 		if len(lines) > fileLines {
-			out = append(out, Size{"file", s.path, len(lines), fileLines, fileHard})
+			out = append(out, Size{"file", s.path, len(lines), fileLines, fileLinesHard})
 		}
 		widest := 0
 		for _, l := range lines {
 			n := utf8.RuneCount(l)
 			widest = max(widest, n)
 			if n > lineColumns && !bytes.HasPrefix(bytes.TrimSpace(l), []byte("//")) {
-				long[s.folder]++
+				longLines[s.folder]++
 			}
 		}
-		if widest > lineHard {
-			out = append(out, Size{"columns", s.path, widest, lineHard, 0})
+		if widest > lineColumnsMax {
+			out = append(out, Size{"columns", s.path, widest, lineColumnsMax, 0})
 		}
-		out = append(out, declarations(t, s)...)
+		out = append(out, declarationSizes(t, s)...)
 		exported[s.folder] += exportedNames(s.file)
 	}
 	for _, f := range t.folders() {
-		if long[f] > 0 {
-			out = append(out, Size{"lines", f, long[f], 0, 0})
+		if longLines[f] > 0 {
+			out = append(out, Size{"lines", f, longLines[f], 0, 0})
 		}
 		if exported[f] > exportedMax {
 			out = append(out, Size{"exported", f, exported[f], exportedMax, 0})
@@ -59,11 +60,11 @@ func Sizes(t *Tree) []Size {
 	return out
 }
 
-func declarations(t *Tree, s *source) []Size {
+func declarationSizes(t *Tree, s *source) []Size {
 	var out []Size
 	for _, d := range s.file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok {
-			out = append(out, function(t, s, f)...)
+			out = append(out, functionSizes(t, s, f)...)
 		}
 	}
 	ast.Inspect(s.file, func(n ast.Node) bool {
@@ -80,7 +81,7 @@ func declarations(t *Tree, s *source) []Size {
 	return out
 }
 
-func function(t *Tree, s *source, f *ast.FuncDecl) []Size {
+func functionSizes(t *Tree, s *source, f *ast.FuncDecl) []Size {
 	var out []Size
 	where := s.path + ":" + functionName(f)
 	if n := f.Type.Params.NumFields(); n > parameterMax {
@@ -112,17 +113,17 @@ func functionName(f *ast.FuncDecl) string {
 	if f.Recv == nil || len(f.Recv.List) == 0 {
 		return f.Name.Name
 	}
-	return receiver(f.Recv.List[0].Type) + "." + f.Name.Name
+	return receiverName(f.Recv.List[0].Type) + "." + f.Name.Name
 }
 
-func receiver(e ast.Expr) string {
+func receiverName(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.StarExpr:
-		return receiver(e.X)
+		return receiverName(e.X)
 	case *ast.IndexExpr:
-		return receiver(e.X)
+		return receiverName(e.X)
 	case *ast.IndexListExpr:
-		return receiver(e.X)
+		return receiverName(e.X)
 	case *ast.Ident:
 		return e.Name
 	}
@@ -161,14 +162,14 @@ func exportedNames(f *ast.File) int {
 	return n
 }
 
-// Overgrown compares sizes with the ratchet. It reports sizes that are new, have grown or exceed a hard limit, and
-// rows that can be lowered or removed.
-func Overgrown(sizes []Size, ratchet map[string]int) []Offence {
+// CheckRatchet compares sizes with the rows of ratchet.tsv. It reports sizes that are new, have grown or exceed a hard
+// limit, and rows that can be lowered or removed.
+func CheckRatchet(sizes []Size, ratchet map[string]int) []Offence {
 	var out []Offence
 	seen := map[string]bool{}
 	for _, s := range sizes {
 		seen[s.key()] = true
-		if what := s.judge(ratchet); what != "" {
+		if what := s.violation(ratchet); what != "" {
 			out = append(out, Offence{s.Where, s.Kind + ": " + what})
 		}
 	}
@@ -181,18 +182,18 @@ func Overgrown(sizes []Size, ratchet map[string]int) []Offence {
 	return out
 }
 
-// judge returns the offence of a size over its limit, or "" if the ratchet has exactly this size.
-func (s Size) judge(ratchet map[string]int) string {
+// violation describes what is wrong with s. It returns "" if ratchet.tsv lists exactly this size.
+func (s Size) violation(ratchet map[string]int) string {
 	known, listed := ratchet[s.key()]
 	switch {
-	case s.Hard > 0 && s.Now > s.Hard:
-		return fmt.Sprintf("%d, over the hard limit of %d: split it", s.Now, s.Hard)
+	case s.Hard > 0 && s.Actual > s.Hard:
+		return fmt.Sprintf("%d, over the hard limit of %d: split it", s.Actual, s.Hard)
 	case !listed:
-		return fmt.Sprintf("%d, the limit is %d", s.Now, s.Limit)
-	case s.Now > known:
-		return fmt.Sprintf("%d, it was %d and may only shrink", s.Now, known)
-	case s.Now < known:
-		return fmt.Sprintf("%d, better than the %d in ratchet.tsv: run with -update", s.Now, known)
+		return fmt.Sprintf("%d, the limit is %d", s.Actual, s.Limit)
+	case s.Actual > known:
+		return fmt.Sprintf("%d, it was %d and may only shrink", s.Actual, known)
+	case s.Actual < known:
+		return fmt.Sprintf("%d, better than the %d in ratchet.tsv: run with -update", s.Actual, known)
 	}
 	return ""
 }

@@ -32,7 +32,7 @@ func TestTree(t *testing.T) {
 	if len(tree.sources) < 50 {
 		t.Fatalf("found %d Go files only: is this the root?", len(tree.sources))
 	}
-	for _, o := range tree.broken {
+	for _, o := range tree.parseErrors {
 		t.Error(o)
 	}
 	for _, c := range []struct {
@@ -67,7 +67,7 @@ func checkSizes(t *testing.T, tree *Tree) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, o := range Overgrown(sizes, ratchet) {
+	for _, o := range CheckRatchet(sizes, ratchet) {
 		t.Error(o)
 	}
 }

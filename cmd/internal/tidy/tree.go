@@ -31,20 +31,20 @@ type source struct {
 	generated bool
 	text      []byte
 	file      *ast.File
-	imports   []imported
+	imports   []importSpec
 }
 
-type imported struct {
+type importSpec struct {
 	path string
 	line int
 }
 
 // Tree holds the files of the repository for the checks.
 type Tree struct {
-	fset    *token.FileSet
-	sources []*source
-	texts   map[string][]byte // by path
-	broken  []Offence         // files that do not parse
+	fset        *token.FileSet
+	sources     []*source
+	texts       map[string][]byte // by path
+	parseErrors []Offence         // files that do not parse
 }
 
 func newTree() *Tree { return &Tree{fset: token.NewFileSet(), texts: map[string][]byte{}} }
@@ -97,24 +97,26 @@ func (t *Tree) add(name string, text []byte) {
 	s.test = strings.HasSuffix(name, "_test.go") || (base != "test" && strings.HasSuffix(base, "test"))
 	file, err := parser.ParseFile(t.fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
-		t.broken = append(t.broken, Offence{name, "does not parse: " + err.Error()})
+		t.parseErrors = append(t.parseErrors, Offence{name, "does not parse: " + err.Error()})
 		return
 	}
 	s.file, s.generated = file, ast.IsGenerated(file)
 	for _, spec := range file.Imports {
 		p, err := strconv.Unquote(spec.Path.Value)
 		if err != nil {
-			t.broken = append(t.broken, Offence{name, "bad import " + spec.Path.Value})
+			t.parseErrors = append(t.parseErrors, Offence{name, "bad import " + spec.Path.Value})
 			continue
 		}
-		s.imports = append(s.imports, imported{path: p, line: t.line(spec.Pos())})
+		s.imports = append(s.imports, importSpec{path: p, line: t.line(spec.Pos())})
 	}
 	t.sources = append(t.sources, s)
 }
 
 func (t *Tree) line(p token.Pos) int { return t.fset.Position(p).Line }
 
-func (t *Tree) at(s *source, p token.Pos) string { return fmt.Sprintf("%s:%d", s.path, t.line(p)) }
+func (t *Tree) location(s *source, p token.Pos) string {
+	return fmt.Sprintf("%s:%d", s.path, t.line(p))
+}
 
 // folders returns the folders that contain Go files, sorted.
 func (t *Tree) folders() []string {
@@ -133,8 +135,8 @@ func withinAny(name string, folders []string) bool {
 	return slices.ContainsFunc(folders, func(f string) bool { return within(name, f) })
 }
 
-// ours returns the folder of an import path in this module. ok is false for other modules.
-func ours(importPath string) (folder string, ok bool) {
+// moduleFolder returns the folder of an import path in this module. ok is false for other modules.
+func moduleFolder(importPath string) (folder string, ok bool) {
 	if importPath == module {
 		return ".", true
 	}
