@@ -20,13 +20,13 @@ const answerTimeout = 5 * time.Second
 // members.
 const handshakesMax = 256
 
-// Client returns the credentials for connections to the node with that id, or to any member if it is 0.
+// Client returns the credentials for connections to the given node. Node id 0 accepts any member.
 func (h *Handshaker) Client(node proto.NodeID) credentials.TransportCredentials {
 	return transport{h: h, node: node}
 }
 
-// Server returns the credentials for the port that other nodes call. If an accepted connection has a Keep method, it is
-// called once the caller has proved its membership, to tell the listener not to evict the connection.
+// Server returns the credentials for the port that other nodes call. If an accepted connection has a Keep method, that
+// method is called once the caller has proved its membership, to tell the listener not to evict the connection.
 func (h *Handshaker) Server() credentials.TransportCredentials { return transport{h: h} }
 
 // Greet performs one handshake as the called node and closes the connection. It is for a node that does not serve
@@ -38,26 +38,26 @@ func (h *Handshaker) Greet(raw net.Conn) {
 
 // handshakes counts the handshakes in progress, by address.
 type handshakes struct {
-	mu sync.Mutex
-	of map[string]int
+	mu     sync.Mutex
+	byHost map[string]int
 }
 
 // begin counts another handshake from host, or returns false if there are too many.
 func (g *handshakes) begin(host string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.of[host] >= handshakesMax {
+	if g.byHost[host] >= handshakesMax {
 		return false
 	}
-	g.of[host]++
+	g.byHost[host]++
 	return true
 }
 
 func (g *handshakes) end(host string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.of[host]--; g.of[host] == 0 {
-		delete(g.of, host)
+	if g.byHost[host]--; g.byHost[host] == 0 {
+		delete(g.byHost, host)
 	}
 }
 

@@ -16,8 +16,8 @@
 //
 // A joining node has no certificate. It checks the authority by the fingerprint in its join token, sends its request in
 // the Hello and gets its certificate in the Welcome. Then the connection ends. So a caller without a certificate never
-// reaches gRPC, and can only send one message of up to HelloBytesMax bytes. At most Config.StrangersMax such callers
-// are served at a time.
+// reaches gRPC, and can only send one message of up to HelloBytesMax bytes. Config.StrangersMax bounds the concurrent
+// join requests, and handshakesMax the concurrent handshakes from one address.
 //
 // Invariants:
 //

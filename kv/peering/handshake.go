@@ -33,14 +33,16 @@ const (
 	// welcomeBytesMax bounds a Welcome. It is large because the Welcome for a joining node lists all members.
 	welcomeBytesMax = 16 << 20
 
-	// protocol is the ALPN name. TLS refuses clients that connected to this port by mistake.
+	// protocol is the ALPN name. It makes the TLS handshake fail for clients that ask for another protocol, because
+	// they connected to this port by mistake.
 	protocol = "vipkv-peer"
 )
 
 // errEnded closes a connection that was opened only for the handshake, for example to join.
 var errEnded = errors.New("the connection was only for a handshake, which is complete")
 
-// RefusedError means that a node does not accept another one. Retrying does not help until an operator acts.
+// RefusedError means that a node does not accept another one. A refused join request may succeed later. Other refusals
+// last until an operator acts.
 type RefusedError struct {
 	Reason string
 	ByPeer bool // the other node refused
@@ -69,15 +71,15 @@ type Process struct {
 	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
-// Follows reports whether p is the process with the id boot, or a later process on the same data directory. It returns
-// false if p runs on an old copy, made before the process boot had written the given generation.
-func (p Process) Follows(boot []byte, generation uint64) bool {
-	if string(p.Boot[:]) == string(boot) {
+// Follows reports whether p is the process identified by bootID, or a later process on the same data directory. It
+// returns false if p runs on a copy of the directory that was made before that process reached the given generation.
+func (p Process) Follows(bootID []byte, generation uint64) bool {
+	if string(p.Boot[:]) == string(bootID) {
 		return true
 	}
-	for h := []byte(p.History); len(h) >= historyEntry; h = h[historyEntry:] {
-		if bytes.HasPrefix(boot, h[:bootPrefix]) {
-			return binary.BigEndian.Uint64(h[bootPrefix:]) >= generation
+	for h := []byte(p.History); len(h) >= entryLen; h = h[entryLen:] {
+		if bytes.HasPrefix(bootID, h[:bootPrefixLen]) {
+			return binary.BigEndian.Uint64(h[bootPrefixLen:]) >= generation
 		}
 	}
 	return false
@@ -86,34 +88,34 @@ func (p Process) Follows(boot []byte, generation uint64) bool {
 // The history of a data directory has an entry for each process that other nodes may remember: the first bytes of its
 // boot id, and the last generation that it wrote.
 const (
-	bootPrefix   = 8
-	historyEntry = bootPrefix + 8
-	historyMax   = 512 * historyEntry
+	bootPrefixLen   = 8
+	entryLen        = bootPrefixLen + 8
+	historyBytesMax = 512 * entryLen
 )
 
-// AddToHistory appends a new process, with its boot id and first generation, to a data directory's history. last is the
-// final generation of the previous process. reported is the boot id of the newest process that may have sent a
-// heartbeat. If the previous process never sent one, no other node remembers it, and its entry is dropped. This keeps a
-// node that crashes at every start from pushing the useful entries out of the bounded history.
+// AddToHistory appends a new process, with its boot id and first generation, to a data directory's history. It also
+// updates the entry of the previous process. If that process may have sent a heartbeat (its id is heartbeatBootID), the
+// entry gets its final generation, prevGeneration. Otherwise no other node remembers the process, and its entry is
+// dropped. This keeps a node that crashes at every start from pushing the useful entries out of the bounded history.
 func AddToHistory(
-	history []byte, last uint64, reported []byte, boot [16]byte, generation uint64,
+	history []byte, prevGeneration uint64, heartbeatBootID []byte, bootID [16]byte, generation uint64,
 ) []byte {
 	history = bytes.Clone(history)
-	if n := len(history); n >= historyEntry {
-		if bytes.HasPrefix(reported, history[n-historyEntry:n-8]) {
-			binary.BigEndian.PutUint64(history[n-8:], last)
-		} else { // the previous process never reported, so drop its entry
-			history = history[:n-historyEntry]
+	if n := len(history); n >= entryLen {
+		if bytes.HasPrefix(heartbeatBootID, history[n-entryLen:n-8]) {
+			binary.BigEndian.PutUint64(history[n-8:], prevGeneration)
+		} else { // the previous process never sent a heartbeat, so drop its entry
+			history = history[:n-entryLen]
 		}
 	}
-	history = binary.BigEndian.AppendUint64(append(history, boot[:bootPrefix]...), generation)
-	return history[max(0, len(history)-historyMax):]
+	history = binary.BigEndian.AppendUint64(append(history, bootID[:bootPrefixLen]...), generation)
+	return history[max(0, len(history)-historyBytesMax):]
 }
 
 // Gate decides which processes a node accepts.
 type Gate interface {
 	// Admit returns nil or a *RefusedError. It may call other nodes, within ctx.
-	Admit(ctx context.Context, who authority.Member, p Process) error
+	Admit(ctx context.Context, member authority.Member, p Process) error
 }
 
 // Config configures a Handshaker. All fields are required.
@@ -128,7 +130,8 @@ type Config struct {
 	// Join checks the token of a node that has no certificate yet, and answers its request.
 	Join func(ctx context.Context, token string, r *internalpb.JoinRequest) (*internalpb.JoinResponse,
 		error)
-	// StrangersMax bounds how many callers without a certificate are served at a time. Further ones are refused.
+	// StrangersMax bounds the concurrent join requests. Further ones are refused. (A stranger is a caller that has the
+	// keyfile, but no member certificate yet.)
 	StrangersMax int
 }
 
@@ -142,7 +145,7 @@ type Handshaker struct {
 // New returns a Handshaker.
 func New(cfg Config) *Handshaker {
 	return &Handshaker{cfg: cfg, strangers: make(chan struct{}, cfg.StrangersMax),
-		handshakes: handshakes{of: map[string]int{}}}
+		handshakes: handshakes{byHost: map[string]int{}}}
 }
 
 // Peer is the other side of a connection. It implements credentials.AuthInfo.
@@ -197,7 +200,7 @@ func checkKeyType(chain [][]byte, _ [][]*x509.Certificate) error {
 			return err
 		}
 		if key, ok := c.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
-			return errors.New("the certificate's key is not of the kind that members have, ECDSA P-256")
+			return errors.New("the certificate's key is not an ECDSA P-256 key")
 		}
 	}
 	return nil
@@ -253,7 +256,7 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 	return m, nil
 }
 
-// Call performs the handshake on a new connection to the node with that id, or to any member if it is 0. It returns the
+// Call performs the handshake on a new connection to the given node. Node id 0 accepts any member. Call returns the
 // process that answered. Errors: *RefusedError from either side, and those of the network. If the called node refuses,
 // the result's Member field still identifies that node.
 func (h *Handshaker) Call(
@@ -263,7 +266,7 @@ func (h *Handshaker) Call(
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, Peer{}, fmt.Errorf("TLS: %w", err)
 	}
-	stop := closeWith(ctx, raw)
+	stop := closeOnCancel(ctx, raw)
 	defer stop()
 	m, err := h.cfg.Identity.memberOf(conn.ConnectionState())
 	if err != nil {
@@ -297,14 +300,14 @@ func exchange(
 		return nil, err
 	}
 	if err := write(conn, hello); err != nil {
-		return nil, fmt.Errorf("say hello: %w", err)
+		return nil, fmt.Errorf("send Hello: %w", err)
 	}
 	w = &internalpb.Welcome{}
 	if err := read(conn, w, welcomeBytesMax); err != nil {
-		return nil, fmt.Errorf("wait for a welcome: %w", err)
+		return nil, fmt.Errorf("read Welcome: %w", err)
 	}
-	// Without a valid proof even a refusal is ignored. Otherwise a removed node could keep others from starting with its
-	// old certificate.
+	// Check the proof before trusting a refusal. Otherwise a removed node could use its old certificate to send
+	// refusals that stop other nodes from starting.
 	if err := checkProofs(conn.ConnectionState(), secrets, called, w.Proofs); err != nil {
 		return nil, err
 	}
@@ -322,19 +325,19 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, Peer{}, fmt.Errorf("TLS: %w", err)
 	}
-	stop := closeWith(ctx, raw)
+	stop := closeOnCancel(ctx, raw)
 	defer stop()
 	hello := &internalpb.Hello{}
 	if err := read(conn, hello, HelloBytesMax); err != nil {
-		return nil, Peer{}, fmt.Errorf("wait for a hello: %w", err)
+		return nil, Peer{}, fmt.Errorf("read Hello: %w", err)
 	}
 	if err := checkProofs(conn.ConnectionState(), h.cfg.Secrets, caller, hello.Proofs); err != nil {
 		return nil, Peer{}, errors.Join(err, h.welcome(conn, &internalpb.Welcome{}, err))
 	}
 	if hello.Join != nil {
-		if shown := conn.ConnectionState().PeerCertificates; len(shown) > 0 {
+		if certs := conn.ConnectionState().PeerCertificates; len(certs) > 0 {
 			// TLS has proved that the caller has the private key.
-			hello.Join.PublicKey = shown[0].RawSubjectPublicKeyInfo
+			hello.Join.PublicKey = certs[0].RawSubjectPublicKeyInfo
 		}
 		return nil, Peer{}, h.admitStranger(ctx, conn, hello)
 	}
@@ -349,7 +352,7 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	return conn, from, nil
 }
 
-// welcome sends w, or the reason of the refusal.
+// welcome sends w. If refusal is not nil, it sends a Welcome with the refusal's reason instead.
 func (h *Handshaker) welcome(conn *tls.Conn, w *internalpb.Welcome, refusal error) (err error) {
 	if refusal != nil {
 		w = &internalpb.Welcome{Refusal: refusal.Error()}
@@ -407,43 +410,43 @@ type Joiner struct {
 // Join asks a member for a certificate, on a new connection. Errors: *RefusedError, which may be temporary here, and
 // those of the network.
 func Join(
-	ctx context.Context, raw net.Conn, as Joiner, hello *internalpb.Hello,
+	ctx context.Context, raw net.Conn, joiner Joiner, hello *internalpb.Hello,
 ) (*internalpb.JoinResponse, error) {
-	own, err := authority.SelfSigned(as.Key)
+	own, err := authority.SelfSigned(joiner.Key)
 	if err != nil {
 		return nil, err
 	}
 	conn := tls.Client(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
 		InsecureSkipVerify: true, // checked below, by the fingerprint
-		Certificates:       []tls.Certificate{{Certificate: [][]byte{own}, PrivateKey: as.Key}},
+		Certificates:       []tls.Certificate{{Certificate: [][]byte{own}, PrivateKey: joiner.Key}},
 	})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
 	}
-	stop := closeWith(ctx, raw)
+	stop := closeOnCancel(ctx, raw)
 	defer stop()
 	chain := conn.ConnectionState().PeerCertificates
-	if len(chain) != 2 || credential.Fingerprint(chain[1]) != as.Fingerprint {
+	if len(chain) != 2 || credential.Fingerprint(chain[1]) != joiner.Fingerprint {
 		return nil, Refuse("the node that answers is not in the cluster that made the join token")
 	}
 	m, err := authority.MemberOf(chain[0], chain[1])
 	if err != nil {
 		return nil, Refuse("%v", err)
 	}
-	w, err := exchange(conn, as.Secrets, hello)
+	w, err := exchange(conn, joiner.Secrets, hello)
 	if err != nil {
 		return nil, err
 	}
 	if !bytes.Equal(w.Join.GetAuthority(), chain[1].Raw) ||
 		!bytes.Equal(w.Join.GetClusterId(), m.Cluster[:]) {
-		return nil, Refuse("the answering node's certificate is of another cluster than its answer")
+		return nil, Refuse("the join response and the node's certificate name different clusters")
 	}
 	return w.Join, nil
 }
 
-// closeWith closes conn if ctx ends before stop is called. That ends its pending reads and writes.
-func closeWith(ctx context.Context, conn net.Conn) (stop func() bool) {
+// closeOnCancel closes conn if ctx ends before stop is called. That ends its pending reads and writes.
+func closeOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx,
 		func() { _ = conn.Close() })
 }

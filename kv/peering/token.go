@@ -24,7 +24,7 @@ const tokenScheme = "vipkvjoin1"
 type Token struct {
 	Fingerprint string // of the cluster's authority
 	Expires     time.Time
-	// Node, unless 0, is an existing member that gets a new certificate. Such a token admits no new node.
+	// Node is 0 in a token for new nodes. Otherwise the token only lets that existing member get a new certificate.
 	Node proto.NodeID
 }
 
@@ -35,10 +35,10 @@ func (t Token) body() string {
 // Sign returns the token's text.
 func (t Token) Sign(secret []byte) string {
 	body := t.body()
-	return body + "_" + seal(body, secret)
+	return body + "_" + signature(body, secret)
 }
 
-func seal(body string, secret []byte) string {
+func signature(body string, secret []byte) string {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte(body))
 	return hex.EncodeToString(mac.Sum(nil))

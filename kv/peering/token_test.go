@@ -56,14 +56,14 @@ func TestFollows(t *testing.T) {
 	for i := range 1000 {
 		h = AddToHistory(h, 20, two[:], [16]byte{9, byte(i), byte(i >> 8)}, 21)
 	}
-	if p.History = string(h); len(h) != 3*historyEntry || !p.Follows(two[:], 20) {
+	if p.History = string(h); len(h) != 3*entryLen || !p.Follows(two[:], 20) {
 		t.Errorf("%d bytes", len(h))
 	}
 	for i := range 1000 {
 		next := [16]byte{9, byte(i), byte(i >> 8)}
-		h = AddToHistory(h, 20, h[len(h)-historyEntry:len(h)-8], next, 21)
+		h = AddToHistory(h, 20, h[len(h)-entryLen:len(h)-8], next, 21)
 	}
-	if len(h) != historyMax {
+	if len(h) != historyBytesMax {
 		t.Errorf("%d bytes", len(h))
 	}
 }
