@@ -183,7 +183,7 @@ func (c *Cluster) Args(n int) []string {
 }
 
 // Identity returns a node's identity directory.
-func (c *Cluster) Identity(n int) identity.Dir { return identity.Beside(c.DataDir(n)) }
+func (c *Cluster) Identity(n int) identity.Dir { return identity.DirFor(c.DataDir(n)) }
 
 // JoinToken creates a token that lets a node join. It is valid for an hour.
 func (c *Cluster) JoinToken() (string, error) {

@@ -30,7 +30,7 @@ func (c *Cluster) CopyNode(n int) error {
 		return fmt.Errorf("cannot copy the directories of node %d while it is running", n)
 	}
 	return errors.Join(CopyDir(c.DataDir(n), c.twinData(n)),
-		CopyDir(string(c.Identity(n)), string(identity.Beside(c.twinData(n)))))
+		CopyDir(string(c.Identity(n)), string(identity.DirFor(c.twinData(n)))))
 }
 
 // CopyDir copies a directory. Only the owner has access to the copy.
@@ -62,7 +62,7 @@ func (c *Cluster) NewTwin(n int) (*Twin, error) {
 
 // Close kills the process and removes its directories.
 func (t *Twin) Close() error {
-	return errors.Join(t.Kill(), os.RemoveAll(t.data), os.RemoveAll(string(identity.Beside(t.data))))
+	return errors.Join(t.Kill(), os.RemoveAll(t.data), os.RemoveAll(string(identity.DirFor(t.data))))
 }
 
 // Waits returns the node's reason for not serving, or "" if it serves. It requests /readyz from the node's HTTP address

@@ -190,8 +190,8 @@ type tenants struct{}
 
 func credential(t proto.TenantID) string { return fmt.Sprintf("tenant-%d", t) }
 
-// Known implements admission.Authenticator.
-func (t tenants) Known(secret string) (p authz.Principal, err error, ok bool) {
+// AuthenticateCached implements admission.Authenticator.
+func (t tenants) AuthenticateCached(secret string) (p authz.Principal, err error, ok bool) {
 	p, err = t.Authenticate(context.Background(), secret)
 	return p, err, true
 }

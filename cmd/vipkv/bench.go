@@ -21,8 +21,8 @@ type benchOptions struct {
 	keys      int
 	streams   int
 	accounts  int
-	by        string  // how a number is changed: add, read or lock
-	rate      float64 // operations started per second; 0: a closed loop
+	method    string  // how a number is changed: add, read or lock
+	rate      float64 // operations started per second; 0: each caller waits for its previous operation
 	failedMax float64 // percentage of the operations that may fail
 }
 
@@ -43,7 +43,7 @@ func (o *benchOptions) validate() error {
 		return usagef("", "--keys and --streams must be positive")
 	case o.accounts < 2:
 		return usagef("", "--accounts must be at least 2")
-	case o.by != "add" && o.by != "read" && o.by != "lock":
+	case o.method != "add" && o.method != "read" && o.method != "lock":
 		return usagef("", "--by must be add, read or lock")
 	case o.rate < 0 || o.rate > benchRateMax:
 		return usagef("", "--rate must be 0 to %d", benchRateMax)
@@ -90,13 +90,13 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			runs, failed := benchRuns(c.Context(), op, o)
+			runs, runErr := benchRuns(c.Context(), op, o)
 			if len(runs) > 0 {
 				if err := a.printBench(name, o, runs); err != nil {
 					return err
 				}
 			}
-			return cmp.Or(failed, benchFailed(runs, o.failedMax))
+			return cmp.Or(runErr, checkFailureRate(runs, o.failedMax))
 		},
 	}
 	f := c.Flags()
@@ -107,7 +107,7 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 	f.IntVar(&o.keys, "keys", 100_000, "number of different keys (put, get)")
 	f.IntVar(&o.streams, "streams", 1000, "number of different streams (append)")
 	f.IntVar(&o.accounts, "accounts", 10, "number of keys, from bench/account/00000 on (transfer)")
-	f.StringVar(&o.by, "by", "read",
+	f.StringVar(&o.method, "by", "read",
 		"add: without reading; read: read, then write; lock: lock, read, write (increment, transfer)")
 	f.Float64Var(&o.rate, "rate", 0, "operations a second, instead of --callers")
 	f.Float64Var(&o.failedMax, "failed-max", 0, "percentage of operations that may fail or be refused")
@@ -139,7 +139,7 @@ func (a *app) printBench(name string, o benchOptions, runs []benchResult) error 
 	if a.json {
 		return a.printJSON(object{"op": name, "value_size": o.valueSize, "runs": runs})
 	}
-	us := func(n int64) string { return fmt.Sprintf("%.2f ms", float64(n)/1000) }
+	ms := func(n int64) string { return fmt.Sprintf("%.2f ms", float64(n)/1000) }
 	rows := [][]string{
 		{"CALLERS", "RATE", "P50", "P99", "P99.9", "MAX", "SLOWEST", "REFUSED", "ERRORS"}}
 	for _, r := range runs {
@@ -148,18 +148,19 @@ func (a *app) printBench(name string, o benchOptions, runs []benchResult) error 
 			callers, slowest = "-", "-"
 		}
 		rows = append(rows, []string{
-			callers, fmt.Sprintf("%.0f/s", r.Rate), us(r.P50), us(r.P99), us(r.P999), us(r.Max), slowest,
+			callers, fmt.Sprintf("%.0f/s", r.Rate), ms(r.P50), ms(r.P99), ms(r.P999), ms(r.Max), slowest,
 			strconv.FormatInt(r.Refused, 10), strconv.FormatInt(r.Errors, 10),
 		})
 	}
 	return a.table(rows)
 }
 
-// benchFailed returns an error for the first measurement in which more than max percent of the operations failed.
-func benchFailed(runs []benchResult, max float64) error {
+// checkFailureRate returns an error for the first measurement in which the percentage of failed operations exceeds the
+// limit.
+func checkFailureRate(runs []benchResult, limit float64) error {
 	for _, r := range runs {
 		failed := r.Refused + r.Errors
-		if percent := 100 * float64(failed) / float64(r.Begun); failed > 0 && percent > max {
+		if percent := 100 * float64(failed) / float64(r.Begun); failed > 0 && percent > limit {
 			return failf(exitOther, "--failed-max sets the percentage that may fail",
 				"%d of %d operations (%.1f %%) failed or were refused; the first error: %s",
 				failed, r.Begun, percent, r.FirstError)

@@ -11,9 +11,9 @@ import (
 
 const (
 	benchRateMax = 1_000_000
-	// benchWaiting bounds the operations in progress with --rate. An operation that is due while this many are in
+	// benchInFlightMax bounds the operations in progress with --rate. An operation that is due while this many are in
 	// progress fails with errBenchBehind.
-	benchWaiting = 10_000
+	benchInFlightMax = 10_000
 )
 
 var errBenchBehind = errors.New("the cluster is too slow for this rate: 10,000 operations are waiting")
@@ -23,16 +23,16 @@ var errBenchBehind = errors.New("the cluster is too slow for this rate: 10,000 o
 func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration) (benchResult, error) {
 	var mu sync.Mutex // guards sum
 	sum := newBenchCaller()
-	workers := make(chan *benchCaller, benchWaiting) // idle callers; a nil entry is created on use
-	for range benchWaiting {
+	workers := make(chan *benchCaller, benchInFlightMax) // idle callers; a nil entry is created on use
+	for range benchInFlightMax {
 		workers <- nil
 	}
 	start := time.Now()
 	var running sync.WaitGroup
 	for i := 0; ctx.Err() == nil; i++ {
-		after := time.Duration(float64(i) / rate * float64(time.Second))
-		due := start.Add(after)
-		if after >= d || sleepUntil(ctx, due) != nil {
+		offset := time.Duration(float64(i) / rate * float64(time.Second))
+		due := start.Add(offset)
+		if offset >= d || sleepUntil(ctx, due) != nil {
 			break
 		}
 		running.Go(func() {
@@ -40,7 +40,7 @@ func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration)
 			select {
 			case w := <-workers:
 				if w == nil {
-					w = newBenchWorker()
+					w = newUntimedCaller()
 				}
 				err = op(ctx, w)
 				workers <- w
@@ -50,8 +50,8 @@ func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration)
 			defer mu.Unlock()
 			sum.begun++
 			if err != nil {
-				sum.failed(err)
-			} else if after >= d/10 {
+				sum.recordFailure(err)
+			} else if offset >= d/10 {
 				_ = sum.latency.RecordValue(max(1, time.Since(due).Microseconds()))
 			}
 		})
@@ -60,7 +60,7 @@ func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration)
 	if ctx.Err() != nil {
 		return benchResult{}, errors.New("interrupted")
 	}
-	return summary([]*benchCaller{sum}, (d - d/10).Seconds())
+	return summarize([]*benchCaller{sum}, (d - d/10).Seconds())
 }
 
 func sleepUntil(ctx context.Context, t time.Time) error {

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	benchHopeless = 100 // a caller that has never succeeded stops after this many errors
-	benchLoaders  = 32  // concurrent commits of benchLoad
-	benchLoadSize = 200 // maximum number of keys in one of those commits
+	benchFailuresMax = 100 // a caller that has never succeeded stops after this many errors
+	benchLoaders     = 32  // concurrent commits of benchLoad
+	benchLoadSize    = 200 // maximum number of keys in one of those commits
 )
 
 // benchOp is the operation that a measurement repeats.
@@ -27,24 +27,24 @@ type benchOp func(ctx context.Context, c *benchCaller) error
 
 // benchCaller holds the state and results of one caller. Only the caller's goroutine uses it.
 type benchCaller struct {
-	rand    *rand.Rand
-	noise   []byte                  // random bytes from which values are copied
-	latency *hdrhistogram.Histogram // microseconds
-	begun   int64                   // operations started; all three counts include the warm-up
-	refused int64                   // failed with ThrottledError or TailFullError
-	errors  int64                   // all other errors
-	busy    time.Duration           // total time spent in operations
-	first   error                   // the first error or refusal
+	rand     *rand.Rand
+	noise    []byte                  // random bytes from which values are copied
+	latency  *hdrhistogram.Histogram // microseconds
+	begun    int64                   // operations started; all three counts include the warm-up
+	refused  int64                   // failed with ThrottledError or TailFullError
+	errors   int64                   // all other errors
+	busy     time.Duration           // total time spent in operations
+	firstErr error                   // the first error or refusal
 }
 
 func newBenchCaller() *benchCaller {
-	c := newBenchWorker()
+	c := newUntimedCaller()
 	c.latency = hdrhistogram.New(1, time.Hour.Microseconds(), 3)
 	return c
 }
 
-// newBenchWorker returns a caller without a latency histogram.
-func newBenchWorker() *benchCaller {
+// newUntimedCaller returns a caller without a latency histogram.
+func newUntimedCaller() *benchCaller {
 	var seed [32]byte
 	crand.Read(seed[:])
 	c := &benchCaller{rand: rand.New(rand.NewChaCha8(seed)), noise: make([]byte, 4096)}
@@ -71,7 +71,7 @@ type benchResult struct {
 	P99        int64   `json:"p99_us"`
 	P999       int64   `json:"p999_us"`
 	Max        int64   `json:"max_us"`
-	Slowest    float64 `json:"slowest_caller,omitempty"` // see slowestCaller
+	Slowest    float64 `json:"slowest_caller,omitempty"` // see slowestCallerRatio
 	Begun      int64   `json:"begun"`                    // including the warm-up and failed operations
 	Refused    int64   `json:"refused"`
 	Errors     int64   `json:"errors"`
@@ -94,27 +94,27 @@ func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (ben
 	if err := ctx.Err(); err != nil {
 		return benchResult{}, errors.New("interrupted")
 	}
-	slowest := slowestCaller(all) // before summary changes the first caller
-	r, err := summary(all, seconds)
+	slowest := slowestCallerRatio(all) // must come first: summarize modifies all[0]
+	r, err := summarize(all, seconds)
 	r.Callers, r.Slowest = callers, slowest
 	return r, err
 }
 
-// summary adds up the results of all callers.
-func summary(all []*benchCaller, seconds float64) (benchResult, error) {
+// summarize adds up the results of all callers, accumulating them in all[0].
+func summarize(all []*benchCaller, seconds float64) (benchResult, error) {
 	sum := all[0]
 	for _, c := range all[1:] {
 		sum.latency.Merge(c.latency)
 		sum.begun += c.begun
 		sum.refused += c.refused
 		sum.errors += c.errors
-		if sum.first == nil {
-			sum.first = c.first
+		if sum.firstErr == nil {
+			sum.firstErr = c.firstErr
 		}
 	}
 	n := sum.latency.TotalCount()
-	if n == 0 && sum.first != nil {
-		return benchResult{}, fmt.Errorf("no operation succeeded: %w", sum.first)
+	if n == 0 && sum.firstErr != nil {
+		return benchResult{}, fmt.Errorf("no operation succeeded: %w", sum.firstErr)
 	}
 	r := benchResult{
 		Seconds: seconds, Operations: n, Rate: float64(n) / seconds,
@@ -122,13 +122,13 @@ func summary(all []*benchCaller, seconds float64) (benchResult, error) {
 		P50: sum.latency.ValueAtQuantile(50), P99: sum.latency.ValueAtQuantile(99),
 		P999: sum.latency.ValueAtQuantile(99.9), Max: sum.latency.Max(),
 	}
-	if sum.first != nil {
-		r.FirstError = sum.first.Error()
+	if sum.firstErr != nil {
+		r.FirstError = sum.firstErr.Error()
 	}
 	return r, nil
 }
 
-func (c *benchCaller) failed(err error) {
+func (c *benchCaller) recordFailure(err error) {
 	var throttled *rpcerr.ThrottledError
 	var full *rpcerr.TailFullError
 	if errors.As(err, &throttled) || errors.As(err, &full) {
@@ -136,8 +136,8 @@ func (c *benchCaller) failed(err error) {
 	} else {
 		c.errors++
 	}
-	if c.first == nil {
-		c.first = err
+	if c.firstErr == nil {
+		c.firstErr = err
 	}
 }
 
@@ -155,9 +155,9 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Tim
 		c.busy += end.Sub(begin)
 		switch {
 		case err != nil:
-			c.failed(err)
+			c.recordFailure(err)
 			failures++
-			if !succeeded && failures >= benchHopeless {
+			if !succeeded && failures >= benchFailuresMax {
 				return
 			}
 		default:
@@ -177,12 +177,12 @@ func benchLoad(ctx context.Context, cl *client.Client, o benchOptions) error {
 	step := min(benchLoadSize, max(1, (2<<20)/(o.valueSize+64)))
 	for from := 0; from < o.keys && ctx.Err() == nil; from += step {
 		to := min(from+step, o.keys)
-		g.Go(func() error { return benchLoadSome(ctx, cl, from, to, o.valueSize) })
+		g.Go(func() error { return benchLoadBatch(ctx, cl, from, to, o.valueSize) })
 	}
 	return g.Wait()
 }
 
-func benchLoadSome(ctx context.Context, cl *client.Client, from, to, valueSize int) error {
+func benchLoadBatch(ctx context.Context, cl *client.Client, from, to, valueSize int) error {
 	c := newBenchCaller()
 	var t client.Transaction
 	for i := from; i < to; i++ {

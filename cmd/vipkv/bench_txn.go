@@ -13,7 +13,7 @@ func benchAccount(i int) []byte { return fmt.Appendf(nil, "bench/account/%05d", 
 func benchIncrement(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
 	counter := client.NumberChange{Key: []byte("bench/counter"), N: 1}
 	return func(ctx context.Context, _ *benchCaller) error {
-		if o.by != "add" {
+		if o.method != "add" {
 			return benchChange(ctx, cl, o, counter)
 		}
 		_, _, err := cl.Add(ctx, counter.Key, counter.N, client.NumberOptions{})
@@ -34,15 +34,15 @@ func benchTransfer(_ context.Context, cl *client.Client, o benchOptions) (benchO
 func benchChange(
 	ctx context.Context, cl *client.Client, o benchOptions, changes ...client.NumberChange,
 ) error {
-	if o.by == "add" {
+	if o.method == "add" {
 		_, err := cl.Commit(ctx, client.Transaction{Numbers: changes})
 		return err
 	}
 	var options client.TxnOptions
 	var steps []txnStep
 	for _, c := range changes {
-		steps = append(steps, txnStep{verb: "add", key: c.Key, by: c.N})
-		if o.by == "lock" {
+		steps = append(steps, txnStep{verb: "add", key: c.Key, delta: c.N})
+		if o.method == "lock" {
 			options.Lock = append(options.Lock, c.Key)
 		}
 	}
@@ -53,13 +53,13 @@ func benchChange(
 	return err
 }
 
-// slowestCaller returns the time that the slowest caller took per successful operation, divided by that of the median
-// caller. It includes the warm-up: the first operation of a starved caller may be its only one.
-func slowestCaller(all []*benchCaller) float64 {
-	each := make([]float64, len(all))
+// slowestCallerRatio returns the time that the slowest caller took per successful operation, divided by that of the
+// median caller. It includes the warm-up: the first operation of a starved caller may be its only one.
+func slowestCallerRatio(all []*benchCaller) float64 {
+	timePerOp := make([]float64, len(all))
 	for i, c := range all {
-		each[i] = float64(max(1, c.busy)) / float64(max(1, c.begun-c.refused-c.errors))
+		timePerOp[i] = float64(max(1, c.busy)) / float64(max(1, c.begun-c.refused-c.errors))
 	}
-	slices.Sort(each)
-	return each[len(each)-1] / each[(len(each)-1)/2]
+	slices.Sort(timePerOp)
+	return timePerOp[len(timePerOp)-1] / timePerOp[(len(timePerOp)-1)/2]
 }

@@ -56,7 +56,7 @@ func newChaosGuard(a *app) *cobra.Command {
 		Use: "guard", Short: "Undo the faults of a run when standard input ends",
 		Args: argsBetween(0, 0), Hidden: true,
 		RunE: func(c *cobra.Command, _ []string) error {
-			log := &lateFile{path: journal + ".log"}
+			log := &lazyFile{path: journal + ".log"}
 			return errors.Join(live.Guard(c.Context(), journal, a.in, log), log.close())
 		},
 	}
@@ -64,14 +64,14 @@ func newChaosGuard(a *app) *cobra.Command {
 	return c
 }
 
-// lateFile creates its file at the first write. The guard logs to such a file, because its standard error is a pipe to
+// lazyFile creates its file at the first write. The guard logs to such a file, because its standard error is a pipe to
 // the run's process, which may have died.
-type lateFile struct {
+type lazyFile struct {
 	path string
 	f    *os.File
 }
 
-func (l *lateFile) Write(b []byte) (n int, err error) {
+func (l *lazyFile) Write(b []byte) (n int, err error) {
 	if l.f == nil {
 		if l.f, err = os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err != nil {
 			return 0, err
@@ -80,7 +80,7 @@ func (l *lateFile) Write(b []byte) (n int, err error) {
 	return l.f.Write(b)
 }
 
-func (l *lateFile) close() error {
+func (l *lazyFile) close() error {
 	if l.f == nil {
 		return nil
 	}
@@ -107,7 +107,7 @@ func newChaosFaults(a *app) *cobra.Command {
 				}
 				driver := live.Builtin(f.Name)
 				rows = append(rows, []string{
-					f.Name, cmp.Or(driver, "exec, ssh"), aimedAt(targets), quorum, f.Text})
+					f.Name, cmp.Or(driver, "exec, ssh"), formatTargets(targets), quorum, f.Text})
 				out = append(out, object{
 					"fault": f.Name, "driver": driver, "needs": f.Needs, "targets": targets,
 					"can_lose_quorum": f.Away, "loses_data": f.Loses, "text": f.Text})
@@ -117,8 +117,9 @@ func newChaosFaults(a *app) *cobra.Command {
 	}
 }
 
-// aimedAt formats a fault's targets for the table. Most faults have a long list of targets, which is shown as "nodes".
-func aimedAt(targets []string) string {
+// formatTargets formats a fault's targets for the table. Most faults have a long list of targets, which is shown as
+// "nodes".
+func formatTargets(targets []string) string {
 	if len(targets) > 2 {
 		return "nodes"
 	}

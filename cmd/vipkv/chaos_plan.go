@@ -42,8 +42,8 @@ driver:
 # Per-node variables, which commands can use as {{.Vars.unit}}.
 # nodes: {1: {unit: vipkv-a}, 2: {unit: vipkv-b}}
 
-# The clients' workloads, and the operations per second of all clients together. The run also makes
-# this number of ranges, and probes write to each of them 20 times a second to measure gaps.
+# The clients' workloads, and the operations per second of all clients together. "ranges" is the
+# number of ranges to create. A probe writes to each 20 times a second to measure outages (gaps).
 workloads: [register, set, counter, streams]
 rate: 100
 ranges: 4

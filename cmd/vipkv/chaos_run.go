@@ -88,7 +88,7 @@ func (r *chaosRun) run(c *cobra.Command) error {
 		r.options.Guard = []string{exe, "chaos", "guard", "--journal", r.options.Journal}
 	}
 	began := time.Now()
-	r.options.Progress = &stamped{to: r.a.err, began: began}
+	r.options.Progress = &elapsedWriter{to: r.a.err, began: began}
 	if r.options.DryRun {
 		r.options.Progress = r.a.out
 	}
@@ -98,18 +98,18 @@ func (r *chaosRun) run(c *cobra.Command) error {
 	}
 	cluster := live.Cluster{
 		Endpoints: r.a.resolveEndpoints(), AdminCredential: credential, Plaintext: plaintext}
-	seen, err := live.Run(c.Context(), cluster, plan, r.options)
+	result, err := live.Run(c.Context(), cluster, plan, r.options)
 	if err != nil {
-		return r.refused(err)
+		return r.explainRefusal(err)
 	}
-	if seen == nil {
+	if result == nil {
 		return nil // a dry run
 	}
-	return r.finish(seen)
+	return r.finish(result)
 }
 
-// refused adds the exit code and a hint to the error of a run that did not start.
-func (r *chaosRun) refused(err error) error {
+// explainRefusal adds the exit code and a hint to the error of a run that did not start.
+func (r *chaosRun) explainRefusal(err error) error {
 	var plan *live.PlanError
 	var unhealthy *live.UnhealthyError
 	switch {
@@ -163,13 +163,13 @@ func (r *chaosRun) finish(run *chaosreport.Run) error {
 	return failf(code, hint, "the run did not pass: %s", outcome)
 }
 
-// stamped prefixes each line with the time since the beginning of the run.
-type stamped struct {
+// elapsedWriter prefixes each line with the time since the beginning of the run.
+type elapsedWriter struct {
 	to    io.Writer
 	began time.Time
 }
 
-func (s *stamped) Write(line []byte) (int, error) {
+func (s *elapsedWriter) Write(line []byte) (int, error) {
 	_, err := fmt.Fprintf(s.to, "%6.1fs  %s", time.Since(s.began).Seconds(), line)
 	return len(line), err
 }

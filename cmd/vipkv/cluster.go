@@ -26,43 +26,43 @@ The command fails if the node already belongs to a cluster. It prints the path o
 the admin credential. To choose that file, start the node with --admin-credential-out.`
 
 func newClusterInit(a *app) *cobra.Command {
-	var at nodePlace
+	var locator nodeLocator
 	var wait time.Duration
 	c := &cobra.Command{
 		Use: "init --data DIR", Short: "Create a cluster with the node on this machine",
 		Long: clusterInitHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			cfg, home, err := at.find()
+			cfg, dir, err := locator.find()
 			if err != nil {
 				return err
 			}
-			if err := a.order(c.Context(), home, identity.Order{Init: true}, wait); err != nil {
+			if err := a.runOrder(c.Context(), dir, identity.Order{Init: true}, wait); err != nil {
 				return err
 			}
 			credential := cfg.AdminCredentialOut
 			if credential == "" {
-				credential = home.AdminCredential()
+				credential = dir.AdminCredentialPath()
 			}
 			return a.result(object{"admin_credential": credential},
 				"cluster created; its admin credential is in %s\n", credential)
 		},
 	}
-	at.flags(c)
+	locator.register(c)
 	c.Flags().DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait for the node")
 	return c
 }
 
-// nodePlace finds the identity directory of the node on this machine. Its flags are those of vipkv start.
-type nodePlace struct{ config, data, identity string }
+// nodeLocator finds the identity directory of the node on this machine. Its flags are those of vipkv start.
+type nodeLocator struct{ config, data, identity string }
 
-func (p *nodePlace) flags(c *cobra.Command) {
+func (p *nodeLocator) register(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&p.config, "config", "", "the node's configuration file")
 	f.StringVar(&p.data, "data", "", "the node's data directory")
 	f.StringVar(&p.identity, "identity", "", "the node's identity directory (default: DATA.identity)")
 }
 
-func (p *nodePlace) find() (nodeConfig, identity.Dir, error) {
+func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 	cfg := defaultNodeConfig()
 	if p.config != "" {
 		if err := readConfig(p.config, &cfg); err != nil {
@@ -79,18 +79,18 @@ func (p *nodePlace) find() (nodeConfig, identity.Dir, error) {
 	case cfg.Identity != "":
 		return cfg, identity.Dir(cfg.Identity), nil
 	case cfg.Data != "":
-		return cfg, identity.Beside(cfg.Data), nil
+		return cfg, identity.DirFor(cfg.Data), nil
 	}
 	return cfg, "", usagef("give the same --data or --config as to vipkv start",
 		"no node is selected")
 }
 
-// order leaves an instruction to create or join a cluster in the identity directory of a node, and waits until the node
-// has carried it out.
-func (a *app) order(
-	ctx context.Context, home identity.Dir, o identity.Order, wait time.Duration,
+// runOrder stores an instruction to create or join a cluster in the identity directory of a node, and waits until the
+// node has carried it out.
+func (a *app) runOrder(
+	ctx context.Context, dir identity.Dir, o identity.Order, wait time.Duration,
 ) error {
-	member, err := home.Member()
+	member, err := dir.Member()
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (a *app) order(
 		return failf(exitConflict, "vipkv status shows its cluster",
 			"this node already belongs to a cluster, as %v", member.Member)
 	}
-	if err := home.Leave(o); err != nil {
+	if err := dir.SetOrder(o); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
@@ -106,18 +106,18 @@ func (a *app) order(
 	t := time.NewTicker(100 * time.Millisecond)
 	defer t.Stop()
 	for {
-		left, err := home.Order()
+		pending, err := dir.Order()
 		if err != nil {
 			return err
 		}
-		if !left.Wants() {
+		if !pending.IsSet() {
 			return nil
 		}
 		select {
 		case <-t.C:
 		case <-ctx.Done():
 			return failf(exitUnavailable, "start the node; if it runs, see its log and /readyz",
-				"the node has not answered within %v; it will carry out the order in %s when it can", wait, home)
+				"the node has not answered within %v; it will carry out the order in %s when it can", wait, dir)
 		}
 	}
 }

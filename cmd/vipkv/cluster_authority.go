@@ -50,17 +50,17 @@ func (a *app) authority(ctx context.Context, call authorityCall) error {
 		return err
 	}
 	defer cl.Close()
-	now, err := call(cl.Admin(), ctx)
+	state, err := call(cl.Admin(), ctx)
 	if err != nil {
 		return err
 	}
 	if a.json {
-		return a.printJSON(object{"fingerprint": now.Fingerprint,
-			"old_fingerprint": now.OldFingerprint, "old_credentials": now.OldCredentials})
+		return a.printJSON(object{"fingerprint": state.Fingerprint,
+			"old_fingerprint": state.OldFingerprint, "old_credentials": state.OldCredentials})
 	}
-	if now.OldFingerprint == "" {
-		return a.printf("authority %s\n", now.Fingerprint)
+	if state.OldFingerprint == "" {
+		return a.printf("authority %s\n", state.Fingerprint)
 	}
 	return a.printf("authority %s\nold authority %s, credentials for it: %d\n",
-		now.Fingerprint, now.OldFingerprint, now.OldCredentials)
+		state.Fingerprint, state.OldFingerprint, state.OldCredentials)
 }

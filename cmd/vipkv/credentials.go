@@ -11,13 +11,13 @@ import (
 
 // credentials are API keys by tenant, kept in a file that only its owner can read.
 type credentials struct {
-	file string // empty: they are not saved
-	keys map[string]string
+	file     string // empty: they are not saved
+	byTenant map[string]string
 }
 
 // loadCredentials reads a file of credentials. If the file does not exist, there are none.
 func loadCredentials(file string) (*credentials, error) {
-	c := &credentials{file: file, keys: make(map[string]string)}
+	c := &credentials{file: file, byTenant: make(map[string]string)}
 	if file == "" {
 		return c, nil
 	}
@@ -28,7 +28,7 @@ func loadCredentials(file string) (*credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read credentials: %w", err)
 	}
-	if err := strictJSON(b, &c.keys); err != nil {
+	if err := strictJSON(b, &c.byTenant); err != nil {
 		return nil, fmt.Errorf("read credentials %s: %w", file, err)
 	}
 	return c, nil
@@ -36,14 +36,14 @@ func loadCredentials(file string) (*credentials, error) {
 
 // set stores a tenant's credential and saves the file durably.
 func (c *credentials) set(tenant, credential string) error {
-	if c.keys[tenant] == credential {
+	if c.byTenant[tenant] == credential {
 		return nil
 	}
-	c.keys[tenant] = credential
+	c.byTenant[tenant] = credential
 	if c.file == "" {
 		return nil
 	}
-	return writeJSONFile(c.file, c.keys)
+	return writeJSONFile(c.file, c.byTenant)
 }
 
 // writeJSONFile atomically replaces a file with the JSON encoding of v. Only its owner can read it.

@@ -73,8 +73,8 @@ func (a *app) printVersions(page *vipkvpb.VersionsResponse) error {
 		if v.Transaction != 0 {
 			transaction = u64(v.Transaction)
 		}
-		rows = append(rows, []string{u64(v.Version), instant(proto.Timestamp(v.Version).Physical()),
-			kind, u64(uint64(v.Bytes)), instant(v.ExpiresMs), transaction, cmp.Or(id, "-")})
+		rows = append(rows, []string{u64(v.Version), timeText(proto.Timestamp(v.Version).Physical()),
+			kind, u64(uint64(v.Bytes)), timeText(v.ExpiresMs), transaction, cmp.Or(id, "-")})
 		list = append(list, object{"version": v.Version, "deleted": v.Deleted, "bytes": v.Bytes,
 			"expires_ms": v.ExpiresMs, "transaction": v.Transaction, "request_id": id})
 	}
@@ -83,7 +83,7 @@ func (a *app) printVersions(page *vipkvpb.VersionsResponse) error {
 	}
 	if l := page.Lock; l != nil {
 		err := a.printf("locked by transaction %d until %s; its primary is %s\n",
-			l.Transaction, instant(l.UntilMs), lockableText(l.Primary))
+			l.Transaction, timeText(l.UntilMs), lockableText(l.Primary))
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func newDebugLocks(a *app) *cobra.Command {
 					break
 				}
 				list, rows = append(list, lockJSON(l)), append(rows, []string{
-					lockableText(l.On), u64(l.Transaction), instant(l.UntilMs), lockableText(l.Primary)})
+					lockableText(l.On), u64(l.Transaction), timeText(l.UntilMs), lockableText(l.Primary)})
 			}
 			switch {
 			case a.json:
@@ -144,8 +144,8 @@ func lockableKind(l *vipkvpb.Lockable) string {
 
 func lockableText(l *vipkvpb.Lockable) string { return lockableKind(l) + " " + quote(l.GetName()) }
 
-// instant formats a time given in milliseconds since 1970. It returns "-" for 0.
-func instant(ms int64) string {
+// timeText formats a time given in milliseconds since 1970. It returns "-" for 0.
+func timeText(ms int64) string {
 	if ms == 0 {
 		return "-"
 	}

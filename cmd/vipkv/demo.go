@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	demoTenant      = "demo"
-	demoReadyWithin = 2 * time.Minute
-	demoPoll        = 200 * time.Millisecond
-	demoNodesMax    = 32
+	demoTenant       = "demo"
+	demoReadyTimeout = 2 * time.Minute
+	demoPoll         = 200 * time.Millisecond
+	demoNodesMax     = 32
 )
 
 const demoHelp = `Runs a cluster on this machine, with each node as a child process, and creates
@@ -43,10 +43,10 @@ type demo struct {
 	dir  demoDir
 	plan demoPlan
 	// plaintext is true if the nodes serve clients without TLS.
-	plaintext bool
-	restart   time.Duration // delay before a node that has ended is restarted; 0: no restart
-	set       []string      // the values of --set, passed on to every node
-	exe       string        // path of this program
+	plaintext    bool
+	restartDelay time.Duration // delay before a node that has ended is restarted; 0: no restart
+	set          []string      // the values of --set, passed on to every node
+	exe          string        // path of this program
 
 	mu struct {
 		sync.Mutex
@@ -76,9 +76,9 @@ func newDemo(a *app) *cobra.Command {
 			if d.plaintext, err = a.resolvePlaintext(); err != nil {
 				return err
 			}
-			d.dir, d.restart = demoDir(dir), demoRestartAfter
+			d.dir, d.restartDelay = demoDir(dir), demoRestartAfter
 			if noRestart {
-				d.restart = 0
+				d.restartDelay = 0
 			}
 			if err := d.prepare(nodes); err != nil {
 				return err
@@ -132,7 +132,7 @@ func (d *demo) run(ctx context.Context) error {
 		}
 		child := &demoChild{
 			node: node, exe: d.exe, args: args, log: d.dir.log(node),
-			restart: d.restart, report: d.event,
+			restartDelay: d.restartDelay, report: d.handleEvent,
 		}
 		g.Go(func() error {
 			if err := d.plan.invite(d.dir, node); err != nil {
@@ -152,22 +152,22 @@ func (d *demo) run(ctx context.Context) error {
 	if err := g.Wait(); err != nil && ctx.Err() == nil {
 		return err
 	}
-	d.say("stopped\n")
+	d.logf("stopped\n")
 	return nil
 }
 
 // bringUp starts the nodes, waits until the cluster is healthy, makes the tenant, and prints the addresses.
 func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	start(1)
-	first := 2
+	nextToStart := 2
 	if _, err := os.Stat(d.dir.adminCredential()); err == nil {
 		for node := 2; node <= len(d.plan.Nodes); node++ {
 			start(node) // an existing cluster may not answer until a majority is running
 		}
-		first = len(d.plan.Nodes) + 1
+		nextToStart = len(d.plan.Nodes) + 1
 	}
-	readyBy := time.Now().Add(demoReadyWithin)
-	admin, err := d.adminCredential(ctx, readyBy)
+	readyBy := time.Now().Add(demoReadyTimeout)
+	admin, err := d.awaitAdminCredential(ctx, readyBy)
 	if err != nil {
 		return err
 	}
@@ -177,29 +177,29 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 		return err
 	}
 	defer cl.Close()
-	for node := first; node <= len(d.plan.Nodes); node++ {
+	for node := nextToStart; node <= len(d.plan.Nodes); node++ {
 		// The nodes join one after the other, so that the demo's node n gets node id n.
 		if err := d.wait(ctx, cl, readyBy, func(s *vipkvpb.StatusResponse) string {
-			return notLive(s, node-1)
+			return notLiveReason(s, node-1)
 		}); err != nil {
 			return err
 		}
 		start(node)
 	}
 	if err := d.wait(ctx, cl, readyBy, func(s *vipkvpb.StatusResponse) string {
-		return notHealthy(s, len(d.plan.Nodes))
+		return unhealthyReason(s, len(d.plan.Nodes))
 	}); err != nil {
 		return err
 	}
-	keys, err := loadCredentials(d.dir.credentials())
+	creds, err := loadCredentials(d.dir.credentials())
 	if err != nil {
 		return err
 	}
-	credential, err := ensureTenant(ctx, cl.Admin(), demoTenant, keys.keys[demoTenant])
+	credential, err := ensureTenant(ctx, cl.Admin(), demoTenant, creds.byTenant[demoTenant])
 	if err != nil {
 		return err
 	}
-	if err := keys.set(demoTenant, credential); err != nil {
+	if err := creds.set(demoTenant, credential); err != nil {
 		return err
 	}
 	ready := demoReady{
@@ -218,8 +218,8 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	return d.announce(ready)
 }
 
-// adminCredential waits for the file that the first node writes when it makes the cluster.
-func (d *demo) adminCredential(ctx context.Context, until time.Time) (string, error) {
+// awaitAdminCredential waits for the file that the first node writes when it makes the cluster.
+func (d *demo) awaitAdminCredential(ctx context.Context, until time.Time) (string, error) {
 	for {
 		b, err := os.ReadFile(d.dir.adminCredential())
 		if s := strings.TrimSpace(string(b)); err == nil && s != "" {
@@ -228,40 +228,41 @@ func (d *demo) adminCredential(ctx context.Context, until time.Time) (string, er
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", err
 		}
-		if err := d.tick(ctx, until, "node 1 makes the cluster"); err != nil {
+		if err := d.waitToRetry(ctx, until, "node 1 makes the cluster"); err != nil {
 			return "", err
 		}
 	}
 }
 
-// wait polls the cluster's status until missingIn, which describes what is still missing, returns "".
+// wait polls the cluster's status until check() returns "". Any other result is the reason why the cluster is not
+// ready.
 func (d *demo) wait(
-	ctx context.Context, cl *client.Client, until time.Time, missingIn func(*vipkvpb.StatusResponse) string,
+	ctx context.Context, cl *client.Client, until time.Time, check func(*vipkvpb.StatusResponse) string,
 ) error {
 	for {
 		s, err := cl.Admin().Status(ctx)
 		if code, _ := explain(err); err != nil && code == exitDenied {
 			return err
 		}
-		missing := ""
+		reason := ""
 		if err != nil {
-			missing = "an answer: " + err.Error()
-		} else if missing = missingIn(s); missing == "" {
+			reason = "an answer: " + err.Error()
+		} else if reason = check(s); reason == "" {
 			return nil
 		}
-		if err := d.tick(ctx, until, missing); err != nil {
+		if err := d.waitToRetry(ctx, until, reason); err != nil {
 			return err
 		}
 	}
 }
 
-// notHealthy returns the first problem that keeps the cluster from being ready, or "". The number of replicas that a
-// range needs depends on the number of live nodes.
-func notHealthy(s *vipkvpb.StatusResponse, nodes int) string {
-	missing := notLive(s, nodes)
+// unhealthyReason returns the first problem that keeps the cluster from being ready, or "". It checks the nodes first,
+// because a range does not count as under-replicated while there are too few live nodes for more replicas.
+func unhealthyReason(s *vipkvpb.StatusResponse, nodes int) string {
+	reason := notLiveReason(s, nodes)
 	switch {
-	case missing != "":
-		return missing
+	case reason != "":
+		return reason
 	case s.Ranges == 0:
 		return "no placement driver"
 	case s.WithoutLeader > 0:
@@ -272,7 +273,7 @@ func notHealthy(s *vipkvpb.StatusResponse, nodes int) string {
 	return ""
 }
 
-func notLive(s *vipkvpb.StatusResponse, nodes int) string {
+func notLiveReason(s *vipkvpb.StatusResponse, nodes int) string {
 	live := 0
 	for _, n := range s.Nodes {
 		if n.State == vipkvpb.NodeState_NODE_STATE_LIVE {
@@ -285,12 +286,13 @@ func notLive(s *vipkvpb.StatusResponse, nodes int) string {
 	return ""
 }
 
-// tick shows why the cluster is not ready, and sleeps for demoPoll. It returns an error if the deadline has passed.
-func (d *demo) tick(ctx context.Context, until time.Time, missing string) error {
+// waitToRetry shows why the cluster is not ready, and sleeps for demoPoll. It returns an error if the deadline has
+// passed.
+func (d *demo) waitToRetry(ctx context.Context, until time.Time, reason string) error {
 	if time.Now().After(until) {
 		return failf(exitUnavailable, "see the nodes' logs, such as "+d.dir.log(1), "the cluster is not ready after %v: %s",
-			demoReadyWithin, missing)
+			demoReadyTimeout, reason)
 	}
-	d.progress(missing)
+	d.showProgress(reason)
 	return wait.Real{}.Sleep(ctx, demoPoll)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	demoStopWithin   = 15 * time.Second // time from SIGTERM to SIGKILL
+	demoStopTimeout  = 15 * time.Second // time from SIGTERM to SIGKILL
 	demoRestartAfter = 2 * time.Second
 )
 
@@ -28,12 +28,12 @@ type demoEvent struct {
 
 // demoChild runs the process of one node and restarts it.
 type demoChild struct {
-	node    int
-	exe     string
-	args    []string
-	log     string
-	restart time.Duration // delay before a restart; 0: no restart
-	report  func(demoEvent)
+	node         int
+	exe          string
+	args         []string
+	log          string
+	restartDelay time.Duration // delay before a restart; 0: no restart
+	report       func(demoEvent)
 }
 
 // run starts the process, and restarts it when it ends. When ctx ends, run stops the process and waits for it to exit.
@@ -44,25 +44,25 @@ func (c *demoChild) run(ctx context.Context) error {
 	defer runtime.UnlockOSThread()
 	event := "started"
 	for {
-		code, err := c.once(ctx, event)
+		code, err := c.runOnce(ctx, event)
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
 		if code == exitUsage || code == exitDirectory {
 			return failf(code, "see its log: "+c.log, "node %d cannot run: exit code %d", c.node, code)
 		}
-		if c.restart == 0 {
+		if c.restartDelay == 0 {
 			return nil
 		}
 		event = "restarted"
-		if (wait.Real{}).Sleep(ctx, c.restart) != nil {
+		if (wait.Real{}).Sleep(ctx, c.restartDelay) != nil {
 			return nil
 		}
 	}
 }
 
-// once runs the process to its end and returns its exit code.
-func (c *demoChild) once(ctx context.Context, event string) (code int, err error) {
+// runOnce runs the process to its end and returns its exit code.
+func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err error) {
 	log, err := os.OpenFile(c.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return 0, fmt.Errorf("log of node %d: %w", c.node, err)
@@ -73,7 +73,7 @@ func (c *demoChild) once(ctx context.Context, event string) (code int, err error
 	cmd.SysProcAttr = childAttributes()
 	cmd.Env = append([]string{demoMemory}, os.Environ()...) // the user's GOMEMLIMIT, if set, wins
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = demoStopWithin
+	cmd.WaitDelay = demoStopTimeout
 	if err := cmd.Start(); err != nil {
 		if ctx.Err() != nil {
 			return 0, nil

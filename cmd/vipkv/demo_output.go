@@ -64,8 +64,8 @@ Ctrl-C stops the cluster.
 		d.exe, d.exe, d.exe, d.dir.adminCredential())
 }
 
-// event records the start or end of a node's process, and prints it once the cluster is ready.
-func (d *demo) event(e demoEvent) {
+// handleEvent records the start or end of a node's process, and prints it once the cluster is ready.
+func (d *demo) handleEvent(e demoEvent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.pids[e.Node-1] = e.PID
@@ -74,31 +74,31 @@ func (d *demo) event(e demoEvent) {
 	}
 	if !d.mu.ready {
 		if e.Event == "exited" {
-			d.say("node %d ended with exit code %d; its log: %s\n", e.Node, e.Code, d.dir.log(e.Node))
+			d.logf("node %d ended with exit code %d; its log: %s\n", e.Node, e.Code, d.dir.log(e.Node))
 		}
 		return
 	}
 	if d.a.json {
-		if e.Event == "exited" && d.restart > 0 {
+		if e.Event == "exited" && d.restartDelay > 0 {
 			return // "restarted" follows
 		}
 		// Ignore the error: the cluster keeps running even if standard output is closed.
 		_ = d.a.printJSON(e)
 		return
 	}
-	d.say("node %d %s, pid %d\n", e.Node, e.Event, e.PID)
+	d.logf("node %d %s, pid %d\n", e.Node, e.Event, e.PID)
 }
 
-// say prints to standard error.
-func (d *demo) say(format string, args ...any) {
+// logf prints to standard error.
+func (d *demo) logf(format string, args ...any) {
 	d.clearProgress()
 	fmt.Fprintf(d.a.err, "demo: "+format, args...)
 }
 
-// progress shows what the demo is waiting for, if standard error is a terminal.
-func (d *demo) progress(missing string) {
+// showProgress shows what the demo is waiting for, if standard error is a terminal.
+func (d *demo) showProgress(reason string) {
 	if f, ok := d.a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprintf(f, "\r\x1b[Kwaiting: %s", missing)
+		fmt.Fprintf(f, "\r\x1b[Kwaiting: %s", reason)
 	}
 }
 

@@ -49,8 +49,8 @@ func (d demoDir) log(node int) string {
 }
 
 // planDemo returns the plan for n nodes: the old one, extended if n is larger. If n is 0, the number of nodes stays
-// as it is, or is 3 for a new demo. free returns the given number of free addresses.
-func planDemo(n int, old demoPlan, free func(n int) ([]string, error)) (demoPlan, error) {
+// as it is, or is 3 for a new demo. The function allocate returns the given number of free addresses.
+func planDemo(n int, old demoPlan, allocate func(n int) ([]string, error)) (demoPlan, error) {
 	have := len(old.Nodes)
 	if n == 0 {
 		n = max(have, 3)
@@ -60,9 +60,9 @@ func planDemo(n int, old demoPlan, free func(n int) ([]string, error)) (demoPlan
 	}
 	if n < have {
 		return demoPlan{}, usagef("leave --nodes out, or choose another --data",
-			"the demo in this directory has %d nodes; %d would leave data behind", have, n)
+			"the demo in this directory has %d nodes, and cannot shrink to %d", have, n)
 	}
-	addrs, err := free(3 * (n - have))
+	addrs, err := allocate(3 * (n - have))
 	if err != nil {
 		return demoPlan{}, err
 	}
@@ -73,7 +73,7 @@ func planDemo(n int, old demoPlan, free func(n int) ([]string, error)) (demoPlan
 	return p, nil
 }
 
-func (d demoDir) identity(node int) identity.Dir { return identity.Beside(d.data(node)) }
+func (d demoDir) identity(node int) identity.Dir { return identity.DirFor(d.data(node)) }
 
 // startArgs returns the arguments of one node. Nodes are numbered from 1, and node 1 makes the cluster.
 func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
@@ -96,17 +96,17 @@ func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
 	return args
 }
 
-// invite orders the node with the number guest to join the cluster through the nodes with lower numbers, unless it is a
-// member already.
-func (p demoPlan) invite(dir demoDir, guest int) error {
-	if guest == 1 {
+// invite tells the given node to join the cluster through the nodes with lower numbers. It does nothing if the node is
+// already a member.
+func (p demoPlan) invite(dir demoDir, joiner int) error {
+	if joiner == 1 {
 		return nil
 	}
 	var join []string
-	for _, other := range p.Nodes[:guest-1] {
+	for _, other := range p.Nodes[:joiner-1] {
 		join = append(join, other.ListenPeer)
 	}
-	return node.Invite(dir.keyfile(), dir.identity(1), dir.identity(guest), join)
+	return node.Invite(dir.keyfile(), dir.identity(1), dir.identity(joiner), join)
 }
 
 func (p demoPlan) endpoints() (client, http []string) {
@@ -118,23 +118,23 @@ func (p demoPlan) endpoints() (client, http []string) {
 
 // The ports of a demo are below the system's ephemeral port range, so that they are still free when the demo starts its
 // nodes again.
-const demoPortsFrom, demoPortsTo, demoPortDraws = 12000, 30000, 1000
+const demoPortsFrom, demoPortsTo, demoPortAttempts = 12000, 30000, 1000
 
 // freeAddresses returns n free addresses on loopback. Other processes may take them before they are used.
 func freeAddresses(n int) (addrs []string, err error) {
-	var open []net.Listener
+	var listeners []net.Listener
 	defer func() {
-		for _, l := range open {
+		for _, l := range listeners {
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	for range demoPortDraws {
+	for range demoPortAttempts {
 		if len(addrs) == n {
 			return addrs, nil
 		}
 		addr := fmt.Sprintf("127.0.0.1:%d", demoPortsFrom+rand.IntN(demoPortsTo-demoPortsFrom))
 		if l, err := net.Listen("tcp", addr); err == nil {
-			open, addrs = append(open, l), append(addrs, addr)
+			listeners, addrs = append(listeners, l), append(addrs, addr)
 		}
 	}
 	return nil, errors.New("find free ports: all are in use")

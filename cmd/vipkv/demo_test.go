@@ -97,7 +97,7 @@ func TestDemoChild(t *testing.T) {
 	events := make(chan demoEvent, 100)
 	marker := filepath.Join(t.TempDir(), "ran")
 	c := &demoChild{
-		node: 1, exe: "/bin/sh", log: filepath.Join(t.TempDir(), "log"), restart: time.Millisecond,
+		node: 1, exe: "/bin/sh", log: filepath.Join(t.TempDir(), "log"), restartDelay: time.Millisecond,
 		args:   []string{"-c", `if [ -e "$0" ]; then exec sleep 600; fi; touch "$0"; exit 3`, marker},
 		report: func(e demoEvent) { events <- e },
 	}
@@ -110,7 +110,7 @@ func TestDemoChild(t *testing.T) {
 	}
 	begin := time.Now()
 	cancel()
-	if err := <-done; err != nil || time.Since(begin) > demoStopWithin/2 {
+	if err := <-done; err != nil || time.Since(begin) > demoStopTimeout/2 {
 		t.Errorf("stopped after %v: %v", time.Since(begin), err)
 	}
 	// A node that cannot run is not restarted.
@@ -119,7 +119,7 @@ func TestDemoChild(t *testing.T) {
 	if code, _ := explain(err); code != exitDirectory {
 		t.Errorf("got %v", err)
 	}
-	c.args, c.restart = []string{"-c", "exit 1"}, 0
+	c.args, c.restartDelay = []string{"-c", "exit 1"}, 0
 	if err := c.run(t.Context()); err != nil {
 		t.Error(err)
 	}

@@ -52,7 +52,7 @@ func newImport(a *app) *cobra.Command {
 				return err
 			}
 			defer f.Close()
-			if im.keys, err = loadCredentials(out); err != nil {
+			if im.creds, err = loadCredentials(out); err != nil {
 				return err
 			}
 			if im.cl, err = a.open(c.Context()); err != nil {
@@ -100,15 +100,15 @@ func (a *app) importWithProgress(ctx context.Context, im *importer, f *os.File) 
 	}
 	counted := &countingReader{r: f}
 	stop := make(chan struct{})
-	var shown sync.WaitGroup
-	shown.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		started := time.Now()
 		t := time.NewTicker(200 * time.Millisecond)
 		defer t.Stop()
 		for {
 			select {
 			case <-t.C:
-				line := progressLine(counted.n.Load(), info.Size(), im.done.Load(), time.Since(started))
+				line := progressLine(counted.n.Load(), info.Size(), im.progress.Load(), time.Since(started))
 				fmt.Fprintf(tty, "\r\x1b[K%s", line)
 			case <-stop:
 				fmt.Fprint(tty, "\r\x1b[K")
@@ -118,7 +118,7 @@ func (a *app) importWithProgress(ctx context.Context, im *importer, f *os.File) 
 	})
 	summary, err := im.run(ctx, counted)
 	close(stop)
-	shown.Wait()
+	wg.Wait()
 	return summary, err
 }
 

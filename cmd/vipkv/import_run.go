@@ -21,12 +21,12 @@ const (
 // in the order of the file.
 type importer struct {
 	cl       *client.Client // with the admin credential
-	keys     *credentials
+	creds    *credentials
 	batch    int // maximum number of records in one Append
 	parallel int // number of workers
 
-	memory *semaphore.Weighted // enforces importMemory
-	done   atomic.Uint64       // messages appended or found, for the progress bar
+	memory   *semaphore.Weighted // enforces importMemory
+	progress atomic.Uint64       // messages appended or already in their stream, for the progress bar
 
 	tenants map[string]*client.Client // by name; used only by the goroutine that reads the file
 }
@@ -81,7 +81,7 @@ func (im *importer) run(ctx context.Context, r io.Reader) (importSummary, error)
 // dispatch sends a message to the worker of its conversation. It waits while the messages in progress take too much
 // memory.
 func (im *importer) dispatch(ctx context.Context, workers []*importWorker, m importMessage) error {
-	cl, err := im.tenant(ctx, m.tenant)
+	cl, err := im.tenantClient(ctx, m.tenant)
 	if err != nil {
 		return err
 	}
@@ -97,16 +97,16 @@ func (im *importer) dispatch(ctx context.Context, workers []*importWorker, m imp
 	}
 }
 
-// tenant returns the client of a tenant. If the tenant does not exist, it is created.
-func (im *importer) tenant(ctx context.Context, name string) (*client.Client, error) {
+// tenantClient returns the client of a tenant. If the tenant does not exist, it is created.
+func (im *importer) tenantClient(ctx context.Context, name string) (*client.Client, error) {
 	if cl := im.tenants[name]; cl != nil {
 		return cl, nil
 	}
-	credential, err := ensureTenant(ctx, im.cl.Admin(), name, im.keys.keys[name])
+	credential, err := ensureTenant(ctx, im.cl.Admin(), name, im.creds.byTenant[name])
 	if err != nil {
 		return nil, err
 	}
-	if err := im.keys.set(name, credential); err != nil {
+	if err := im.creds.set(name, credential); err != nil {
 		return nil, err
 	}
 	cl := im.cl.WithCredential(credential)
@@ -116,18 +116,18 @@ func (im *importer) tenant(ctx context.Context, name string) (*client.Client, er
 
 // importWorker appends the conversations that are assigned to it by hash.
 type importWorker struct {
-	im      *importer
-	jobs    chan importJob
-	streams map[string]*importStream
-	held    int64                  // bytes of importer.memory that the next flush releases
-	open    map[*importStream]bool // streams with pending messages
+	im        *importer
+	jobs      chan importJob
+	streams   map[string]*importStream
+	heldBytes int64                  // bytes of importer.memory that the next flush releases
+	unflushed map[*importStream]bool // streams with pending messages
 }
 
-// run processes messages until the queue is closed. It appends pending messages when a batch is full and when the
-// queue is empty. The second rule prevents a deadlock: the reader may be waiting for memory that pending messages
+// run processes messages until the queue is closed. It appends pending messages when a batch is full and when the queue
+// is empty. Appending on an empty queue prevents a deadlock: the reader may be waiting for memory that pending messages
 // hold.
 func (w *importWorker) run(ctx context.Context) error {
-	w.open = make(map[*importStream]bool)
+	w.unflushed = make(map[*importStream]bool)
 	for {
 		var job importJob
 		ok := false
@@ -146,29 +146,29 @@ func (w *importWorker) run(ctx context.Context) error {
 		if !ok {
 			return w.finish(ctx)
 		}
-		if err := w.take(ctx, job); err != nil {
+		if err := w.process(ctx, job); err != nil {
 			return err
 		}
 	}
 }
 
-func (w *importWorker) take(ctx context.Context, job importJob) error {
+func (w *importWorker) process(ctx context.Context, job importJob) error {
 	id := job.tenant + "\x00" + job.conversation
 	s := w.streams[id]
 	if s == nil {
 		s = &importStream{tenant: job.tenant, name: job.conversation, cl: job.cl, batch: w.im.batch}
 		w.streams[id] = s
 	}
-	w.held += job.cost()
+	w.heldBytes += job.cost()
 	before := s.appended + s.duplicates
 	err := s.add(ctx, job.importMessage)
-	w.im.done.Add(s.appended + s.duplicates - before)
+	w.im.progress.Add(s.appended + s.duplicates - before)
 	if len(s.pending) > 0 {
-		w.open[s] = true
+		w.unflushed[s] = true
 	} else {
-		delete(w.open, s)
+		delete(w.unflushed, s)
 	}
-	if err == nil && (w.held >= importMemory/int64(2*w.im.parallel) || len(w.open) == 0) {
+	if err == nil && (w.heldBytes >= importMemory/int64(2*w.im.parallel) || len(w.unflushed) == 0) {
 		return w.flush(ctx)
 	}
 	return err
@@ -176,17 +176,17 @@ func (w *importWorker) take(ctx context.Context, job importJob) error {
 
 // flush appends all pending messages and releases their memory.
 func (w *importWorker) flush(ctx context.Context) error {
-	for s := range w.open {
+	for s := range w.unflushed {
 		before := s.appended + s.duplicates
 		err := s.flush(ctx)
-		w.im.done.Add(s.appended + s.duplicates - before)
+		w.im.progress.Add(s.appended + s.duplicates - before)
 		if err != nil {
 			return err
 		}
-		delete(w.open, s)
+		delete(w.unflushed, s)
 	}
-	w.im.memory.Release(w.held)
-	w.held = 0
+	w.im.memory.Release(w.heldBytes)
+	w.heldBytes = 0
 	return nil
 }
 

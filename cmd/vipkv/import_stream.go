@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// The bounds of one Append.
+// Limits for appending one batch.
 const (
 	importBatchBytes = 256 << 10
 	resyncsMax       = 5 // attempts to append one batch after conflicts or unknown outcomes
@@ -27,13 +27,13 @@ type importStream struct {
 	cl     *client.Client
 	batch  int // records per Append
 
-	opened    bool              // true once the stream's head has been read
+	headRead  bool              // true once the stream's head has been read
 	position  uint64            // messages of the file seen so far
-	last      uint64            // number of the stream's last known record
+	lastSeq   uint64            // number of the stream's last known record
 	clientIDs map[uint64]string // client ids of some records in the stream, by position
 	lastID    string            // client id of the last message seen in the file
 
-	pending      []importMessage // messages from position last+1 on
+	pending      []importMessage // messages from position lastSeq+1 on
 	pendingBytes int
 
 	appended   uint64 // messages that this import has appended
@@ -42,16 +42,16 @@ type importStream struct {
 
 // add processes the next message of the file. It appends the pending messages when a batch is full.
 func (s *importStream) add(ctx context.Context, m importMessage) error {
-	if !s.opened {
-		if err := s.sync(ctx); err != nil {
+	if !s.headRead {
+		if err := s.readHead(ctx); err != nil {
 			return err
 		}
-		s.opened = true
+		s.headRead = true
 	}
 	s.position++
 	s.lastID = m.clientID
-	if s.position <= s.last {
-		if err := s.check(s.position, m.clientID); err != nil {
+	if s.position <= s.lastSeq {
+		if err := s.checkClientID(s.position, m.clientID); err != nil {
 			return err
 		}
 		s.duplicates++
@@ -59,7 +59,7 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 	}
 	for _, p := range s.pending {
 		if p.clientID == m.clientID {
-			return s.repeatedID(m, fmt.Sprintf("line %d", p.line))
+			return s.repeatedIDError(m, fmt.Sprintf("line %d", p.line))
 		}
 	}
 	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > importBatchBytes {
@@ -87,23 +87,23 @@ func (s *importStream) flush(ctx context.Context) error {
 		for i, m := range s.pending {
 			records[i] = client.Record{ClientID: m.clientID, Body: m.body}
 		}
-		last := s.last
-		done, err := s.cl.Append(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &last})
+		lastSeq := s.lastSeq
+		done, err := s.cl.Append(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &lastSeq})
 		var conflict *rpcerr.StreamConflictError
 		var ambiguous *rpcerr.AmbiguousError
 		var full *rpcerr.TailFullError
 		switch {
 		case errors.As(err, &full):
 			if err := (wait.Real{}).Sleep(ctx, max(rpcerr.PauseOf(full), time.Second)); err != nil {
-				return s.failed(err)
+				return s.wrapError(err)
 			}
 			resyncs--
 			continue
 		case err == nil:
-			if done.Duplicate && done.LastSeq <= s.last {
-				return s.repeatedID(s.pending[0], fmt.Sprintf("position %d", done.FirstSeq))
+			if done.Duplicate && done.LastSeq <= s.lastSeq {
+				return s.repeatedIDError(s.pending[0], fmt.Sprintf("position %d", done.FirstSeq))
 			}
-			if want := s.last + uint64(len(records)); done.LastSeq != want {
+			if want := s.lastSeq + uint64(len(records)); done.LastSeq != want {
 				return s.mismatch(want, fmt.Sprintf("the append ended at %d", done.LastSeq))
 			}
 			s.removePending(done.LastSeq, true)
@@ -111,15 +111,15 @@ func (s *importStream) flush(ctx context.Context) error {
 		case errors.As(err, &ambiguous) && ctx.Err() == nil:
 			unknown = true
 		case !errors.As(err, &conflict):
-			return s.failed(err)
+			return s.wrapError(err)
 		}
-		if err := s.sync(ctx); err != nil {
+		if err := s.readHead(ctx); err != nil {
 			return err
 		}
-		if s.last == last && conflict != nil {
-			return s.failed(err) // the stream has not changed, so the conflict has another reason
+		if s.lastSeq == lastSeq && conflict != nil {
+			return s.wrapError(err) // the stream has not changed, so the conflict has another reason
 		}
-		if err := s.dropExisting(last, unknown); err != nil {
+		if err := s.dropExisting(lastSeq, unknown); err != nil {
 			return err
 		}
 	}
@@ -127,18 +127,18 @@ func (s *importStream) flush(ctx context.Context) error {
 		"line %d: conversation %q of tenant %q: the outcome stayed unknown", s.pending[0].line, s.name, s.tenant)
 }
 
-// sync updates s.last from the stream's head. It also reads the client ids of the first record after the old s.last,
-// and of the stream's last record.
-func (s *importStream) sync(ctx context.Context) error {
+// readHead updates s.lastSeq from the stream's head. It also reads the client ids of the first record after the old
+// s.lastSeq, and of the stream's last record.
+func (s *importStream) readHead(ctx context.Context) error {
 	h, err := s.cl.Head(ctx, s.name)
 	if err != nil {
-		return s.failed(err)
+		return s.wrapError(err)
 	}
-	before := s.last
+	before := s.lastSeq
 	if h.LastSeq < before {
 		return s.mismatch(before, fmt.Sprintf("the stream ends at %d, but it was longer before", h.LastSeq))
 	}
-	s.last = h.LastSeq
+	s.lastSeq = h.LastSeq
 	s.clientIDs = make(map[uint64]string, 2)
 	for _, seq := range []uint64{before + 1, h.LastSeq} {
 		if seq > h.LastSeq || seq < h.FloorSeq || s.clientIDs[seq] != "" {
@@ -155,7 +155,7 @@ func (s *importStream) sync(ctx context.Context) error {
 func (s *importStream) readClientID(ctx context.Context, seq uint64) error {
 	page, err := s.cl.Read(ctx, s.name, client.ReadOptions{After: seq - 1, Limit: 1})
 	if err != nil {
-		return s.failed(err)
+		return s.wrapError(err)
 	}
 	if len(page.Records) == 0 || page.Records[0].Seq != seq {
 		return s.mismatch(seq, "the record cannot be read")
@@ -167,35 +167,36 @@ func (s *importStream) readClientID(ctx context.Context, seq uint64) error {
 	return nil
 }
 
-// check verifies that the file's message at a position has the same client id as the stream's record there. It checks
-// only positions that are in s.clientIDs.
-func (s *importStream) check(position uint64, clientID string) error {
+// checkClientID verifies that the file's message at a position has the same client id as the stream's record there. It
+// checks only positions that are in s.clientIDs.
+func (s *importStream) checkClientID(position uint64, clientID string) error {
 	if want := s.clientIDs[position]; want != "" && want != clientID {
 		return s.mismatch(position, fmt.Sprintf("the file has client id %q, the stream %q", clientID, want))
 	}
 	return nil
 }
 
-// dropExisting removes the pending messages that sync has found in the stream, after comparing the known client ids.
-// from is the value of s.last before that sync. ours is true if this import may have appended the messages.
+// dropExisting removes the pending messages that readHead has found in the stream, after comparing the known client
+// ids. The parameter from is the value of s.lastSeq before readHead. The flag ours is true if this import may have
+// appended the messages.
 func (s *importStream) dropExisting(from uint64, ours bool) error {
 	for i, m := range s.pending {
-		if p := from + uint64(i) + 1; p <= s.last {
-			if err := s.check(p, m.clientID); err != nil {
+		if p := from + uint64(i) + 1; p <= s.lastSeq {
+			if err := s.checkClientID(p, m.clientID); err != nil {
 				return err
 			}
 		}
 	}
-	to := s.last
-	s.last = from
+	to := s.lastSeq
+	s.lastSeq = from
 	s.removePending(to, ours)
 	return nil
 }
 
-// removePending advances s.last to the given record number and removes the pending messages up to there. It counts them
-// as appended if ours is true, and as duplicates otherwise.
+// removePending advances s.lastSeq to the given record number and removes the pending messages up to there. It counts
+// them as appended if the flag ours is set, and as duplicates otherwise.
 func (s *importStream) removePending(to uint64, ours bool) {
-	n := min(to-s.last, uint64(len(s.pending)))
+	n := min(to-s.lastSeq, uint64(len(s.pending)))
 	if ours {
 		s.appended += n
 	} else {
@@ -207,7 +208,7 @@ func (s *importStream) removePending(to uint64, ours bool) {
 	rest := copy(s.pending, s.pending[n:])
 	clear(s.pending[rest:])
 	s.pending = s.pending[:rest]
-	s.last = to
+	s.lastSeq = to
 }
 
 // finish appends the remaining messages. If the stream is longer than the file, finish checks that the file's last
@@ -216,12 +217,12 @@ func (s *importStream) finish(ctx context.Context) error {
 	if err := s.flush(ctx); err != nil {
 		return err
 	}
-	if s.position == 0 || s.position >= s.last || s.clientIDs[s.position] != "" {
+	if s.position == 0 || s.position >= s.lastSeq || s.clientIDs[s.position] != "" {
 		return nil
 	}
 	h, err := s.cl.Head(ctx, s.name)
 	if err != nil {
-		return s.failed(err)
+		return s.wrapError(err)
 	}
 	if s.position < h.FloorSeq {
 		return nil
@@ -229,7 +230,7 @@ func (s *importStream) finish(ctx context.Context) error {
 	if err := s.readClientID(ctx, s.position); err != nil {
 		return err
 	}
-	return s.check(s.position, s.lastID)
+	return s.checkClientID(s.position, s.lastID)
 }
 
 func (s *importStream) mismatch(position uint64, reason string) error {
@@ -237,14 +238,14 @@ func (s *importStream) mismatch(position uint64, reason string) error {
 		"conversation %q of tenant %q, position %d: %s", s.name, s.tenant, position, reason)
 }
 
-// repeatedID returns the error for a message with the same client id as another message of its conversation.
-func (s *importStream) repeatedID(m importMessage, other string) error {
+// repeatedIDError returns the error for a message with the same client id as another message of its conversation.
+func (s *importStream) repeatedIDError(m importMessage, other string) error {
 	return failf(exitUsage, "give each message of a conversation a different client id",
 		"line %d: conversation %q of tenant %q: client id %q is also that of %s",
 		m.line, s.name, s.tenant, m.clientID, other)
 }
 
-func (s *importStream) failed(err error) error {
+func (s *importStream) wrapError(err error) error {
 	if len(s.pending) > 0 {
 		return fmt.Errorf("line %d: conversation %q of tenant %q: %w", s.pending[0].line, s.name, s.tenant, err)
 	}

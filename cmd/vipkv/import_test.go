@@ -55,7 +55,7 @@ func (c *importCase) run(ctx context.Context, file string) (importSummary, error
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	im := &importer{cl: cl, keys: keys, batch: 8, parallel: 3}
+	im := &importer{cl: cl, creds: keys, batch: 8, parallel: 3}
 	return im.run(ctx, strings.NewReader(file))
 }
 
@@ -77,7 +77,7 @@ func (c *importCase) verify(file string) {
 	}
 	for id, messages := range want {
 		cl, err := client.Open(c.t.Context(), client.Options{
-			Endpoints: c.cluster.Endpoints(), Credential: keys.keys[messages[0].tenant]})
+			Endpoints: c.cluster.Endpoints(), Credential: keys.byTenant[messages[0].tenant]})
 		if err != nil {
 			c.t.Fatal(err)
 		}

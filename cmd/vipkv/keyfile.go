@@ -66,8 +66,8 @@ To replace a root key, for instance because a machine was stolen:
 
 Keep the old keyfile as long as you keep copies of data directories from before the change.`
 
-// keyfileNext tells the user the next step after a change of the keyfile.
-const keyfileNext = "copy the file to all nodes and restart them one after the other\n"
+// keyfileHint tells the user the next step after a change of the keyfile.
+const keyfileHint = "copy the file to all nodes and restart them one after the other\n"
 
 func newKeyfileAdd(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -79,7 +79,7 @@ func newKeyfileAdd(a *app) *cobra.Command {
 				return err
 			}
 			return a.result(object{"id": key.ID, "fingerprint": key.Fingerprint},
-				"added root key %s; %s", key.ID, keyfileNext)
+				"added root key %s; %s", key.ID, keyfileHint)
 		},
 	}
 }
@@ -94,7 +94,7 @@ func newKeyfileRemove(a *app) *cobra.Command {
 			if err := encryption.RemoveRootKey(args[0], args[1]); err != nil {
 				return err
 			}
-			return a.result(object{"removed": args[1]}, "removed root key %s; %s", args[1], keyfileNext)
+			return a.result(object{"removed": args[1]}, "removed root key %s; %s", args[1], keyfileHint)
 		},
 	}
 }

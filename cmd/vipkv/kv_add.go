@@ -9,7 +9,7 @@ import (
 )
 
 func newAdd(a *app, enc *codec) *cobra.Command {
-	var greatest bool
+	var setMax bool
 	c := &cobra.Command{
 		Use: "add KEY NUMBER", Short: "Add to a whole number", Args: argsBetween(2, 2),
 		Long: "Adds NUMBER to the value of a key, and prints the result. A key that does not exist\n" +
@@ -19,7 +19,7 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			by, err := strconv.ParseInt(args[1], 10, 64)
+			operand, err := strconv.ParseInt(args[1], 10, 64)
 			if err != nil {
 				return usagef("NUMBER must fit in a signed 64-bit integer",
 					"%q is not a whole number", args[1])
@@ -30,10 +30,10 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 			}
 			defer cl.Close()
 			change := cl.Add
-			if greatest {
+			if setMax {
 				change = cl.SetMax
 			}
-			n, w, err := change(c.Context(), key, by, client.NumberOptions{})
+			n, w, err := change(c.Context(), key, operand, client.NumberOptions{})
 			if err != nil {
 				return keyError(key, err)
 			}
@@ -44,6 +44,6 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 			return a.printf("%d\n", n)
 		},
 	}
-	c.Flags().BoolVar(&greatest, "max", false, "raise the value to NUMBER if it is smaller")
+	c.Flags().BoolVar(&setMax, "max", false, "raise the value to NUMBER if it is smaller")
 	return c
 }

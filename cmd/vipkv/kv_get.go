@@ -33,10 +33,10 @@ func newGet(a *app, enc *codec) *cobra.Command {
 				_, err := a.out.Write(item.Value)
 				return err
 			}
-			return a.printf("%s\n", text(item.Value))
+			return a.printf("%s\n", formatValue(item.Value))
 		},
 	}
 	c.Flags().BoolVar(&raw, "raw", false, "print only the bytes of the value")
-	read.add(c)
+	read.register(c)
 	return c
 }

@@ -14,7 +14,7 @@ type readFlags struct {
 	client.FollowerOptions
 }
 
-func (r *readFlags) add(c *cobra.Command) {
+func (r *readFlags) register(c *cobra.Command) {
 	f := c.Flags()
 	f.Uint64Var(&r.at, "at", 0, "read at this timestamp (default: now)")
 	f.DurationVar(&r.MaxStaleness, "stale", 0,

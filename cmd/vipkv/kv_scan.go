@@ -53,7 +53,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 			return a.table(rows)
 		},
 	}
-	read.add(c)
+	read.register(c)
 	f := c.Flags()
 	f.StringVar(&prefix, "prefix", "", "list keys with this prefix")
 	f.StringVar(&start, "start", "", "first key to list")

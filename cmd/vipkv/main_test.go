@@ -342,7 +342,7 @@ func TestBenchFailsWhenOperationsFail(t *testing.T) {
 // Failed operations are no progress of their caller.
 func TestSlowestCaller(t *testing.T) {
 	callers := []*benchCaller{{busy: 600, begun: 60}, {busy: 600, begun: 30, errors: 25}, {busy: 600, begun: 20}}
-	if got := slowestCaller(callers); got != 4 {
+	if got := slowestCallerRatio(callers); got != 4 {
 		t.Errorf("got %v", got)
 	}
 }

@@ -29,9 +29,9 @@ other nodes. For longer maintenance, give the expected time with --down-for.
 const (
 	// drainPoll is the interval at which the progress of a drain is read.
 	drainPoll = 500 * time.Millisecond
-	// drainSilent is how long a node must have been silent to count as stopped. A shorter silence may only mean that a
+	// stoppedAfter is how long a node must have been silent to count as stopped. A shorter silence may only mean that a
 	// few heartbeats are late.
-	drainSilent = 5 * time.Second
+	stoppedAfter = 5 * time.Second
 )
 
 func newNodeDrain(a *app) *cobra.Command {
@@ -95,7 +95,7 @@ func nodeArgument(arg string) (uint64, error) {
 
 // awaitDrain prints the progress of a drain until the node can be stopped.
 func (a *app) awaitDrain(
-	ctx context.Context, admin *client.Admin, id uint64, until time.Time,
+	ctx context.Context, admin *client.Admin, id uint64, deadline time.Time,
 ) error {
 	shown := ""
 	for {
@@ -122,7 +122,7 @@ func (a *app) awaitDrain(
 		if done {
 			return nil
 		}
-		if time.Now().After(until) {
+		if time.Now().After(deadline) {
 			return failf(exitUnavailable,
 				"vipkv range list shows the reason for each range; the drain continues",
 				"node %d cannot be stopped yet: it %s", id, text)
@@ -141,19 +141,20 @@ func drainProgress(n *vipkvpb.Node) (text string, done bool) {
 	down := n.State == vipkvpb.NodeState_NODE_STATE_UNREACHABLE ||
 		n.State == vipkvpb.NodeState_NODE_STATE_LOST
 	switch {
-	case down && silent > drainSilent:
+	case down && silent > stoppedAfter:
 		return "is " + proto.Word(n.State) + " and drained", true
 	case n.State != vipkvpb.NodeState_NODE_STATE_LIVE:
 		return "has not reported to the placement driver yet", false
 	case n.Leaders > 0:
-		return "leads " + ranges(n.Leaders), false
+		return "leads " + rangeCount(n.Leaders), false
 	case n.Needed > 0:
-		return fmt.Sprintf("leads no ranges, but is needed for the quorum of %s", ranges(n.Needed)), false
+		return fmt.Sprintf("leads no ranges, but is needed for the quorum of %s",
+			rangeCount(n.Needed)), false
 	}
 	return "leads no ranges and can be stopped", true
 }
 
-func ranges(n uint32) string {
+func rangeCount(n uint32) string {
 	if n == 1 {
 		return "1 range"
 	}

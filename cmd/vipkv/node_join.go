@@ -21,7 +21,7 @@ To get a token, run vipkv node join-token create on any machine with the admin c
 (--listen-peer). If --join is missing, the addresses in the configuration file are used.`
 
 func newNodeJoin(a *app) *cobra.Command {
-	var at nodePlace
+	var locator nodeLocator
 	var wait time.Duration
 	var token string
 	var join []string
@@ -29,7 +29,7 @@ func newNodeJoin(a *app) *cobra.Command {
 		Use: "join --data DIR --token TOKEN --join ADDRESS", Short: "Let the node on this machine join a cluster",
 		Long: nodeJoinHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			cfg, home, err := at.find()
+			cfg, dir, err := locator.find()
 			if err != nil {
 				return err
 			}
@@ -46,19 +46,20 @@ func newNodeJoin(a *app) *cobra.Command {
 			if len(join) == 0 {
 				return usagef("peer addresses of the cluster's nodes, host:port", "--join is missing")
 			}
-			if err := a.order(c.Context(), home, identity.Order{Join: join, Token: text}, wait); err != nil {
+			order := identity.Order{Join: join, Token: text}
+			if err := a.runOrder(c.Context(), dir, order, wait); err != nil {
 				return err
 			}
-			member, err := home.Member()
+			member, err := dir.Member()
 			if err != nil || member == nil {
 				return errors.Join(err, fmt.Errorf("the node has joined, but its identity is missing in "+
-					"%s", home))
+					"%s", dir))
 			}
 			return a.result(object{"node": uint64(member.Member.Node)},
 				"this machine is node %d now\n", member.Member.Node)
 		},
 	}
-	at.flags(c)
+	locator.register(c)
 	f := c.Flags()
 	f.StringVar(&token, "token", "", "join token, or @FILE to read it from")
 	f.StringSliceVar(&join, "join", nil,
@@ -75,13 +76,13 @@ with --node, and let it join with that token. The node must be stopped before yo
 token. Its old key becomes invalid.`
 
 func newJoinToken(a *app) *cobra.Command {
-	var valid time.Duration
+	var ttl time.Duration
 	var node uint64
 	c := &cobra.Command{
 		Use: "create", Short: "Create a token with which nodes join",
 		Long: joinTokenHelp, Args: argsBetween(0, 0),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			t, err := cl.Admin().CreateJoinToken(c.Context(), node, valid)
+			t, err := cl.Admin().CreateJoinToken(c.Context(), node, ttl)
 			if err != nil {
 				return err
 			}
@@ -94,7 +95,7 @@ func newJoinToken(a *app) *cobra.Command {
 			return a.printf("%s\n", t.Token)
 		}),
 	}
-	c.Flags().DurationVar(&valid, "valid", time.Hour, "time until the token expires, at most 168h")
+	c.Flags().DurationVar(&ttl, "valid", time.Hour, "time until the token expires, at most 168h")
 	c.Flags().Uint64Var(&node, "node", 0, "id of a node that has lost its identity directory")
 	return newGroup("join-token", "Create tokens with which nodes join", c)
 }

@@ -31,7 +31,7 @@ func newNodeProfile(a *app) *cobra.Command {
 			if file == "" {
 				file = fmt.Sprintf("node%d-%s.pprof", id, args[1])
 			}
-			profile, err := a.profile(c, id, args[1], seconds)
+			profile, err := a.fetchProfile(c, id, args[1], seconds)
 			if err != nil {
 				return err
 			}
@@ -47,8 +47,8 @@ func newNodeProfile(a *app) *cobra.Command {
 	return c
 }
 
-// profile fetches a profile from one node. It looks up the node's client address and connects to it directly.
-func (a *app) profile(c *cobra.Command, id uint64, kind string, seconds int) ([]byte, error) {
+// fetchProfile fetches a profile from one node. It looks up the node's client address and connects to it directly.
+func (a *app) fetchProfile(c *cobra.Command, id uint64, kind string, seconds int) ([]byte, error) {
 	cl, err := a.open(c.Context())
 	if err != nil {
 		return nil, err
@@ -67,10 +67,10 @@ func (a *app) profile(c *cobra.Command, id uint64, kind string, seconds int) ([]
 		return nil, err
 	}
 	timeout := a.timeout + time.Duration(seconds)*time.Second
-	one, err := a.openWith(c.Context(), []string{nodes[i].ClientAddress}, credential, timeout)
+	nodeClient, err := a.openWith(c.Context(), []string{nodes[i].ClientAddress}, credential, timeout)
 	if err != nil {
 		return nil, err
 	}
-	defer one.Close()
-	return one.Admin().Profile(c.Context(), kind, seconds)
+	defer nodeClient.Close()
+	return nodeClient.Admin().Profile(c.Context(), kind, seconds)
 }

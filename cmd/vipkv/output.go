@@ -20,7 +20,7 @@ func (a *app) printJSON(v any) error {
 	return e.Encode(v)
 }
 
-// result prints the result of a command: document with --json, otherwise the formatted text.
+// result prints the result of a command. With --json it prints the document as JSON, and otherwise the formatted text.
 func (a *app) result(document any, format string, args ...any) error {
 	if a.json {
 		return a.printJSON(document)
@@ -28,7 +28,7 @@ func (a *app) result(document any, format string, args ...any) error {
 	return a.printf(format, args...)
 }
 
-// resultTable is like result for a result whose text is a table.
+// resultTable prints the document as JSON with --json, and otherwise the rows as a table.
 func (a *app) resultTable(document any, rows [][]string) error {
 	if a.json {
 		return a.printJSON(document)
@@ -62,22 +62,23 @@ func (o object) expires(t time.Time) object {
 // quote formats bytes for a table: unchanged if they are printable and unambiguous, else as a Go string literal.
 func quote(b []byte) string {
 	s := string(b)
-	misleads := func(r rune) bool {
+	needsQuotes := func(r rune) bool {
 		return r == utf8.RuneError || r == '"' || r == '\\' || !unicode.IsPrint(r)
 	}
-	if s == "" || strings.TrimSpace(s) != s || strings.ContainsFunc(s, misleads) {
+	if s == "" || strings.TrimSpace(s) != s || strings.ContainsFunc(s, needsQuotes) {
 		return strconv.Quote(s)
 	}
 	return s
 }
 
-// text formats a single value: unchanged if it is printable text, lines and tabs included, else as a Go literal.
-func text(b []byte) string {
+// formatValue formats a single value: unchanged if it is printable text (newlines and tabs count as printable), else as
+// a Go literal.
+func formatValue(b []byte) string {
 	s := string(b)
-	misleads := func(r rune) bool {
+	needsQuotes := func(r rune) bool {
 		return r == utf8.RuneError || (!unicode.IsPrint(r) && r != '\n' && r != '\t')
 	}
-	if strings.ContainsFunc(s, misleads) {
+	if strings.ContainsFunc(s, needsQuotes) {
 		return strconv.Quote(s)
 	}
 	return s

@@ -59,7 +59,7 @@ func newRange(a *app) *cobra.Command {
 		list, newRangeTransfer(a), newRangeSplit(a))
 }
 
-// printRanges prints ranges. names has the names of the known tenants.
+// printRanges prints ranges. Tenants that are missing from the names map are shown by id.
 func (a *app) printRanges(ranges []*vipkvpb.RangeInfo, names map[proto.TenantID]string) error {
 	if a.json {
 		out := make([]object, len(ranges))
@@ -71,7 +71,7 @@ func (a *app) printRanges(ranges []*vipkvpb.RangeInfo, names map[proto.TenantID]
 	rows := [][]string{{"RANGE", "START", "END", "EPOCH", "LEADER", "REPLICAS", "APPLIED", "SIZE", "NOTE"}}
 	for _, r := range ranges {
 		rows = append(rows, []string{
-			u64(r.Id), bound(r.Start, "first", names), bound(r.End, "last", names),
+			u64(r.Id), formatBound(r.Start, "first", names), formatBound(r.End, "last", names),
 			fmt.Sprintf("v%d.c%d", r.EpochVersion, r.EpochConf), leaderName(r.LeaderStore), replicaList(r.Replicas),
 			u64(r.Applied), size(r.Bytes), r.Note,
 		})
@@ -92,14 +92,14 @@ func rangeJSON(r *vipkvpb.RangeInfo) object {
 	}.bytes("start", r.Start).bytes("end", r.End)
 }
 
-// bound formats the start or end of a range as the tenant and the tenant's key or stream. An empty key means that the
-// range is unbounded on that side, and is shown as the word in open.
-func bound(key []byte, open string, names map[proto.TenantID]string) string {
+// formatBound formats the start or end of a range as the tenant and the tenant's key or stream. An empty key means that
+// the range is unbounded on that side, and is shown as unboundedLabel.
+func formatBound(key []byte, unboundedLabel string, names map[proto.TenantID]string) string {
 	if len(key) == 0 {
-		return "(" + open + ")"
+		return "(" + unboundedLabel + ")"
 	}
-	border := len(key) == len(keys.TenantPrefix(0)) // a bare tenant prefix: the start of a tenant
-	if border {
+	isTenantStart := len(key) == len(keys.TenantPrefix(0)) // a bare tenant prefix
+	if isTenantStart {
 		key = append(bytes.Clone(key), byte(keys.SpacePlain))
 	}
 	id, space, rest, err := keys.ParseReplicated(key)
@@ -111,7 +111,7 @@ func bound(key []byte, open string, names map[proto.TenantID]string) string {
 		tenant = fmt.Sprintf("tenant %d", id)
 	}
 	switch {
-	case border:
+	case isTenantStart:
 		return tenant
 	case space == keys.SpaceStreams:
 		name, _, _ := bytes.Cut(rest, []byte{0}) // the rest is binary

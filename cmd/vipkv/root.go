@@ -73,7 +73,7 @@ func newRoot(a *app) *cobra.Command {
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs,
-		RunE:          group,
+		RunE:          runGroup,
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
@@ -98,9 +98,9 @@ func newRoot(a *app) *cobra.Command {
 	return root
 }
 
-// group runs when a command that only has subcommands is called without a known one. It prints the help, or returns
+// runGroup runs when a command that only has subcommands is called without a known one. It prints the help, or returns
 // an error that names the unknown subcommand.
-func group(c *cobra.Command, args []string) error {
+func runGroup(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return c.Help()
 	}
@@ -113,7 +113,7 @@ func group(c *cobra.Command, args []string) error {
 
 // newGroup makes a command that only has subcommands.
 func newGroup(use, short string, sub ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Args: cobra.ArbitraryArgs, RunE: group}
+	c := &cobra.Command{Use: use, Short: short, Args: cobra.ArbitraryArgs, RunE: runGroup}
 	c.SuggestionsMinimumDistance = 2
 	c.AddCommand(sub...)
 	return c
@@ -129,8 +129,8 @@ func argsBetween(low, high int) cobra.PositionalArgs {
 	}
 }
 
-// withClient returns the RunE of a command that needs a client from its first step. A command that checks its
-// arguments calls open after that, so that it reports a wrong argument also without a credential.
+// withClient returns a RunE function that opens a client and passes it to the callback. Commands that validate their
+// arguments call a.open themselves afterwards, so that a missing credential does not hide a usage error.
 func (a *app) withClient(
 	run func(c *cobra.Command, cl *client.Client, args []string) error,
 ) func(*cobra.Command, []string) error {

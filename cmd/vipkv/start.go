@@ -34,7 +34,7 @@ type nodeConfig struct {
 	// vipkv cluster init or vipkv node join.
 	Init      bool     `yaml:"-"`          // create a cluster; available only as a flag
 	Join      []string `yaml:"join"`       // join a cluster: peer addresses of some of its nodes
-	JoinToken string   `yaml:"join-token"` // with join; @FILE reads a file
+	JoinToken string   `yaml:"join-token"` // token for Join, or @FILE to read it from
 
 	Locality map[string]string `yaml:"locality"` // zone=a, rack=3, ...
 
@@ -44,7 +44,7 @@ type nodeConfig struct {
 	AdminCredentialOut string `yaml:"admin-credential-out"` // file for a new cluster's admin credential, mode 0600
 	LogLevel           string `yaml:"log-level"`            // debug, info, warn, error
 
-	// Set has the tunables of the node by name. An unknown name is an error.
+	// Set holds the node's settings (--set), by name. An unknown name is an error.
 	Set map[string]string `yaml:"set"`
 
 	logger *slog.Logger
@@ -151,9 +151,9 @@ func decodeConfig(b []byte, cfg *nodeConfig) error {
 	return nil
 }
 
-// overrideConfig copies the flags that were given to cfg.
+// overrideConfig overwrites the fields of cfg whose flags were set on the command line.
 func overrideConfig(cfg, flags *nodeConfig, given func(string) bool) {
-	for name, to := range map[string][2]*string{
+	for name, dstSrc := range map[string][2]*string{
 		"data": {&cfg.Data, &flags.Data}, "keyfile": {&cfg.Keyfile, &flags.Keyfile},
 		"identity": {&cfg.Identity, &flags.Identity}, "join-token": {&cfg.JoinToken, &flags.JoinToken},
 		"listen": {&cfg.Listen, &flags.Listen}, "listen-peer": {&cfg.ListenPeer, &flags.ListenPeer},
@@ -164,7 +164,7 @@ func overrideConfig(cfg, flags *nodeConfig, given func(string) bool) {
 		"log-level":            {&cfg.LogLevel, &flags.LogLevel},
 	} {
 		if given(name) {
-			*to[0] = *to[1]
+			*dstSrc[0] = *dstSrc[1]
 		}
 	}
 	if given("join") {

@@ -49,7 +49,7 @@ func injectFaults(cfg *node.Config) error {
 		}
 	}
 	if file := os.Getenv("VIPKV_FAULT_CLOCK"); file != "" {
-		cfg.WallMs = wrongClock(file, cfg.Logger)
+		cfg.WallMs = skewedClock(file, cfg.Logger)
 	}
 	if err := fault.Enable(os.Getenv("VIPKV_MUTANT")); err != nil {
 		return usagef("", "VIPKV_MUTANT: %w", err)
@@ -57,9 +57,9 @@ func injectFaults(cfg *node.Config) error {
 	return nil
 }
 
-// wrongClock returns a clock that is off by the duration in file, which it reads at each call. If the content is
+// skewedClock returns a clock that is off by the duration in file, which it reads at each call. If the content is
 // invalid, the clock logs an error and returns 0, which means that the time is not known.
-func wrongClock(file string, log *slog.Logger) func() int64 {
+func skewedClock(file string, log *slog.Logger) func() int64 {
 	return func() int64 {
 		text, err := os.ReadFile(file)
 		if errors.Is(err, os.ErrNotExist) {
@@ -103,7 +103,7 @@ func parseFaultRule(text string) (rule engine.FaultRule, err error) {
 		case "count":
 			rule.Count, err = strconv.Atoi(value)
 		case "arm":
-			rule.Active = exists(value)
+			rule.Active = whileExists(value)
 		default:
 			return fmt.Errorf("unknown key %q", key)
 		}
@@ -126,7 +126,7 @@ func armPoint(text string) error {
 		case "hit":
 			hit, err = strconv.Atoi(value)
 		case "arm":
-			active = exists(value)
+			active = whileExists(value)
 		default:
 			return fmt.Errorf("unknown key %q", key)
 		}
@@ -155,7 +155,7 @@ func eachFaultPair(text string, f func(key, value string) error) error {
 	return nil
 }
 
-func exists(file string) func() bool {
+func whileExists(file string) func() bool {
 	return func() bool {
 		_, err := os.Stat(file)
 		return err == nil

@@ -15,9 +15,9 @@ import (
 // runNode runs a node. It returns nil when ctx ends, or an error if the node fails.
 func runNode(ctx context.Context, c nodeConfig) error {
 	// Make a panic end the process by SIGABRT, so that systemd restarts the node. Go's default, exit code 2, would look
-	// like a usage error.
+	// like a usage error, after which the node is not restarted.
 	debug.SetTraceback("crash")
-	unix.Umask(0o077) // tenants' key names and stream names are stored unencrypted
+	unix.Umask(0o077) // keep files private: they contain key names and stream names unencrypted
 	token, err := secretArgument(c.JoinToken)
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func runNode(ctx context.Context, c nodeConfig) error {
 		return err
 	}
 	if os.Getenv("GOGC") == "" {
-		limitGarbage()
+		tuneGC()
 	}
 	return node.Run(ctx, cfg)
 }

@@ -72,7 +72,7 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
 	nodes := nodeRows(s.Nodes)
 	if s.PlacementLeaderNode == 0 {
 		err = a.printf("placement driver: does not answer\n\n")
-		nodes = reachedRows(s.Nodes)
+		nodes = basicNodeRows(s.Nodes)
 	} else {
 		err = a.printf("placement driver: node %d\n"+
 			"ranges: %d, under-replicated %d, without a leader %d, without a quorum %d\ntenants: %d\n\n",
@@ -98,8 +98,8 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
 	return nil
 }
 
-// reachedRows lists the nodes with the information that is available without the placement driver.
-func reachedRows(nodes []*vipkvpb.Node) [][]string {
+// basicNodeRows lists the nodes with the information that is available without the placement driver.
+func basicNodeRows(nodes []*vipkvpb.Node) [][]string {
 	rows := [][]string{{"NODE", "STATE", "CLIENTS", "PEERS", "HTTP"}}
 	for _, n := range nodes {
 		rows = append(rows, []string{

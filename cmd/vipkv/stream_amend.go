@@ -42,7 +42,7 @@ func newReplace(a *app) *cobra.Command {
 			}
 			version, err = cl.Replace(c.Context(), args[0],
 				client.Record{Seq: seq, Body: body, Version: version})
-			return a.amended(args[0], "replaced", seq, version, err)
+			return a.printAmended(args[0], "replaced", seq, version, err)
 		},
 	}
 	c.Flags().Uint64Var(&version, "if-version", 0,
@@ -65,7 +65,7 @@ func newRedact(a *app) *cobra.Command {
 			}
 			defer cl.Close()
 			version, err := cl.Redact(c.Context(), args[0], seq)
-			return a.amended(args[0], "redacted", seq, version, err)
+			return a.printAmended(args[0], "redacted", seq, version, err)
 		},
 	}
 }
@@ -104,7 +104,7 @@ func seqArgument(s string) (uint64, error) {
 	return seq, nil
 }
 
-func (a *app) amended(stream, how string, seq, version uint64, err error) error {
+func (a *app) printAmended(stream, how string, seq, version uint64, err error) error {
 	if err != nil {
 		return streamError(stream, err)
 	}

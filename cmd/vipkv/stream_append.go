@@ -53,11 +53,11 @@ func newAppend(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			done, err := cl.Append(c.Context(), args[0], records, o)
+			res, err := cl.Append(c.Context(), args[0], records, o)
 			if err != nil {
 				return streamError(args[0], err)
 			}
-			return a.result(appendedJSON(done), "%s\n", appendedText(done))
+			return a.result(appendedJSON(res), "%s\n", appendedText(res))
 		},
 	}
 	c.Flags().StringArrayVar(&clientIDs, "client-id", nil,
@@ -67,16 +67,16 @@ func newAppend(a *app) *cobra.Command {
 	return c
 }
 
-func appendedJSON(done client.Appended) object {
+func appendedJSON(res client.Appended) object {
 	return object{
-		"first_seq": done.FirstSeq, "last_seq": done.LastSeq, "duplicate": done.Duplicate,
-		"epoch": hex.EncodeToString(done.Epoch), "version": done.Version,
+		"first_seq": res.FirstSeq, "last_seq": res.LastSeq, "duplicate": res.Duplicate,
+		"epoch": hex.EncodeToString(res.Epoch), "version": res.Version,
 	}
 }
 
-func appendedText(done client.Appended) string {
-	if done.Duplicate {
-		return fmt.Sprintf("appended before: %d to %d", done.FirstSeq, done.LastSeq)
+func appendedText(res client.Appended) string {
+	if res.Duplicate {
+		return fmt.Sprintf("appended before: %d to %d", res.FirstSeq, res.LastSeq)
 	}
-	return fmt.Sprintf("ok, %d to %d", done.FirstSeq, done.LastSeq)
+	return fmt.Sprintf("ok, %d to %d", res.FirstSeq, res.LastSeq)
 }

@@ -98,12 +98,12 @@ func (a *app) printTenants(tenants []*vipkvpb.Tenant) error {
 	return a.table(rows)
 }
 
-// ensureTenant returns a credential of a tenant, and creates the tenant if it does not exist. known is a previously
-// saved credential, or "". If the tenant already exists and known is set, no new credential is created.
-func ensureTenant(ctx context.Context, admin *client.Admin, name, known string) (credential string, err error) {
+// ensureTenant returns a credential of a tenant, and creates the tenant if it does not exist. If the tenant exists and
+// a saved credential is given, that credential is returned. Otherwise a new one is created.
+func ensureTenant(ctx context.Context, admin *client.Admin, name, saved string) (credential string, err error) {
 	_, err = admin.GetTenant(ctx, name)
-	if err == nil && known != "" {
-		return known, nil
+	if err == nil && saved != "" {
+		return saved, nil
 	}
 	if status.Code(err) == codes.NotFound {
 		_, credential, err = admin.CreateTenant(ctx, name)
@@ -117,12 +117,12 @@ func ensureTenant(ctx context.Context, admin *client.Admin, name, known string) 
 			err = nil // another client has created it meanwhile
 		}
 	}
-	var made *vipkvpb.CreateCredentialResponse
+	var created *vipkvpb.CreateCredentialResponse
 	if err == nil {
-		made, err = admin.CreateCredential(ctx, client.Owner{Tenant: name}, "")
+		created, err = admin.CreateCredential(ctx, client.Owner{Tenant: name}, "")
 	}
 	if err != nil {
 		return "", fmt.Errorf("tenant %q: %w", name, err)
 	}
-	return made.Credential, nil
+	return created.Credential, nil
 }

@@ -13,21 +13,21 @@ import (
 // newCredentials makes the group of commands that manage credentials. If admin is true, they manage admin credentials;
 // otherwise they manage those of the tenant named by their first argument.
 func newCredentials(a *app, admin bool) *cobra.Command {
-	c := credentialCommands{app: a, admin: admin, name: "NAME "}
+	c := credentialCommands{app: a, admin: admin, nameArg: "NAME "}
 	short := "Create, list and revoke a tenant's credentials"
 	if admin {
-		c.name, short = "", "Create, list and revoke admin credentials"
+		c.nameArg, short = "", "Create, list and revoke admin credentials"
 	}
 	return newGroup("credential", short, c.create(), c.list(), c.revoke())
 }
 
 type credentialCommands struct {
 	*app
-	admin bool   // true: admin credentials; false: those of a tenant
-	name  string // placeholder for the tenant in usage lines; empty for admin credentials
+	admin   bool   // true: admin credentials; false: those of a tenant
+	nameArg string // placeholder for the tenant in usage lines; empty for admin credentials
 }
 
-// args requires the tenant's name, unless the commands are for administrators, and n more arguments.
+// args returns a validator that requires n arguments, plus the tenant's name unless c.admin is set.
 func (c credentialCommands) args(n int) cobra.PositionalArgs {
 	if !c.admin {
 		n++
@@ -36,12 +36,12 @@ func (c credentialCommands) args(n int) cobra.PositionalArgs {
 }
 
 // owner returns the owner of the credentials and the remaining arguments.
-func (c credentialCommands) owner(args []string) (of client.Owner, rest []string, err error) {
+func (c credentialCommands) owner(args []string) (owner client.Owner, rest []string, err error) {
 	if c.admin {
 		return client.Owner{Admin: true}, args, nil
 	}
 	if args[0] == "" {
-		return of, nil, usagef("vipkv tenant list shows the names",
+		return owner, nil, usagef("vipkv tenant list shows the names",
 			"the name of the tenant is empty")
 	}
 	return client.Owner{Tenant: args[0]}, args[1:], nil
@@ -50,10 +50,10 @@ func (c credentialCommands) owner(args []string) (of client.Owner, rest []string
 func (c credentialCommands) create() *cobra.Command {
 	var label string
 	cmd := &cobra.Command{
-		Use: "create " + c.name + "[--label TEXT]", Args: c.args(0),
+		Use: "create " + c.nameArg + "[--label TEXT]", Args: c.args(0),
 		Short: "Create a credential, and print it",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			of, _, err := c.owner(args)
+			owner, _, err := c.owner(args)
 			if err != nil {
 				return err
 			}
@@ -62,16 +62,16 @@ func (c credentialCommands) create() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			made, err := cl.Admin().CreateCredential(cmd.Context(), of, label)
+			created, err := cl.Admin().CreateCredential(cmd.Context(), owner, label)
 			if err != nil {
 				return err
 			}
 			if c.json {
-				o := credentialJSON(made.Info)
-				o["credential"] = made.Credential
+				o := credentialJSON(created.Info)
+				o["credential"] = created.Credential
 				return c.printJSON(o)
 			}
-			return c.printf("%s\n", made.Credential)
+			return c.printf("%s\n", created.Credential)
 		},
 	}
 	cmd.Flags().StringVar(&label, "label", "", "the purpose of the credential, shown by list")
@@ -80,9 +80,9 @@ func (c credentialCommands) create() *cobra.Command {
 
 func (c credentialCommands) list() *cobra.Command {
 	return &cobra.Command{
-		Use: "list " + c.name, Short: "List credentials, without their secrets", Args: c.args(0),
+		Use: "list " + c.nameArg, Short: "List credentials, without their secrets", Args: c.args(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			of, _, err := c.owner(args)
+			owner, _, err := c.owner(args)
 			if err != nil {
 				return err
 			}
@@ -91,7 +91,7 @@ func (c credentialCommands) list() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			list, err := cl.Admin().ListCredentials(cmd.Context(), of)
+			list, err := cl.Admin().ListCredentials(cmd.Context(), owner)
 			if err != nil {
 				return err
 			}
@@ -111,10 +111,10 @@ An admin credential cannot revoke itself. Create another one first, and use that
 
 func (c credentialCommands) revoke() *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke " + c.name + "ID", Short: "Revoke a credential permanently",
+		Use: "revoke " + c.nameArg + "ID", Short: "Revoke a credential permanently",
 		Long: credentialRevokeHelp, Args: c.args(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			of, rest, err := c.owner(args)
+			owner, rest, err := c.owner(args)
 			if err != nil {
 				return err
 			}
@@ -128,7 +128,7 @@ func (c credentialCommands) revoke() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			if err := cl.Admin().RevokeCredential(cmd.Context(), of, id); err != nil {
+			if err := cl.Admin().RevokeCredential(cmd.Context(), owner, id); err != nil {
 				return err
 			}
 			return c.result(object{"revoked": id},

@@ -14,8 +14,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// changeTenant is a method of client.Admin that changes the state of a tenant.
-type changeTenant func(*client.Admin, context.Context, string) (*vipkvpb.Tenant, error)
+// tenantChange is a method of client.Admin that changes the state of a tenant.
+type tenantChange func(*client.Admin, context.Context, string) (*vipkvpb.Tenant, error)
 
 func newTenantSuspend(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -85,7 +85,7 @@ func (a *app) confirmDeletion(name string) error {
 	return nil
 }
 
-func (a *app) changeTenant(ctx context.Context, name string, change changeTenant) error {
+func (a *app) changeTenant(ctx context.Context, name string, change tenantChange) error {
 	cl, err := a.open(ctx)
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ type txnStep struct {
 	verb  string
 	key   []byte
 	value string
-	by    int64 // the number to add, for the verb "add"
+	delta int64 // the number to add, for the verb "add"
 }
 
 // errAborted is returned by the step "abort", so that the transaction does not commit.
@@ -156,7 +156,7 @@ func parseStep(line string) (s txnStep, err error) {
 		if !hasKey || !hasValue {
 			err = fmt.Errorf("%s takes a key and a value", s.verb)
 		} else if s.verb == "add" {
-			s.by, err = strconv.ParseInt(value, 10, 64)
+			s.delta, err = strconv.ParseInt(value, 10, 64)
 		}
 	default:
 		err = errors.New("unknown step")
@@ -187,7 +187,7 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 			}
 			seen = append(seen, item)
 		case "add":
-			tx.Add(s.key, s.by)
+			tx.Add(s.key, s.delta)
 			if _, err := tx.Get(ctx, s.key); err != nil { // an error of the commit would not name the key
 				return nil, keyError(s.key, err)
 			}

@@ -56,8 +56,8 @@ func (r roles) Authenticate(_ context.Context, credential string) (authz.Princip
 	return p, nil
 }
 
-// Known implements admission.Authenticator.
-func (r roles) Known(credential string) (p authz.Principal, err error, ok bool) {
+// AuthenticateCached implements admission.Authenticator.
+func (r roles) AuthenticateCached(credential string) (p authz.Principal, err error, ok bool) {
 	p, err = r.Authenticate(context.Background(), credential)
 	return p, err, true
 }
@@ -165,7 +165,7 @@ func TestAdministrativeActsAreLogged(t *testing.T) {
 // anybody accepts every credential as an administrator's.
 type anybody struct{}
 
-func (a anybody) Known(string) (p authz.Principal, err error, ok bool) {
+func (a anybody) AuthenticateCached(string) (p authz.Principal, err error, ok bool) {
 	p, err = a.Authenticate(context.Background(), "")
 	return p, err, true
 }

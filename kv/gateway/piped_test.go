@@ -236,8 +236,8 @@ type refuser struct {
 	refused atomic.Bool
 }
 
-func (r *refuser) Known(credential string) (authz.Principal, error, bool) {
-	p, err, ok := r.roles.Known(credential)
+func (r *refuser) AuthenticateCached(credential string) (authz.Principal, error, bool) {
+	p, err, ok := r.roles.AuthenticateCached(credential)
 	r.refused.CompareAndSwap(false, err != nil)
 	return p, err, ok
 }

@@ -9,15 +9,15 @@
 //
 //	member.pem   key, member certificate and the authority's certificate of a node that belongs to a cluster
 //	pending.pem  the same while the node is joining; the certificates are added later
-//	generation   the number that was last written to the data directory as well
+//	generation   a copy of the data directory's generation
 //	order.json   an operator's order for a node without a cluster: make one, or join one
 //
 // Invariants:
 //
 //	I1. Each file is replaced as a whole and durably.
-//	I2. member.pem is written last, by Confirm, once the node's ids are durable in the store. After a crash in
-//	    between, the node joins again with the same key.
-//	I3. The number in generation is never above that in the data directory, unless the directory is an old copy.
+//	I2. member.pem is written last, by Confirm, once the node's ids are durable in the store. After a crash before
+//	    Confirm, the node joins again with the same key.
+//	I3. The generation here is never above that of the data directory, unless the data directory is an old copy.
 //
 // How to test it: go test ./kv/identity.
 //
@@ -52,8 +52,8 @@ const (
 // Dir is the path of an identity directory.
 type Dir string
 
-// Beside returns the default identity directory for a data directory.
-func Beside(dataDir string) Dir { return Dir(filepath.Clean(dataDir) + ".identity") }
+// DirFor returns the default identity directory for a data directory.
+func DirFor(dataDir string) Dir { return Dir(filepath.Clean(dataDir) + ".identity") }
 
 func (d Dir) file(name string) string { return filepath.Join(string(d), name) }
 
@@ -74,8 +74,8 @@ func (d Dir) Member() (*peering.Identity, error) {
 // returns nil if there is none.
 func (d Dir) Pending() (*peering.Identity, error) { return d.load(pendingFile) }
 
-// Begin returns the pending identity. If there is none, it creates one with a new private key.
-func (d Dir) Begin() (*peering.Identity, error) {
+// EnsurePending returns the pending identity. If there is none, it creates one with a new private key.
+func (d Dir) EnsurePending() (*peering.Identity, error) {
 	id, err := d.Pending()
 	if err != nil || id != nil {
 		return id, err
@@ -90,9 +90,9 @@ func (d Dir) Begin() (*peering.Identity, error) {
 	return d.load(pendingFile)
 }
 
-// Certify adds the certificates to the pending key. Both are DER.
+// Certify adds the node's certificate and the authority's certificate, both DER-encoded, to the pending identity.
 func (d Dir) Certify(certificate, root []byte) (*peering.Identity, error) {
-	id, err := d.Begin()
+	id, err := d.EnsurePending()
 	if err != nil {
 		return nil, err
 	}
@@ -123,8 +123,8 @@ func (d Dir) Confirm() error {
 	return d.remove(pendingFile)
 }
 
-// AdminCredential returns the file to which a node writes the admin credential after `vipkv cluster init`.
-func (d Dir) AdminCredential() string { return d.file("admin.credential") }
+// AdminCredentialPath returns the file to which a node writes the admin credential after `vipkv cluster init`.
+func (d Dir) AdminCredentialPath() string { return d.file("admin.credential") }
 
 // Generation returns the generation that SetGeneration last wrote, or 0.
 func (d Dir) Generation() (uint64, error) {
@@ -157,8 +157,8 @@ type Order struct {
 	Token string   `json:"token,omitempty"`
 }
 
-// Wants reports whether the order asks for anything.
-func (o Order) Wants() bool { return o.Init || o.Token != "" }
+// IsSet reports whether the order asks for anything.
+func (o Order) IsSet() bool { return o.Init || o.Token != "" }
 
 // Order returns the operator's order, or the zero value if there is none.
 func (d Dir) Order() (o Order, err error) {
@@ -175,8 +175,8 @@ func (d Dir) Order() (o Order, err error) {
 	return o, nil
 }
 
-// Leave stores an order for the node. It replaces an earlier one.
-func (d Dir) Leave(o Order) error {
+// SetOrder stores an order for the node. It replaces an earlier one.
+func (d Dir) SetOrder(o Order) error {
 	b, err := json.Marshal(o)
 	if err != nil {
 		return err
@@ -184,8 +184,8 @@ func (d Dir) Leave(o Order) error {
 	return d.write(orderFile, b)
 }
 
-// Done removes the order.
-func (d Dir) Done() error { return d.remove(orderFile) }
+// ClearOrder removes the order.
+func (d Dir) ClearOrder() error { return d.remove(orderFile) }
 
 func (d Dir) write(name string, content []byte) error {
 	if err := d.Make(); err != nil {
@@ -246,7 +246,7 @@ func decode(content []byte) (*peering.Identity, error) {
 		}
 	}
 	if id.Key == nil || len(certificates) != 0 && len(certificates) != 2 {
-		return nil, fmt.Errorf("it must hold a key and two certificates; it has %d certificates",
+		return nil, fmt.Errorf("the file must hold a key and 0 or 2 certificates; it has %d certificates",
 			len(certificates))
 	}
 	if len(certificates) == 0 {

@@ -11,7 +11,7 @@ import (
 
 func certify(t *testing.T, d Dir, signer *authority.Authority, m authority.Member) {
 	t.Helper()
-	id, err := d.Begin()
+	id, err := d.EnsurePending()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,11 +38,11 @@ func TestBecomingAMember(t *testing.T) {
 	if id, err := d.Member(); id != nil || err != nil {
 		t.Fatalf("a member before anything happened: %v, %v", id, err)
 	}
-	first, err := d.Begin()
+	first, err := d.EnsurePending()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := d.Begin(); err != nil || !again.Key.Equal(first.Key) {
+	if again, err := d.EnsurePending(); err != nil || !again.Key.Equal(first.Key) {
 		t.Errorf("a second attempt has another key: %v", err)
 	}
 	want := authority.Member{Cluster: [16]byte{1}, Node: 2, Store: 2, Issue: 1}
@@ -96,16 +96,16 @@ func TestGenerationAndOrder(t *testing.T) {
 		t.Errorf("generation %d, %v", n, err)
 	}
 	want := Order{Join: []string{"a:1", "b:2"}, Token: "t"}
-	if err := d.Leave(want); err != nil {
+	if err := d.SetOrder(want); err != nil {
 		t.Fatal(err)
 	}
-	if o, err := d.Order(); err != nil || !reflect.DeepEqual(o, want) || !o.Wants() {
+	if o, err := d.Order(); err != nil || !reflect.DeepEqual(o, want) || !o.IsSet() {
 		t.Errorf("order %+v, %v", o, err)
 	}
-	if err := d.Done(); err != nil {
+	if err := d.ClearOrder(); err != nil {
 		t.Fatal(err)
 	}
-	if o, err := d.Order(); err != nil || o.Wants() {
+	if o, err := d.Order(); err != nil || o.IsSet() {
 		t.Errorf("order %+v, %v", o, err)
 	}
 	// A damaged file is an error, never an empty result.

@@ -56,7 +56,7 @@ func (open) Admit(context.Context, authority.Member, peering.Process) error { re
 func shakerOf(t *testing.T, signer *authority.Authority, id proto.NodeID) *peering.Handshaker {
 	t.Helper()
 	home := identity.Dir(t.TempDir())
-	own, err := home.Begin()
+	own, err := home.EnsurePending()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,6 @@ const eraseAfter = 30*time.Second + requestTimeMax + 30*time.Second
 // newEraser returns the worker that erases the data of deleted tenants while this node leads the system range.
 func (n *Node) newEraser() *tenant.Eraser {
 	return tenant.NewEraser(tenant.EraserConfig{KV: n.member.SystemKV(),
-		Data: n.member.SystemKV(), Forget: n.keyring.Forget, Settle: eraseAfter,
-		Logger: n.log, Leads: n.member.Leads})
+		Data: n.member.SystemKV(), ForgetKeys: n.keyring.Forget, DrainDelay: eraseAfter,
+		Logger: n.log, IsLeader: n.member.Leads})
 }

@@ -99,7 +99,7 @@ func Run(ctx context.Context, cfg Config) error {
 	n := &Node{cfg: cfg, log: cfg.Logger, reg: prometheus.NewRegistry(), fatal: make(chan error, 1),
 		home: identity.Dir(cfg.Identity)}
 	if cfg.Identity == "" {
-		n.home = identity.Beside(cfg.DataDir)
+		n.home = identity.DirFor(cfg.DataDir)
 	}
 	_, _ = rand.Read(n.boot[:]) // never fails
 	n.reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -414,13 +414,13 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 		return err
 	}
 	if path == "" && order.Init {
-		path = n.home.AdminCredential()
+		path = n.home.AdminCredentialPath()
 	}
 	if path == "" {
 		return nil
 	}
 	if _, err := os.Stat(path); err == nil {
-		return n.home.Done()
+		return n.home.ClearOrder()
 	}
 	for {
 		c, err := n.registry.BootstrapAdmin(ctx)
@@ -429,7 +429,7 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 				return fmt.Errorf("write the admin credential: %w", err)
 			}
 			n.log.Info("admin credential written", "file", path)
-			return n.home.Done()
+			return n.home.ClearOrder()
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -135,7 +135,7 @@ func (c *cluster) startWith(i int, cfg node.Config) {
 // joinToken makes a token for a new node, or for a member that has lost its key.
 func (c *cluster) joinToken(of proto.NodeID) string {
 	c.t.Helper()
-	token, err := node.JoinToken(filepath.Join(c.home, "keyfile"), identity.Beside(c.data(0)),
+	token, err := node.JoinToken(filepath.Join(c.home, "keyfile"), identity.DirFor(c.data(0)),
 		peering.Token{Expires: time.Now().Add(time.Hour), Node: of})
 	if err != nil {
 		c.t.Fatal(err)

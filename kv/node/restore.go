@@ -147,7 +147,7 @@ func (o *opened) readRestoring() error {
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
 		return fmt.Errorf("read the record %q: %w", restoringRecord, err)
 	}
-	home := identity.Beside(o.DataDir)
+	home := identity.DirFor(o.DataDir)
 	if id, err := home.Member(); err != nil || id != nil {
 		return errors.Join(err, fmt.Errorf("%s holds the identity of a node: restore a copy of the "+
 			"data directory alone, or remove the identity directory first", home))
@@ -351,7 +351,7 @@ func rename(
 		book.NodeOfStore = append(book.NodeOfStore, uint64(o.id.StoreID), uint64(o.id.NodeID))
 	}
 	for _, o := range stores {
-		r := Restored{Copy: o.Copy, Identity: identity.Beside(o.DataDir), Member: authority.Member{
+		r := Restored{Copy: o.Copy, Identity: identity.DirFor(o.DataDir), Member: authority.Member{
 			Cluster: cluster, Node: o.id.NodeID, Store: o.id.StoreID, Issue: o.issue + 1}}
 		if err := o.rename(r, k, signer, book); err != nil {
 			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
@@ -389,7 +389,7 @@ func begin(stores []*opened) (cluster [16]byte, err error) {
 
 func (o *opened) rename(r Restored, k *encryption.Keyfile, signer *authority.Authority,
 	book *internalpb.AddressBook) error {
-	id, err := r.Identity.Begin()
+	id, err := r.Identity.EnsurePending()
 	if err != nil {
 		return err
 	}

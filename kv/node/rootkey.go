@@ -30,7 +30,7 @@ const (
 func (n *Node) elected(
 	ctx context.Context, get func(context.Context, string) ([]byte, error),
 ) error {
-	v, err := get(ctx, tenant.RootKeyKey)
+	v, err := get(ctx, tenant.RootKeyRecordKey)
 	var sealed *encryption.IntegrityError
 	if errors.As(err, &sealed) && sealed.UnknownDEK {
 		err = fmt.Errorf("%w: k%d", ErrWrongKeyfile, sealed.DEK)
@@ -41,7 +41,7 @@ func (n *Node) elected(
 	}
 	record := &internalpb.RootKeyRecord{}
 	if err := gproto.Unmarshal(v, record); err != nil {
-		return fmt.Errorf("decode the record %q: %w", tenant.RootKeyKey, err)
+		return fmt.Errorf("decode the record %q: %w", tenant.RootKeyRecordKey, err)
 	}
 	return encryption.UseRootKey(n.system, record.Id)
 }
@@ -77,9 +77,9 @@ func (n *Node) newResealer() *tenant.Resealer {
 		settle = resealAfter
 	}
 	return tenant.NewResealer(tenant.ResealerConfig{KV: n.member.SystemKV(), Service: n.keyfile,
-		Records:   n.member.SystemKV(),
-		Leads:     n.member.Leads,
-		Rewritten: func(key string) bool { return key == placement.OracleKey },
-		Use:       func(rootKey string) error { return encryption.UseRootKey(n.system, rootKey) },
-		Settle:    settle, Logger: n.log})
+		Records:     n.member.SystemKV(),
+		IsLeader:    n.member.Leads,
+		SkipRewrite: func(key string) bool { return key == placement.OracleKey },
+		UseRootKey:  func(rootKey string) error { return encryption.UseRootKey(n.system, rootKey) },
+		DrainDelay:  settle, Logger: n.log})
 }

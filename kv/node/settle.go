@@ -131,7 +131,7 @@ func (n *Node) look() (s situation, err error) {
 	if s.pending, err = n.home.Pending(); err != nil {
 		return s, err
 	}
-	if s.order, err = n.home.Order(); err == nil && !s.order.Wants() {
+	if s.order, err = n.home.Order(); err == nil && !s.order.IsSet() {
 		s.order = identity.Order{Init: n.cfg.Init, Join: n.cfg.Join, Token: n.cfg.JoinToken}
 		if _, err := os.Stat(n.cfg.AdminCredentialOut); err == nil {
 			s.made = n.cfg.AdminCredentialOut
@@ -156,7 +156,7 @@ func (n *Node) settle(ctx context.Context) error {
 			if s.order.Init {
 				return nil // writeAdminCredential removes the order later
 			}
-			return n.home.Done()
+			return n.home.ClearOrder()
 		case confirm:
 			err = n.home.Confirm()
 		case create:
@@ -198,7 +198,7 @@ func (n *Node) createCluster() error {
 	if err := n.openEngine(); err != nil {
 		return err
 	}
-	id, err := n.home.Begin()
+	id, err := n.home.EnsurePending()
 	if err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func (n *Node) join(ctx context.Context, s situation) error {
 	if err != nil {
 		return &peering.RefusedError{Reason: err.Error()}
 	}
-	id, err := n.home.Begin()
+	id, err := n.home.EnsurePending()
 	if err != nil {
 		return err
 	}
@@ -351,7 +351,7 @@ func Invite(keyfile string, member, guest identity.Dir, join []string) error {
 	if err != nil {
 		return err
 	}
-	return guest.Leave(identity.Order{Join: join, Token: token})
+	return guest.SetOrder(identity.Order{Join: join, Token: token})
 }
 
 // admit answers a request to join, after checking its token.

@@ -68,7 +68,7 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 		}
 	}
 	if c.Grace < c.Poll+c.PollTimeout {
-		return c, errors.New("authenticator: Grace must not be shorter than Poll and PollTimeout")
+		return c, errors.New("authenticator: Grace must not be shorter than Poll + PollTimeout")
 	}
 	if c.EntriesMax <= 0 {
 		c.EntriesMax = 16384
@@ -76,7 +76,7 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 	return c, nil
 }
 
-// Authenticator finds the principal of a credential. Safe for concurrent use.
+// Authenticator maps a credential to its principal, that is, its tenant and role. Safe for concurrent use.
 type Authenticator struct {
 	cfg    AuthConfig
 	flight singleflight.Group
@@ -84,7 +84,7 @@ type Authenticator struct {
 	mu struct { // never held across SystemKV (I5)
 		sync.Mutex
 		entries  map[string]*entry // by key id
-		tick     uint64            // counts uses, to find the least recently used entry
+		useCount uint64            // counts uses, to find the least recently used entry
 		latest   revision
 		previous revision // the revision before latest
 	}
@@ -92,25 +92,25 @@ type Authenticator struct {
 
 // revision is a version of revisionKey.
 type revision struct {
-	version uint64
-	read    time.Time // start time of the latest read that returned this version
+	version     uint64
+	confirmedAt time.Time // start time of the latest read that returned this version
 }
 
 // entry is the cached result for a key id. It is guarded by Authenticator.mu.
 type entry struct {
-	answer
+	lookupResult
 	revision uint64    // the latest revision when the lookup began
-	retry    time.Time // after a failed lookup: no new one before this time
-	used     uint64    // Authenticator.mu.tick at the last use
+	retryAt  time.Time // after a failed lookup: no new one before this time
+	lastUse  uint64    // Authenticator.mu.tick at the last use
 }
 
-// answer is the result of a lookup.
-type answer struct {
-	sealed    []byte   // HMAC of the secret; nil if the credential does not exist
-	accepted  [32]byte // SHA-256 of the last credential text whose secret was correct
-	principal authz.Principal
-	err       error     // set if the tenant is not active; shown only if the secret matches
-	checked   time.Time // when the lookup began
+// lookupResult is the result of a lookup.
+type lookupResult struct {
+	secretHMAC   []byte   // HMAC of the secret; nil if the credential does not exist
+	verifiedHash [32]byte // SHA-256 of the last credential text whose secret was correct
+	principal    authz.Principal
+	err          error     // set if the tenant is not active; shown only if the secret matches
+	startedAt    time.Time // when the lookup began
 }
 
 // NewAuthenticator returns an Authenticator with an empty cache.
@@ -135,14 +135,14 @@ func (a *Authenticator) Run(ctx context.Context) error {
 			return nil
 		case <-t.C:
 		}
-		if a.cached() {
-			// Errors can be ignored: find stops trusting the cache once the last successful poll is older than Grace.
+		if a.hasEntries() {
+			// Errors can be ignored: findCached stops trusting the cache once the last successful poll is older than Grace.
 			_ = a.poll(ctx)
 		}
 	}
 }
 
-func (a *Authenticator) cached() bool {
+func (a *Authenticator) hasEntries() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.mu.entries) > 0
@@ -162,27 +162,28 @@ func (a *Authenticator) poll(ctx context.Context) error {
 	switch latest := a.mu.latest; {
 	case version > latest.version:
 		a.mu.previous, a.mu.latest = latest, revision{version, began}
-	case version == latest.version && began.After(latest.read):
-		a.mu.latest.read = began
+	case version == latest.version && began.After(latest.confirmedAt):
+		a.mu.latest.confirmedAt = began
 	}
 	return nil
 }
 
-// Known is like Authenticate, but never does a lookup. It can decide if the result is cached, if the credential is
-// malformed, or if this cluster did not issue it. Otherwise ok is false, and the caller must use Authenticate.
-func (a *Authenticator) Known(text string) (p authz.Principal, err error, ok bool) {
+// AuthenticateCached is like Authenticate, but never does a lookup. It sets ok to true in three cases: the result is
+// cached, the credential is malformed, or this cluster did not issue it. Otherwise ok is false, and the caller must use
+// Authenticate.
+func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err error, ok bool) {
 	sum := sha256.Sum256([]byte(text))
 	_, rest, _ := strings.Cut(text, "_")
 	keyID, _, _ := strings.Cut(rest, "_")
-	known, fresh := a.find(keyID)
-	if fresh && known.accepted == sum {
+	known, fresh := a.findCached(keyID)
+	if fresh && known.verifiedHash == sum {
 		return known.principal, known.err, true
 	}
 	c, err := ParseCredential(text)
 	if err != nil {
 		return authz.Principal{}, err, true
 	}
-	if !c.issued(a.cfg.Pepper) {
+	if !c.hasValidKeyID(a.cfg.Pepper) {
 		return authz.Principal{}, unknownCredential(), true
 	}
 	if !fresh {
@@ -193,16 +194,16 @@ func (a *Authenticator) Known(text string) (p authz.Principal, err error, ok boo
 }
 
 // Authenticate returns the principal of a credential. Errors: *UnauthenticatedError, *rpcerr.TenantStateError,
-// *rpcerr.ThrottledError when credentials cannot be checked now, or the context's.
+// *rpcerr.ThrottledError when credentials cannot be checked now, or ctx.Err().
 func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Principal, error) {
-	if p, err, ok := a.Known(text); ok {
+	if p, err, ok := a.AuthenticateCached(text); ok {
 		return p, err
 	}
 	c, err := ParseCredential(text)
 	if err != nil {
 		return authz.Principal{}, err
 	}
-	old, _ := a.find(c.KeyID())
+	old, _ := a.findCached(c.KeyID())
 	found, err := a.lookup(ctx, c.KeyID(), old)
 	if err == nil {
 		return a.verify(found, c)
@@ -215,27 +216,27 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 	}
 	// The cause is not wrapped: clients must not mistake an error from the system range for an error from their own
 	// range.
-	unknown := rpcerr.Throttled("credentials cannot be checked now", throttleWait)
-	return authz.Principal{}, fmt.Errorf("%w: %v", unknown, err)
+	throttled := rpcerr.Throttled("credentials cannot be checked now", throttleWait)
+	return authz.Principal{}, fmt.Errorf("%w: %v", throttled, err)
 }
 
 // verify compares the secret with its stored form. A key id that does not exist gives the same error as a wrong secret
 // (I3).
-func (a *Authenticator) verify(known *answer, c Credential) (authz.Principal, error) {
-	if known.sealed == nil || !hmac.Equal(known.sealed, c.seal(a.cfg.Pepper)) {
+func (a *Authenticator) verify(known *lookupResult, c Credential) (authz.Principal, error) {
+	if known.secretHMAC == nil || !hmac.Equal(known.secretHMAC, c.secretHMAC(a.cfg.Pepper)) {
 		return authz.Principal{}, unknownCredential()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if e := a.mu.entries[c.KeyID()]; e != nil && e.checked.Equal(known.checked) {
-		e.accepted = sha256.Sum256([]byte(c.Reveal()))
+	if e := a.mu.entries[c.KeyID()]; e != nil && e.startedAt.Equal(known.startedAt) {
+		e.verifiedHash = sha256.Sum256([]byte(c.Reveal()))
 	}
 	return known.principal, known.err
 }
 
-// find returns a copy of the cached result for a key id, or nil. If fresh is false, the key id must be looked up. The
-// cached result may then be used only while the lookup fails.
-func (a *Authenticator) find(keyID string) (cached *answer, fresh bool) {
+// findCached returns a copy of the cached result for a key id, or nil. If fresh is false, the key id must be looked up.
+// The cached result may then be used only if that lookup fails or takes longer than GraceWait.
+func (a *Authenticator) findCached(keyID string) (cached *lookupResult, fresh bool) {
 	now := a.cfg.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -243,65 +244,68 @@ func (a *Authenticator) find(keyID string) (cached *answer, fresh bool) {
 	if e == nil {
 		return nil, false
 	}
-	a.mu.tick++
-	e.used = a.mu.tick
-	known := e.answer
+	a.mu.useCount++
+	e.lastUse = a.mu.useCount
+	known := e.lookupResult
 	switch {
-	case e.refuses() && now.Sub(e.checked) < a.cfg.NegativeTTL:
+	case e.isRefusal() && now.Sub(e.startedAt) < a.cfg.NegativeTTL:
 		return &known, true
-	case e.refuses():
+	case e.isRefusal():
 		return nil, false
-	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.read) < a.cfg.Grace:
+	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace:
 		return &known, true
-	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.read) < a.cfg.Grace:
+	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.confirmedAt) < a.cfg.Grace:
 		// The revision has changed, so this credential may have been revoked. It needs a new lookup, unless one has
 		// just failed.
-		return &known, now.Before(e.retry)
+		return &known, now.Before(e.retryAt)
 	}
 	return nil, false
 }
 
-// refuses reports whether the answer refuses every caller.
-func (a *answer) refuses() bool { return a.err != nil || a.sealed == nil }
+// isRefusal reports whether the credential is refused whatever its secret: it does not exist, or its tenant is not
+// active.
+func (a *lookupResult) isRefusal() bool { return a.err != nil || a.secretHMAC == nil }
 
 // lookup reads the records of a key id, once for all waiting callers. An error means that the system range did not
 // answer.
-func (a *Authenticator) lookup(ctx context.Context, keyID string, old *answer) (*answer, error) {
+func (a *Authenticator) lookup(
+	ctx context.Context, keyID string, old *lookupResult,
+) (*lookupResult, error) {
 	result := a.flight.DoChan(keyID, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.cfg.LookupTimeout)
 		defer cancel()
-		found, err := a.read(ctx, keyID)
+		found, err := a.refresh(ctx, keyID)
 		if err != nil {
-			a.failed(keyID)
+			a.recordFailure(keyID)
 			return nil, err
 		}
 		return found, nil
 	})
-	wait := ctx
+	waitCtx := ctx
 	if old != nil {
 		limited, cancel := context.WithTimeout(ctx, a.cfg.GraceWait)
 		defer cancel()
-		wait = limited
+		waitCtx = limited
 	}
 	select {
-	case <-wait.Done():
-		a.failed(keyID) // lets other callers use the cached result without waiting
-		return nil, wait.Err()
+	case <-waitCtx.Done():
+		a.recordFailure(keyID) // lets other callers use the cached result without waiting
+		return nil, waitCtx.Err()
 	case r := <-result:
 		if r.Err != nil {
 			return nil, r.Err
 		}
-		return r.Val.(*answer), nil
+		return r.Val.(*lookupResult), nil
 	}
 }
 
-// read reads the records of a key id and caches the result. It notes the revision before it reads the records. A
+// refresh reads the records of a key id and caches the result. It notes the revision before it reads the records. A
 // revocation that the read misses therefore has a later revision, which invalidates the cached result.
-func (a *Authenticator) read(ctx context.Context, keyID string) (*answer, error) {
+func (a *Authenticator) refresh(ctx context.Context, keyID string) (*lookupResult, error) {
 	a.mu.Lock()
 	current := a.mu.latest
 	a.mu.Unlock()
-	if a.cfg.Now().Sub(current.read) >= a.cfg.Poll+a.cfg.PollTimeout {
+	if a.cfg.Now().Sub(current.confirmedAt) >= a.cfg.Poll+a.cfg.PollTimeout {
 		if err := a.poll(ctx); err != nil {
 			return nil, err
 		}
@@ -309,18 +313,18 @@ func (a *Authenticator) read(ctx context.Context, keyID string) (*answer, error)
 		current = a.mu.latest
 		a.mu.Unlock()
 	}
-	found, err := a.check(ctx, keyID)
+	found, err := a.readRecords(ctx, keyID)
 	if err == nil {
-		a.keep(keyID, found, current.version)
+		a.cacheResult(keyID, found, current.version)
 	}
 	return found, err
 }
 
-// check reads the records of a credential and its tenant.
-func (a *Authenticator) check(ctx context.Context, keyID string) (*answer, error) {
-	found := &answer{checked: a.cfg.Now()}
+// readRecords reads the records of a credential and its tenant.
+func (a *Authenticator) readRecords(ctx context.Context, keyID string) (*lookupResult, error) {
+	found := &lookupResult{startedAt: a.cfg.Now()}
 	record := new(internalpb.ApiKeyRecord)
-	version, err := getRecord(ctx, a.cfg.KV, apiKeyKey(keyID), record)
+	version, err := getRecord(ctx, a.cfg.KV, apiKeyRecordKey(keyID), record)
 	if err != nil || version == 0 {
 		return found, err
 	}
@@ -332,9 +336,9 @@ func (a *Authenticator) check(ctx context.Context, keyID string) (*answer, error
 	if found.principal, err = authz.NewPrincipal(id, role); err != nil {
 		return nil, err
 	}
-	found.sealed = record.Hmac
+	found.secretHMAC = record.Hmac
 	if role == authz.RoleTenant {
-		if found.err, err = a.tenantRefused(ctx, id); err != nil {
+		if found.err, err = a.checkTenant(ctx, id); err != nil {
 			return nil, err
 		}
 	}
@@ -344,8 +348,9 @@ func (a *Authenticator) check(ctx context.Context, keyID string) (*answer, error
 	return found, nil
 }
 
-// tenantRefused returns the error for a valid credential of a tenant that is not active, or nil.
-func (a *Authenticator) tenantRefused(ctx context.Context, id proto.TenantID) (refused, err error) {
+// checkTenant reads the tenant's record. Its first result is the error for the client if the tenant is not active. Its
+// second result is set if the read failed.
+func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (refused, err error) {
 	record, err := byID(ctx, a.cfg.KV, id)
 	var gone *NotFoundError
 	switch {
@@ -354,25 +359,25 @@ func (a *Authenticator) tenantRefused(ctx context.Context, id proto.TenantID) (r
 	case err != nil:
 		return nil, err
 	}
-	return checkState(record), nil
+	return checkActive(record), nil
 }
 
-func (a *Authenticator) keep(keyID string, found *answer, revision uint64) {
+func (a *Authenticator) cacheResult(keyID string, found *lookupResult, revision uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.entries[keyID] == nil && len(a.mu.entries) >= a.cfg.EntriesMax {
 		a.evictLocked()
 	}
-	a.mu.tick++
-	a.mu.entries[keyID] = &entry{answer: *found, revision: revision, used: a.mu.tick}
+	a.mu.useCount++
+	a.mu.entries[keyID] = &entry{lookupResult: *found, revision: revision, lastUse: a.mu.useCount}
 }
 
-// failed records that a lookup failed. For NegativeTTL, callers then use the cached result without a new lookup.
-func (a *Authenticator) failed(keyID string) {
+// recordFailure records that a lookup failed. For NegativeTTL, callers then use the cached result without a new lookup.
+func (a *Authenticator) recordFailure(keyID string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if e := a.mu.entries[keyID]; e != nil {
-		e.retry = a.cfg.Now().Add(a.cfg.NegativeTTL)
+		e.retryAt = a.cfg.Now().Add(a.cfg.NegativeTTL)
 	}
 }
 
@@ -394,8 +399,8 @@ func (a *Authenticator) evictLocked() {
 
 // evictedBefore orders entries for eviction: refusals first, then the least recently used.
 func (e *entry) evictedBefore(other *entry) bool {
-	if refused := e.refuses(); refused != other.refuses() {
+	if refused := e.isRefusal(); refused != other.isRefusal() {
 		return refused
 	}
-	return e.used < other.used
+	return e.lastUse < other.lastUse
 }

@@ -8,47 +8,47 @@ import (
 	"github.com/vipkv/vipkv/proto/credential"
 )
 
-// Credential is an API key. Printing it hides the secret. The zero value is no credential.
+// Credential is an API key. Printing it hides the secret. The zero value is not a valid credential.
 type Credential struct{ parts credential.Parts }
 
 // newCredential makes a credential for a cluster, given its pepper and its authority's fingerprint.
 func newCredential(fingerprint string, pepper []byte) Credential {
-	drawn := randomText(credential.KeyIDLength - markLength)
-	return Credential{credential.Parts{KeyID: drawn + mark(pepper, drawn),
+	random := randomText(credential.KeyIDLength - macLength)
+	return Credential{credential.Parts{KeyID: random + keyIDMAC(pepper, random),
 		Secret: randomText(credential.SecretLength), Authority: fingerprint}}
 }
 
-// markLength is the length of the MAC at the end of a key id, in characters. A guessed key id has a valid MAC with a
+// macLength is the length of the MAC at the end of a key id, in characters. A guessed key id has a valid MAC with a
 // probability of 1 in 62^4, or about 15 million. So attackers cannot flood a node with lookups of unknown key ids.
-const markLength = 4
+const macLength = 4
 
-// mark returns the suffix of a key id: a short MAC of drawn, which is the id's random part.
-func mark(pepper []byte, drawn string) string {
+// keyIDMAC returns the suffix of a key id: a short MAC of the id's random part.
+func keyIDMAC(pepper []byte, random string) string {
 	mac := hmac.New(sha256.New, pepper)
-	mac.Write([]byte("key id " + drawn))
+	mac.Write([]byte("key id " + random))
 	sum := mac.Sum(nil)
-	text := make([]byte, markLength)
+	text := make([]byte, macLength)
 	for i := range text {
 		text[i] = credential.Alphabet[int(sum[i])%len(credential.Alphabet)]
 	}
 	return string(text)
 }
 
-// issued reports whether the key id has a valid MAC under the pepper, which shows that this cluster issued it.
-func (c Credential) issued(pepper []byte) bool {
-	const at = credential.KeyIDLength - markLength
-	return hmac.Equal([]byte(c.KeyID()[at:]), []byte(mark(pepper, c.KeyID()[:at])))
+// hasValidKeyID reports whether the key id has a valid MAC under the pepper, which shows that this cluster issued it.
+func (c Credential) hasValidKeyID(pepper []byte) bool {
+	const at = credential.KeyIDLength - macLength
+	return hmac.Equal([]byte(c.KeyID()[at:]), []byte(keyIDMAC(pepper, c.KeyID()[:at])))
 }
 
-// randomText draws n characters, each uniformly from the alphabet's 62.
+// randomText returns n characters, chosen uniformly at random from credential.Alphabet.
 func randomText(n int) string {
 	const alphabet = credential.Alphabet
-	const fair = 256 - 256%len(alphabet)
+	const unbiasedLimit = 256 - 256%len(alphabet)
 	text := make([]byte, 0, n)
 	for buf := make([]byte, 64); len(text) < n; {
 		rand.Read(buf)
 		for _, b := range buf {
-			if int(b) < fair && len(text) < n {
+			if int(b) < unbiasedLimit && len(text) < n {
 				text = append(text, alphabet[int(b)%len(alphabet)])
 			}
 		}
@@ -84,8 +84,8 @@ func ParseCredential(text string) (Credential, error) {
 	return Credential{p}, nil
 }
 
-// seal returns the HMAC of the secret, which is stored instead of the secret itself.
-func (c Credential) seal(pepper []byte) []byte {
+// secretHMAC returns the HMAC of the secret, which is stored instead of the secret itself.
+func (c Credential) secretHMAC(pepper []byte) []byte {
 	mac := hmac.New(sha256.New, pepper)
 	mac.Write([]byte(c.parts.Secret))
 	return mac.Sum(nil)

@@ -19,23 +19,23 @@
 //     tenant's record, then the data, and finally the credentials, the record and the name.
 //
 // The life of a request:
-//  1. Authenticator.Known parses the credential. A key id ends in a short MAC, so a made-up id is refused without a
-//     lookup.
-//  2. Known looks for the key id in the cache. On a miss, Authenticate reads the ApiKeyRecord and the TenantRecord.
+//  1. Authenticator.AuthenticateCached parses the credential. A key id ends in a short MAC, so a made-up id is
+//     refused without a lookup.
+//  2. It looks for the key id in the cache. On a miss, Authenticate reads the ApiKeyRecord and the TenantRecord.
 //  3. The HMAC of the secret is compared with the stored HMAC in constant time.
 //
-// Every change that may take access away also writes the key auth/revision in the same Commit (see the type revising).
+// Every change that may take access away also writes the key auth/revision in the same Commit (see revisionKV).
 // Authenticator.Run reads that key once a second. While its version stays the same, all cached results are valid, and
 // no request waits for the system range.
 //
 // Package proto/credential defines the text of a credential. The text contains the fingerprint of the cluster's
 // certificate authority, with which clients verify the cluster's nodes.
 //
-// Records, in the plain keys of tenant 0:
+// Records, stored as ordinary keys of tenant 0, the system tenant:
 //
 //	tenant/id/<10 digits>            TenantRecord
 //	tenant/name/<name>               TenantRecord with id and name only
-//	tenant/cred/<10 digits>/<key id> CredentialRecord, for lists; those of tenant 0 belong to administrators
+//	tenant/cred/<10 digits>/<key id> CredentialRecord, used to list credentials; tenant 0 has the admin credentials
 //	tenant/deletion/<10 digits>      DeletionRecord: a tenant that is being deleted
 //	apikey/<key id>                  ApiKeyRecord, with which a credential is checked
 //	alloc/tenant                     AllocatorRecord: the next tenant id

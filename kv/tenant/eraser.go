@@ -14,9 +14,9 @@ import (
 
 // Data provides the deletions that an Eraser needs and SystemKV does not offer. Both methods are idempotent.
 type Data interface {
-	// EraseTenant deletes a few megabytes of a tenant's data, all versions, on all replicas. It begins at from, which
-	// is a replicated key, or at the tenant's first key if from is empty. next is the key to continue at; it is empty
-	// when all data is deleted.
+	// EraseTenant deletes a few megabytes of a tenant's data, all versions, on all replicas. It returns the key at
+	// which to continue, or an empty key when all data is deleted. The parameter from is the key that the previous call
+	// returned, or empty for the first call.
 	EraseTenant(
 		ctx context.Context, t proto.TenantID, from []byte,
 	) (next []byte, bytes uint64, err error)
@@ -24,114 +24,115 @@ type Data interface {
 	EraseHistory(ctx context.Context, key string) error
 }
 
-// EraserConfig configures an Eraser. All fields except Every, Turn and Logger are required.
+// EraserConfig configures an Eraser. All fields except Interval, StepsPerTurn and Logger are required.
 type EraserConfig struct {
 	KV   SystemKV
 	Data Data
-	// Forget clears the tenant's keys in the memory of this process. The Eraser of every node calls it for each tenant
+	// ForgetKeys clears the tenant's keys in the memory of this process. The Eraser of every node calls it for each tenant
 	// that is being deleted.
-	Forget func(t proto.TenantID)
-	// Leads reports whether this node leads the system range. Only then does its Eraser delete anything. It is harmless
+	ForgetKeys func(t proto.TenantID)
+	// IsLeader reports whether this node leads the system range. Only then does its Eraser delete anything. It is harmless
 	// if two nodes delete at the same time.
-	Leads func() bool
-	// Settle is how long the Eraser waits after it has seen a deletion, before it deletes data. It must be at least
-	// AuthConfig.Grace plus the longest time of a request. Otherwise a call of the tenant may still write data that is
+	IsLeader func() bool
+	// DrainDelay is how long the Eraser waits after it has seen a deletion, before it deletes data. It must be at least
+	// AuthConfig.Grace plus the maximum duration of a request. Otherwise a call of the tenant may still write data that is
 	// never deleted.
-	Settle time.Duration
-	// Every is how often the Eraser looks for deletions. Default: 5 seconds.
-	Every time.Duration
-	// Turn is how many calls of Data.EraseTenant one tenant gets before the progress is saved and the next tenant has
-	// its turn. Default: 64.
-	Turn   int
-	Logger *slog.Logger
+	DrainDelay time.Duration
+	// Interval is how often the Eraser looks for deletions. Default: 5 seconds.
+	Interval time.Duration
+	// StepsPerTurn is how many calls of Data.EraseTenant one tenant gets before the progress is saved and the next
+	// tenant has its turn. Default: 64.
+	StepsPerTurn int
+	Logger       *slog.Logger
 }
 
-const erasePauseMin = 5 * time.Millisecond
+const pauseMin = 5 * time.Millisecond
 
 // Eraser completes the deletion that Registry.Delete began. It deletes the older versions of the tenant's record, which
 // contain its keys, then its data, its credentials, and last its name. Progress is saved, so the Eraser of any node can
 // resume the work.
 type Eraser struct {
-	cfg   EraserConfig
-	known map[proto.TenantID]time.Time // when it first saw each deletion; owned by Run
+	cfg       EraserConfig
+	firstSeen map[proto.TenantID]time.Time // when each deletion was first seen; owned by Run
 }
 
 // NewEraser returns an Eraser and sets the defaults.
 func NewEraser(cfg EraserConfig) *Eraser {
-	if cfg.Every <= 0 {
-		cfg.Every = 5 * time.Second
+	if cfg.Interval <= 0 {
+		cfg.Interval = 5 * time.Second
 	}
-	if cfg.Turn <= 0 {
-		cfg.Turn = 64
+	if cfg.StepsPerTurn <= 0 {
+		cfg.StepsPerTurn = 64
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Eraser{cfg: cfg, known: make(map[proto.TenantID]time.Time)}
+	return &Eraser{cfg: cfg, firstSeen: make(map[proto.TenantID]time.Time)}
 }
 
 // Run works until ctx ends, then returns nil.
 func (e *Eraser) Run(ctx context.Context) error {
-	return repeat(ctx, e.cfg.Every, func() bool { return e.look(ctx) })
+	return repeat(ctx, e.cfg.Interval, func() bool { return e.advanceAll(ctx) })
 }
 
-// repeat calls look once an interval. When look returns true, the next call follows after a short pause instead. repeat
-// returns nil when ctx ends.
-func repeat(ctx context.Context, interval time.Duration, look func() (more bool)) error {
+// repeat calls work() at the given interval. When work() returns true, the next call follows after a short pause
+// instead. repeat returns nil when ctx ends.
+func repeat(ctx context.Context, interval time.Duration, work func() (more bool)) error {
 	for pause := interval; (wait.Real{}).Sleep(ctx, pause) == nil; {
 		pause = interval
-		if look() {
-			pause = erasePauseMin
+		if work() {
+			pause = pauseMin
 		}
 	}
 	return nil
 }
 
-// look advances each pending deletion by one turn. busy is true if more work can be done right away.
-func (e *Eraser) look(ctx context.Context) (busy bool) {
-	list, err := deletions(ctx, e.cfg.KV)
+// advanceAll advances each pending deletion by one turn. It returns true if more work can be done right away.
+func (e *Eraser) advanceAll(ctx context.Context) (moreWork bool) {
+	list, err := listDeletions(ctx, e.cfg.KV)
 	if err != nil {
 		return false // the system range has no leader now
 	}
-	known := make(map[proto.TenantID]time.Time, len(list))
+	firstSeen := make(map[proto.TenantID]time.Time, len(list))
 	for _, d := range list {
-		known[d.tenant] = time.Now()
-		if since, ok := e.known[d.tenant]; ok {
-			known[d.tenant] = since
+		firstSeen[d.tenant] = time.Now()
+		if since, ok := e.firstSeen[d.tenant]; ok {
+			firstSeen[d.tenant] = since
 		}
-		e.cfg.Forget(d.tenant)
+		e.cfg.ForgetKeys(d.tenant)
 	}
-	e.known = known
+	e.firstSeen = firstSeen
 	for _, d := range list {
-		if !e.cfg.Leads() {
+		if !e.cfg.IsLeader() {
 			return false
 		}
-		more, err := e.turn(ctx, d)
+		more, err := e.advance(ctx, d)
 		if err != nil && ctx.Err() == nil {
 			e.cfg.Logger.Warn("deleting a tenant failed, trying again", "tenant", d.tenant, "error", err)
 		}
-		busy = busy || more
+		moreWork = moreWork || more
 	}
-	return busy
+	return moreWork
 }
 
-// turn does a part of one deletion and saves the progress. more means that it can go on immediately.
-func (e *Eraser) turn(ctx context.Context, d deletion) (more bool, err error) {
+// advance does a part of one deletion and saves the progress. It returns true if the next part can follow immediately.
+func (e *Eraser) advance(ctx context.Context, d deletion) (more bool, err error) {
 	if !d.record.KeysDestroyed {
 		if err := e.cfg.Data.EraseHistory(ctx, idKey(d.tenant)); err != nil {
 			return false, fmt.Errorf("destroy the tenant's keys: %w", err)
 		}
 		d.record.KeysDestroyed = true
-		return true, e.save(ctx, d)
+		return true, e.saveProgress(ctx, d)
 	}
-	if time.Since(e.known[d.tenant]) < e.cfg.Settle {
+	if time.Since(e.firstSeen[d.tenant]) < e.cfg.DrainDelay {
 		return false, nil
 	}
-	for range e.cfg.Turn {
+	for range e.cfg.StepsPerTurn {
 		began := time.Now()
 		next, bytes, err := e.cfg.Data.EraseTenant(ctx, d.tenant, d.record.Next)
 		if err != nil {
-			return false, errors.Join(fmt.Errorf("delete the tenant's data: %w", err), e.save(ctx, d))
+			return false, errors.Join(fmt.Errorf("delete the tenant's data: %w", err),
+				e.saveProgress(ctx, d))
 		}
 		d.record.BytesDeleted += bytes
 		if len(next) == 0 {
@@ -139,16 +140,16 @@ func (e *Eraser) turn(ctx context.Context, d deletion) (more bool, err error) {
 		}
 		d.record.Next = next
 		// Pause for as long as the step took, so that the disks serve users' requests at least half of the time.
-		if (wait.Real{}).Sleep(ctx, max(time.Since(began), erasePauseMin)) != nil {
+		if (wait.Real{}).Sleep(ctx, max(time.Since(began), pauseMin)) != nil {
 			break
 		}
 	}
-	return true, e.save(ctx, d)
+	return true, e.saveProgress(ctx, d)
 }
 
-// save saves the progress, unless another node's Eraser has saved its own meanwhile.
-func (e *Eraser) save(ctx context.Context, d deletion) error {
-	m, err := set(deletionKey(d.tenant), d.record)
+// saveProgress saves the progress, unless another node's Eraser has saved its own meanwhile.
+func (e *Eraser) saveProgress(ctx context.Context, d deletion) error {
+	m, err := putRecord(deletionKey(d.tenant), d.record)
 	if err != nil {
 		return err
 	}
@@ -162,23 +163,23 @@ func (e *Eraser) save(ctx context.Context, d deletion) error {
 // finish deletes the tenant's credentials, and then its records and its name in one Commit. Its id is never reused:
 // ids only count up.
 func (e *Eraser) finish(ctx context.Context, d deletion) error {
-	items, err := e.cfg.KV.Scan(ctx, credentialsOf(d.tenant))
+	items, err := e.cfg.KV.Scan(ctx, credentialPrefixOf(d.tenant))
 	if err != nil {
 		return fmt.Errorf("list the tenant's credentials: %w", err)
 	}
 	const batch = 1000
 	for len(items) > 0 {
 		n := min(batch, len(items))
-		var gone []Mutation
+		var deletes []Mutation
 		for _, item := range items[:n] {
 			_, keyID, err := parseCredentialKey(item.Key)
 			if err != nil {
 				return err
 			}
-			gone = append(gone, Mutation{Key: apiKeyKey(keyID), Delete: true},
+			deletes = append(deletes, Mutation{Key: apiKeyRecordKey(keyID), Delete: true},
 				Mutation{Key: item.Key, Delete: true})
 		}
-		if err := e.cfg.KV.Commit(ctx, nil, gone); err != nil {
+		if err := e.cfg.KV.Commit(ctx, nil, deletes); err != nil {
 			return fmt.Errorf("delete the tenant's credentials: %w", err)
 		}
 		items = items[n:]
@@ -204,8 +205,8 @@ type deletion struct {
 	record  *internalpb.DeletionRecord
 }
 
-// deletions returns the tenants that are being deleted, ordered by id.
-func deletions(ctx context.Context, kv SystemKV) ([]deletion, error) {
+// listDeletions returns the tenants that are being deleted, ordered by id.
+func listDeletions(ctx context.Context, kv SystemKV) ([]deletion, error) {
 	items, err := kv.Scan(ctx, deletionPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("list deletions: %w", err)

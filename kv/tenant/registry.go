@@ -33,11 +33,11 @@ const (
 // RegistryConfig configures a Registry. All fields except Now are required.
 type RegistryConfig struct {
 	KV      SystemKV
-	Service encryption.KeyService // wraps tenants' KEKs
+	Service encryption.KeyService // wraps the tenants' key encryption keys
 	Pepper  []byte                // encryption.Keyfile.Pepper
 	// RootKey is the active root key until ActivateRootKey is called: encryption.Keyfile.Active.
 	RootKey encryption.RootKey
-	// Fingerprint returns the fingerprint of the certificate authority that new credentials contain.
+	// Fingerprint returns the certificate authority's fingerprint, which is embedded in new credentials.
 	Fingerprint func(ctx context.Context) (string, error)
 	Now         func() time.Time // default: time.Now
 }
@@ -55,12 +55,12 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	cfg.KV = revising{cfg.KV}
+	cfg.KV = revisionKV{cfg.KV}
 	return &Registry{cfg: cfg}, nil
 }
 
-// CheckName reports whether name is a valid name of a tenant: 1 to 63 of a-z 0-9 . _ -, first a letter or digit. The
-// error is a *rpcerr.InvalidArgumentError.
+// CheckName returns a *rpcerr.InvalidArgumentError unless name is a valid tenant name: 1 to 63 lowercase letters,
+// digits, dots, underscores or hyphens, beginning with a letter or digit.
 func CheckName(name string) error {
 	const first, rest = "abcdefghijklmnopqrstuvwxyz0123456789", "._-"
 	if name == "" || len(name) > nameLengthMax || strings.IndexByte(first, name[0]) < 0 ||
@@ -135,14 +135,14 @@ func (r *Registry) tryCreate(
 	}
 	conditions := []Condition{
 		{nameKey(name), 0}, {allocKey, version}, {idKey(id), 0}, {mutations[0].Key, 0},
-		{RootKeyKey, rootVersion}, // fails if the root key has been replaced since it was read
+		{RootKeyRecordKey, rootVersion}, // fails if the root key has been replaced since it was read
 	}
 	more, err := tenantMutations(record)
 	if err != nil {
 		return nil, Credential{}, err
 	}
 	err = r.cfg.KV.Commit(ctx, conditions, append(mutations, more...))
-	if err := r.settle(ctx, record, err); err != nil {
+	if err := r.resolveAmbiguous(ctx, record, err); err != nil {
 		return nil, Credential{}, err
 	}
 	return record, credential, nil
@@ -150,17 +150,19 @@ func (r *Registry) tryCreate(
 
 // tenantMutations returns the writes for a new tenant's records and for the allocation of its id.
 func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
-	byID, err1 := set(idKey(proto.TenantID(record.Id)), record)
+	byID, err1 := putRecord(idKey(proto.TenantID(record.Id)), record)
 	ref := &internalpb.TenantRecord{Id: record.Id, Name: record.Name}
-	byName, err2 := set(nameKey(record.Name), ref)
-	alloc, err3 := set(allocKey, &internalpb.AllocatorRecord{Next: uint64(record.Id) + 1})
+	byName, err2 := putRecord(nameKey(record.Name), ref)
+	alloc, err3 := putRecord(allocKey, &internalpb.AllocatorRecord{Next: uint64(record.Id) + 1})
 	return []Mutation{byID, byName, alloc}, errors.Join(err1, err2, err3)
 }
 
-// settle tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a random
-// domain id for the tenant's keys. If the stored record has this attempt's id, the commit succeeded and settle returns
-// nil. Otherwise it returns err, because the commit may still take effect later.
-func (r *Registry) settle(ctx context.Context, record *internalpb.TenantRecord, err error) error {
+// resolveAmbiguous tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a
+// random Keys.DomainId. If the stored record has the same one, the commit succeeded and the result is nil. Otherwise
+// the result is err, because the commit may still take effect later.
+func (r *Registry) resolveAmbiguous(
+	ctx context.Context, record *internalpb.TenantRecord, err error,
+) error {
 	var ambiguous *rpcerr.AmbiguousError
 	if !errors.As(err, &ambiguous) {
 		return err
@@ -206,7 +208,7 @@ func byID(ctx context.Context, kv SystemKV, id proto.TenantID) (*internalpb.Tena
 	return record, nil
 }
 
-// KeysOf returns a tenant's wrapped keys. It is the loader of an encryption.Keyring. For a tenant that is not active
+// KeysOf returns a tenant's wrapped keys. An encryption.Keyring calls it to load them. For a tenant that is not active
 // or was deleted it returns *rpcerr.TenantStateError.
 func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.TenantKeys, error) {
 	record, err := r.ByID(ctx, id)
@@ -217,13 +219,13 @@ func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.T
 	if err != nil {
 		return nil, err
 	}
-	if err := checkState(record); err != nil {
+	if err := checkActive(record); err != nil {
 		return nil, err
 	}
 	return record.Keys, nil
 }
 
-func checkState(record *internalpb.TenantRecord) error {
+func checkActive(record *internalpb.TenantRecord) error {
 	if record.Phase == active {
 		return nil
 	}

@@ -23,7 +23,7 @@ type CredentialInfo struct {
 	KeyID     string
 	Label     string
 	CreatedMs int64
-	Authority string // fingerprint of the authority with which the bearer verifies the cluster
+	Authority string // see Credential.Authority
 }
 
 // OwnerOf resolves the owner of the credentials in a request: the named tenant, or the administrators (tenant 0).
@@ -58,17 +58,17 @@ func roleOf(owner proto.TenantID) authz.Role {
 func (r *Registry) credentialMutations(
 	c Credential, owner proto.TenantID, info CredentialInfo,
 ) ([]Mutation, error) {
-	key, err := set(apiKeyKey(c.KeyID()), &internalpb.ApiKeyRecord{
-		KeyId: c.KeyID(), Hmac: c.seal(r.cfg.Pepper), Tenant: uint32(owner),
+	key, err := putRecord(apiKeyRecordKey(c.KeyID()), &internalpb.ApiKeyRecord{
+		KeyId: c.KeyID(), Hmac: c.secretHMAC(r.cfg.Pepper), Tenant: uint32(owner),
 		Role: roleOf(owner).String(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	listed, err := set(credentialKey(owner, c.KeyID()),
+	listEntry, err := putRecord(credentialKey(owner, c.KeyID()),
 		&internalpb.CredentialRecord{
 			Label: info.Label, CreatedMs: info.CreatedMs, Authority: info.Authority})
-	return []Mutation{key, listed}, err
+	return []Mutation{key, listEntry}, err
 }
 
 // issue generates a credential and returns it with its description.
@@ -89,9 +89,9 @@ func (r *Registry) issue(ctx context.Context, label string) (Credential, Credent
 func (r *Registry) CreateCredential(
 	ctx context.Context, owner proto.TenantID, label string,
 ) (Credential, CredentialInfo, error) {
-	hidden := func(c rune) bool { return !unicode.IsPrint(c) }
+	unprintable := func(c rune) bool { return !unicode.IsPrint(c) }
 	if !utf8.ValidString(label) || utf8.RuneCountInString(label) > labelLengthMax ||
-		strings.ContainsFunc(label, hidden) {
+		strings.ContainsFunc(label, unprintable) {
 		return Credential{}, CredentialInfo{}, rpcerr.Invalid("label",
 			fmt.Sprintf("must be at most %d printable characters", labelLengthMax))
 	}
@@ -121,7 +121,7 @@ func (r *Registry) BootstrapAdmin(ctx context.Context) (Credential, error) {
 func (r *Registry) Credentials(
 	ctx context.Context, owner proto.TenantID,
 ) ([]CredentialInfo, error) {
-	items, err := r.cfg.KV.Scan(ctx, credentialsOf(owner))
+	items, err := r.cfg.KV.Scan(ctx, credentialPrefixOf(owner))
 	if err != nil {
 		return nil, fmt.Errorf("list credentials of tenant %d: %w", owner, err)
 	}
@@ -179,9 +179,9 @@ func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n 
 	return n, nil
 }
 
-// RevokeCredential deletes a credential of the owner. Within 5 seconds all nodes refuse it. caller is the key id of the
-// administrator's credential that makes the call. That credential cannot revoke itself, and must still exist when the
-// revocation commits. So at least one admin credential always remains (I6).
+// RevokeCredential deletes a credential of the owner. Within 5 seconds all nodes refuse it. The parameter caller is the
+// key id of the admin credential that makes the call. That credential cannot revoke itself, and must still exist when
+// the revocation commits. So at least one admin credential always remains (I6).
 //
 // Errors: *NotFoundError, *OwnCredentialError, *UnauthenticatedError when the caller's own credential was revoked
 // meanwhile.
@@ -205,14 +205,14 @@ func (r *Registry) tryRevoke(
 	ctx context.Context, owner proto.TenantID, keyID, caller string,
 ) error {
 	record, own := new(internalpb.ApiKeyRecord), new(internalpb.ApiKeyRecord)
-	version, err := getRecord(ctx, r.cfg.KV, apiKeyKey(keyID), record)
+	version, err := getRecord(ctx, r.cfg.KV, apiKeyRecordKey(keyID), record)
 	if err != nil {
 		return err
 	}
 	if version == 0 || proto.TenantID(record.Tenant) != owner {
 		return &NotFoundError{What: "credential " + keyID}
 	}
-	ownVersion, err := getRecord(ctx, r.cfg.KV, apiKeyKey(caller), own)
+	ownVersion, err := getRecord(ctx, r.cfg.KV, apiKeyRecordKey(caller), own)
 	if err != nil {
 		return err
 	}
@@ -220,8 +220,8 @@ func (r *Registry) tryRevoke(
 		return unknownCredential()
 	}
 	err = r.cfg.KV.Commit(ctx,
-		[]Condition{{apiKeyKey(keyID), version}, {apiKeyKey(caller), ownVersion}}, []Mutation{
-			{Key: apiKeyKey(keyID), Delete: true}, {Key: credentialKey(owner, keyID), Delete: true},
+		[]Condition{{apiKeyRecordKey(keyID), version}, {apiKeyRecordKey(caller), ownVersion}}, []Mutation{
+			{Key: apiKeyRecordKey(keyID), Delete: true}, {Key: credentialKey(owner, keyID), Delete: true},
 		})
 	if err != nil {
 		return fmt.Errorf("revoke credential %s: %w", keyID, err)

@@ -51,7 +51,7 @@ func (r *Registry) changePhase(
 			return nil, &DeletingError{Name: name}
 		}
 		record.Phase = phase
-		mutations, err := stateMutations(record)
+		mutations, err := phaseMutations(record)
 		if err != nil {
 			return nil, err
 		}
@@ -66,20 +66,20 @@ func (r *Registry) changePhase(
 	return nil, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second)
 }
 
-// stateMutations returns the writes for a record in its new state. A tenant to be deleted loses its keys and gets a
+// phaseMutations returns the writes for a record in its new phase. A tenant to be deleted loses its keys and gets a
 // DeletionRecord, by which an Eraser finds it.
-func stateMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
+func phaseMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 	var mutations []Mutation
 	if record.Phase == deleting {
 		record.Keys = nil
-		deletion, err := set(deletionKey(proto.TenantID(record.Id)),
+		deletion, err := putRecord(deletionKey(proto.TenantID(record.Id)),
 			&internalpb.DeletionRecord{Name: record.Name})
 		if err != nil {
 			return nil, err
 		}
 		mutations = append(mutations, deletion)
 	}
-	changed, err := set(idKey(proto.TenantID(record.Id)), record)
+	changed, err := putRecord(idKey(proto.TenantID(record.Id)), record)
 	return append(mutations, changed), err
 }
 
@@ -87,7 +87,7 @@ func stateMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 func (r *Registry) Deletions(
 	ctx context.Context,
 ) (map[proto.TenantID]*internalpb.DeletionRecord, error) {
-	list, err := deletions(ctx, r.cfg.KV)
+	list, err := listDeletions(ctx, r.cfg.KV)
 	if err != nil {
 		return nil, err
 	}

@@ -10,20 +10,24 @@ import (
 // cached results of an Authenticator are valid. So a node reads one key a second, however many callers it has.
 const revisionKey = "auth/revision"
 
-// revising is a SystemKV that writes revisionKey in each Commit that needs it.
-type revising struct{ SystemKV }
+// revisionKV is a SystemKV that writes revisionKey in each Commit that needs it.
+type revisionKV struct{ SystemKV }
 
 // Commit implements SystemKV.
-func (r revising) Commit(ctx context.Context, conditions []Condition, mutations []Mutation) error {
-	if slices.ContainsFunc(mutations, func(m Mutation) bool { return revises(conditions, m) }) {
+func (r revisionKV) Commit(
+	ctx context.Context, conditions []Condition, mutations []Mutation,
+) error {
+	invalidates := func(m Mutation) bool { return invalidatesCache(conditions, m) }
+	if slices.ContainsFunc(mutations, invalidates) {
 		mutations = append(slices.Clone(mutations), Mutation{Key: revisionKey, Value: []byte{1}})
 	}
 	return r.SystemKV.Commit(ctx, conditions, mutations)
 }
 
-// revises reports whether a mutation may invalidate a cached result, because it changes or deletes the record of a
-// credential or tenant. A new record invalidates nothing. It is recognised by a condition that its key does not exist.
-func revises(conditions []Condition, m Mutation) bool {
+// invalidatesCache reports whether a mutation may invalidate a cached result, because it changes or deletes the record
+// of a credential or tenant. Creating a record invalidates nothing. A mutation creates a record if one of the
+// conditions requires that its key does not exist.
+func invalidatesCache(conditions []Condition, m Mutation) bool {
 	if !strings.HasPrefix(m.Key, apiKeyPrefix) && !strings.HasPrefix(m.Key, idPrefix) {
 		return false
 	}

@@ -11,8 +11,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// RootKeyKey is the key of the RootKeyRecord.
-const RootKeyKey = "root-key"
+// RootKeyRecordKey is the key under which the RootKeyRecord is stored.
+const RootKeyRecordKey = "root-key"
 
 // RootKey returns the active root key of the cluster. While the result's Done field is false, some records still need
 // older root keys.
@@ -23,7 +23,7 @@ func (r *Registry) RootKey(ctx context.Context) (*internalpb.RootKeyRecord, erro
 
 func (r *Registry) rootKey(ctx context.Context) (*internalpb.RootKeyRecord, uint64, error) {
 	record := new(internalpb.RootKeyRecord)
-	version, err := getRecord(ctx, r.cfg.KV, RootKeyKey, record)
+	version, err := getRecord(ctx, r.cfg.KV, RootKeyRecordKey, record)
 	if err == nil && version == 0 {
 		first := r.cfg.RootKey
 		record.Id, record.Fingerprint, record.Done = first.ID, first.Fingerprint, true
@@ -39,11 +39,13 @@ func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) 
 	if err != nil || record.Fingerprint == key.Fingerprint {
 		return err
 	}
-	m, err := set(RootKeyKey, &internalpb.RootKeyRecord{Id: key.ID, Fingerprint: key.Fingerprint})
+	m, err := putRecord(RootKeyRecordKey,
+		&internalpb.RootKeyRecord{Id: key.ID, Fingerprint: key.Fingerprint})
 	if err != nil {
 		return err
 	}
-	if err := r.cfg.KV.Commit(ctx, []Condition{{RootKeyKey, version}}, []Mutation{m}); err != nil {
+	err = r.cfg.KV.Commit(ctx, []Condition{{RootKeyRecordKey, version}}, []Mutation{m})
+	if err != nil {
 		return fmt.Errorf("activate root key %s: %w", key.ID, err)
 	}
 	return nil
@@ -57,40 +59,43 @@ type Records interface {
 	EraseHistory(ctx context.Context, key string) error
 }
 
-// ResealerConfig configures a Resealer. All fields except Every and Logger are required.
+// ResealerConfig configures a Resealer. All fields except Interval and Logger are required.
 type ResealerConfig struct {
 	KV      SystemKV
 	Service encryption.KeyService
 	Records Records
-	// Rewritten reports whether other code writes the record at key so often that the Resealer can leave it out.
-	Rewritten func(key string) bool
-	// Leads reports whether this node leads the system range. The Resealer works only while it does.
-	Leads func() bool
-	// Use makes this process seal the system's records with a root key. Only the leader of the system range seals them.
-	Use func(rootKey string) error
-	// Settle is how long the Resealer waits after Use. All writes that were sealed before Use must have ended by then.
-	Settle time.Duration
-	// Every is how often the Resealer looks for work. Default: 5 seconds.
-	Every  time.Duration
-	Logger *slog.Logger
+	// SkipRewrite reports whether other code rewrites the record at key regularly, which seals it with the new root
+	// key. The Resealer then only deletes the record's older versions.
+	SkipRewrite func(key string) bool
+	// IsLeader reports whether this node leads the system range. The Resealer works only while it does.
+	IsLeader func() bool
+	// UseRootKey makes this process seal the system's records with a root key. Only the leader of the system range
+	// seals them.
+	UseRootKey func(rootKey string) error
+	// DrainDelay is how long the Resealer waits after calling UseRootKey. It must be long enough for all writes that
+	// were sealed with the old key to finish.
+	DrainDelay time.Duration
+	// Interval is how often the Resealer looks for work. Default: 5 seconds.
+	Interval time.Duration
+	Logger   *slog.Logger
 }
 
-// resealPage is how many records are sealed between two saves of the progress.
-const resealPage = 100
+// resealPageSize is how many records are sealed between two saves of the progress.
+const resealPageSize = 100
 
 // Resealer replaces the root key in the system's records. After another root key has become active, it writes all
 // records again, with the tenants' keys wrapped by the new key, and deletes the older versions. Progress is saved, so
 // the Resealer of any node can resume the work.
 type Resealer struct {
-	cfg   ResealerConfig
-	using string    // the root key passed to Use, or "" while not leading; owned by Run
-	since time.Time // when Use was called
+	cfg         ResealerConfig
+	activeKey   string    // the root key passed to UseRootKey, or "" while not leading; owned by Run
+	activeSince time.Time // when UseRootKey was called
 }
 
 // NewResealer returns a Resealer and sets the defaults.
 func NewResealer(cfg ResealerConfig) *Resealer {
-	if cfg.Every <= 0 {
-		cfg.Every = 5 * time.Second
+	if cfg.Interval <= 0 {
+		cfg.Interval = 5 * time.Second
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -100,8 +105,8 @@ func NewResealer(cfg ResealerConfig) *Resealer {
 
 // Run works until ctx ends, then returns nil.
 func (s *Resealer) Run(ctx context.Context) error {
-	return repeat(ctx, s.cfg.Every, func() bool {
-		more, err := s.look(ctx)
+	return repeat(ctx, s.cfg.Interval, func() bool {
+		more, err := s.resealNextPage(ctx)
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("replacing the root key failed, trying again", "error", err)
 		}
@@ -109,27 +114,27 @@ func (s *Resealer) Run(ctx context.Context) error {
 	})
 }
 
-// look seals a page of records. more means that the next page can follow immediately.
-func (s *Resealer) look(ctx context.Context) (more bool, err error) {
-	if !s.cfg.Leads() {
-		s.using = ""
+// resealNextPage seals a page of records. It returns true if the next page can follow immediately.
+func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
+	if !s.cfg.IsLeader() {
+		s.activeKey = ""
 		return false, nil
 	}
 	record := new(internalpb.RootKeyRecord)
-	version, err := getRecord(ctx, s.cfg.KV, RootKeyKey, record)
+	version, err := getRecord(ctx, s.cfg.KV, RootKeyRecordKey, record)
 	if err != nil || version == 0 || record.Done {
 		return false, err
 	}
-	if s.using != record.Id {
-		if err := s.cfg.Use(record.Id); err != nil {
+	if s.activeKey != record.Id {
+		if err := s.cfg.UseRootKey(record.Id); err != nil {
 			return false, err
 		}
-		s.using, s.since = record.Id, time.Now()
+		s.activeKey, s.activeSince = record.Id, time.Now()
 	}
-	if time.Since(s.since) < s.cfg.Settle {
+	if time.Since(s.activeSince) < s.cfg.DrainDelay {
 		return false, nil
 	}
-	keys, err := s.cfg.Records.Keys(ctx, record.Next, resealPage)
+	keys, err := s.cfg.Records.Keys(ctx, record.Next, resealPageSize)
 	if err != nil {
 		return false, fmt.Errorf("list records: %w", err)
 	}
@@ -139,26 +144,27 @@ func (s *Resealer) look(ctx context.Context) (more bool, err error) {
 		}
 		record.Next = key
 	}
-	record.Done = len(keys) < resealPage
-	m, err := set(RootKeyKey, record)
+	record.Done = len(keys) < resealPageSize
+	m, err := putRecord(RootKeyRecordKey, record)
 	if err != nil {
 		return false, err
 	}
-	err = s.cfg.KV.Commit(ctx, []Condition{{RootKeyKey, version}}, []Mutation{m})
+	err = s.cfg.KV.Commit(ctx, []Condition{{RootKeyRecordKey, version}}, []Mutation{m})
 	if _, failed := failedCondition(err); failed {
 		return false, nil // another root key was activated
 	}
 	if err == nil && record.Done {
-		err = s.cfg.Records.EraseHistory(ctx, RootKeyKey)
+		err = s.cfg.Records.EraseHistory(ctx, RootKeyRecordKey)
 		s.cfg.Logger.Info("the root key is replaced: no other one is needed", "key", record.Id)
 	}
 	return !record.Done, err
 }
 
 // reseal writes a record again and deletes its older versions. The write seals the record with the active root key. The
-// content stays the same, except that the keys in a tenant's record are wrapped again by root.
+// content stays the same, except that the encryption keys in a tenant's record are wrapped again with the given root
+// key.
 func (s *Resealer) reseal(ctx context.Context, key, root string) error {
-	for !s.cfg.Rewritten(key) && key != RootKeyKey {
+	for !s.cfg.SkipRewrite(key) && key != RootKeyRecordKey {
 		value, version, found, err := s.cfg.KV.Get(ctx, key)
 		if err != nil || !found {
 			return err
@@ -192,6 +198,6 @@ func (s *Resealer) rewrap(ctx context.Context, item Item, root string) ([]byte, 
 		return nil, err // for example, this node's keyfile lacks the old root key
 	}
 	record.Keys = keys
-	m, err := set(item.Key, record)
+	m, err := putRecord(item.Key, record)
 	return m.Value, err
 }

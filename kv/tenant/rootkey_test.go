@@ -84,9 +84,9 @@ func TestRootKeyIsReplaced(t *testing.T) {
 		run := func(d time.Duration, service *encryption.Keyfile) {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
 			defer cancel()
-			s := tenant.NewResealer(tenant.ResealerConfig{KV: f.kv, Service: service, Records: data, Settle: 30 * time.Second,
-				Leads: func() bool { return true }, Rewritten: func(string) bool { return false },
-				Use: func(key string) error { using = key; return nil }})
+			s := tenant.NewResealer(tenant.ResealerConfig{KV: f.kv, Service: service, Records: data, DrainDelay: 30 * time.Second,
+				IsLeader: func() bool { return true }, SkipRewrite: func(string) bool { return false },
+				UseRootKey: func(key string) error { using = key; return nil }})
 			if err := s.Run(ctx); err != nil {
 				t.Error(err)
 			}

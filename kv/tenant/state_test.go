@@ -162,8 +162,8 @@ func (f *fixture) eraser(t *testing.T, data tenant.Data, leads time.Duration) (f
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), leads)
 	defer cancel()
-	e := tenant.NewEraser(tenant.EraserConfig{KV: f.kv, Data: data, Settle: time.Minute, Turn: 2,
-		Leads: func() bool { return true }, Forget: func(t proto.TenantID) { forgotten = append(forgotten, t) }})
+	e := tenant.NewEraser(tenant.EraserConfig{KV: f.kv, Data: data, DrainDelay: time.Minute, StepsPerTurn: 2,
+		IsLeader: func() bool { return true }, ForgetKeys: func(t proto.TenantID) { forgotten = append(forgotten, t) }})
 	if err := e.Run(ctx); err != nil {
 		t.Error(err)
 	}

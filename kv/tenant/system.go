@@ -13,13 +13,13 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// SystemKV is the part of the store that the registry needs: the plain keys of tenant 0. Reads see every write that
-// was acknowledged before they began. tenanttest has an in-memory implementation; every implementation passes
-// tenanttest.RunSystemKV.
+// SystemKV is the part of the store that the registry needs: the plain keys (not the streams) of tenant 0. Reads see
+// every write that was acknowledged before they began. tenanttest has an in-memory implementation; every implementation
+// passes tenanttest.RunSystemKV.
 type SystemKV interface {
 	// Get returns the value and its version, which is not 0. found is false when the key does not exist.
 	Get(ctx context.Context, key string) (value []byte, version uint64, found bool, err error)
-	// Scan returns all keys with the prefix, which is not empty, in order and as of one moment.
+	// Scan returns all keys with the prefix, in order, from one snapshot. The prefix must not be empty.
 	Scan(ctx context.Context, prefix string) ([]Item, error)
 	// Commit checks all conditions and, if they hold, makes all mutations atomically. Otherwise it writes nothing and
 	// returns a *rpcerr.ConditionFailedError with the index of a failed condition. After a *rpcerr.AmbiguousError it is
@@ -71,11 +71,13 @@ func parseDeletionKey(key string) (proto.TenantID, error) {
 	return proto.TenantID(id), nil
 }
 
-func apiKeyKey(keyID string) string { return apiKeyPrefix + keyID }
+func apiKeyRecordKey(keyID string) string { return apiKeyPrefix + keyID }
 
-func credentialsOf(t proto.TenantID) string { return fmt.Sprintf("%s%010d/", credentialPrefix, t) }
+func credentialPrefixOf(t proto.TenantID) string {
+	return fmt.Sprintf("%s%010d/", credentialPrefix, t)
+}
 
-func credentialKey(t proto.TenantID, keyID string) string { return credentialsOf(t) + keyID }
+func credentialKey(t proto.TenantID, keyID string) string { return credentialPrefixOf(t) + keyID }
 
 // parseCredentialKey is the inverse of credentialKey.
 func parseCredentialKey(key string) (t proto.TenantID, keyID string, err error) {
@@ -107,7 +109,8 @@ func unmarshal(item Item, into pb.Message) error {
 	return nil
 }
 
-func set(key string, record pb.Message) (Mutation, error) {
+// putRecord returns the mutation that stores record under key.
+func putRecord(key string, record pb.Message) (Mutation, error) {
 	value, err := pb.Marshal(record)
 	if err != nil {
 		return Mutation{}, fmt.Errorf("write %s: %w", key, err)

@@ -28,7 +28,7 @@ const healthCheck = "/grpc.health.v1.Health/Check"
 // until slow is closed.
 type names struct{ slow chan struct{} }
 
-func (n names) Known(credential string) (p authz.Principal, err error, ok bool) {
+func (n names) AuthenticateCached(credential string) (p authz.Principal, err error, ok bool) {
 	if strings.HasPrefix(credential, "new ") {
 		return authz.Principal{}, nil, false
 	}
@@ -46,7 +46,7 @@ func (n names) Known(credential string) (p authz.Principal, err error, ok bool) 
 
 func (n names) Authenticate(_ context.Context, credential string) (authz.Principal, error) {
 	<-n.slow
-	p, err, _ := n.Known(strings.TrimPrefix(credential, "new "))
+	p, err, _ := n.AuthenticateCached(strings.TrimPrefix(credential, "new "))
 	return p, err
 }
 

@@ -71,8 +71,8 @@ const (
 // Authenticator turns credentials into principals. Its errors carry the gRPC code Unauthenticated, or say that a
 // credential cannot be checked now.
 type Authenticator interface {
-	// Known checks a credential using only the cache. ok is false for a credential that must be looked up.
-	Known(credential string) (p authz.Principal, err error, ok bool)
+	// AuthenticateCached checks a credential using only the cache. ok is false for a credential that must be looked up.
+	AuthenticateCached(credential string) (p authz.Principal, err error, ok bool)
 	// Authenticate checks a credential, and looks it up in the system range if it is not cached.
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }

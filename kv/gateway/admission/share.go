@@ -39,7 +39,7 @@ func (s *Share) enter(ctx context.Context) error {
 	if s.Rule.Public {
 		return s.takePlace(c.stranger(s.call.From))
 	}
-	p, err, known := c.cfg.Authenticator.Known(s.call.Credential)
+	p, err, known := c.cfg.Authenticator.AuthenticateCached(s.call.Credential)
 	if !known {
 		p, err = c.lookUp(ctx, s.call)
 	}
@@ -159,7 +159,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if n > RequestBytesMax {
 		return rpcerr.TooLarge("request", n, RequestBytesMax)
 	}
-	_, err, known := s.control.cfg.Authenticator.Known(s.call.Credential)
+	_, err, known := s.control.cfg.Authenticator.AuthenticateCached(s.call.Credential)
 	if known && err != nil {
 		return err
 	}

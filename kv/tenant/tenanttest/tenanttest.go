@@ -17,8 +17,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// KV is an in-memory tenant.SystemKV. If Before is set, every method calls it first with the method's name, and fails
-// if it returns an error. If After is set, Commit calls it after taking effect and returns its error.
+// KV is an in-memory tenant.SystemKV. It has two optional hooks that inject errors. Every method first calls the Before
+// hook, and fails if the hook does. Commit calls the After hook once it has taken effect, and returns the hook's error.
 type KV struct {
 	Before func(ctx context.Context, method, key string) error
 	After  func() error
@@ -86,7 +86,7 @@ func (kv *KV) Commit(
 	seen := make(map[string]bool)
 	for _, m := range mutations {
 		if seen[m.Key] {
-			return rpcerr.Invalid("mutations", "a key is there twice")
+			return rpcerr.Invalid("mutations", "a key occurs twice")
 		}
 		seen[m.Key] = true
 	}
@@ -104,8 +104,8 @@ func (kv *KV) Commit(
 	return nil
 }
 
-// RunSystemKV tests the properties that package tenant needs from a SystemKV. open returns an empty one. The tests run
-// in virtual time, so that no timeout depends on the machine's speed.
+// RunSystemKV tests the properties that package tenant needs from a SystemKV. The function open must return an empty
+// SystemKV. The tests run in virtual time, so that no timeout depends on the machine's speed.
 func RunSystemKV(t *testing.T, open func(t *testing.T) tenant.SystemKV) {
 	for name, test := range map[string]func(*testing.T, tenant.SystemKV){
 		"GetAndCommit": getAndCommit, "Conditions": conditions, "Scan": scan, "RacingCommits": racingCommits,
