@@ -96,10 +96,24 @@ func NewCalls(cfg CallsConfig) *Calls {
 	return s
 }
 
-// Answer publishes the statuses in e, and then delivers the outcomes of proposals and reads. A caller that has received
-// its outcome therefore sees a status that reflects it (S4). Outcomes for callers that have stopped waiting are
-// dropped. Answer must be called before any other effect in e is carried out.
-func (s *Calls) Answer(e *replica.Effects) {
+// Outlets take the effects of a core that need a disk, a network or another core. A Store passes them to its
+// goroutines, the simulator to its scheduler.
+type Outlets struct {
+	// Write queues the log steps, and the apply step unless its token is 0. If it returns false, the store has ended, and
+	// the remaining effects are dropped.
+	Write func(log []replica.LogStep, apply replica.LogStep) bool
+
+	Send     func(*internalpb.RaftMessage)
+	Handoff  func(replica.Handoff)
+	Reserved func(replica.Reservation)
+	Dropped  func(snapshot uint64)
+	Snapshot func(replica.SendSnapshot)
+}
+
+// Dispatch carries out the effects of a core, which must not be fatal. It publishes the statuses before it delivers the
+// outcomes of proposals and reads, so a caller that has its outcome sees a status that reflects it (S4). Outcomes for
+// callers that have stopped waiting are dropped. The effects for the outlets come last.
+func (s *Calls) Dispatch(e *replica.Effects, to Outlets) {
 	for i := range e.Statuses {
 		s.publish(&e.Statuses[i])
 	}
@@ -114,6 +128,24 @@ func (s *Calls) Answer(e *replica.Effects) {
 	}
 	for i := range e.Reads {
 		s.reads.answer(e.Reads[i].Read, e.Reads[i])
+	}
+	if !to.Write(e.Log, replica.LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch}) {
+		return
+	}
+	for _, m := range e.Messages {
+		to.Send(m)
+	}
+	for _, h := range e.Handoffs {
+		to.Handoff(h)
+	}
+	for _, r := range e.Reservations {
+		to.Reserved(r)
+	}
+	for _, id := range e.Dropped {
+		to.Dropped(id)
+	}
+	for _, snap := range e.Snapshots {
+		to.Snapshot(snap)
 	}
 }
 

@@ -30,7 +30,7 @@
 //     messages that depend on the sync, above all the followers' acknowledgements, and tells the Core (Write.Run).
 //  5. When a quorum has the entry, the next Ready holds the apply batch. A second goroutine, the applier, commits it
 //     without a sync, because the log has the entry, and tells the Core.
-//  6. The Core returns an Outcome, Calls.Answer passes it to the waiter, and Propose returns.
+//  6. The Core returns an Outcome, Calls.Dispatch passes it to the waiter, and Propose returns.
 //
 // # The life of a read
 //

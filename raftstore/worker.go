@@ -69,30 +69,25 @@ func (w *worker) dispatch(e *replica.Effects) {
 		s.fail(e.Fatal)
 		return
 	}
-	s.Answer(e)
-	for _, step := range e.Log {
-		s.logs.put(unlimited, replica.Job{LogStep: step, Post: w.post})
-	}
-	if e.Apply.Token != 0 {
-		apply := replica.LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch}
-		s.applies.put(unlimited, replica.Job{LogStep: apply, Post: w.post})
-	}
-	for _, m := range e.Messages {
-		s.cfg.Transport.Send(m)
-	}
 	if e.SlowDisk {
 		s.metrics.slowDisk.Inc()
 	}
-	for _, h := range e.Handoffs {
-		s.workerOf(h.To).post(func(c *replica.Core) { c.Handoff(h) })
-	}
-	for _, r := range e.Reservations {
-		s.incoming.reserved(r)
-	}
-	for _, id := range e.Dropped {
-		s.incoming.finish(id, errNotWanted)
-	}
-	for _, snap := range e.Snapshots {
-		s.startSend(w, snap)
-	}
+	s.Dispatch(e, Outlets{
+		Write: func(log []replica.LogStep, apply replica.LogStep) bool {
+			for _, step := range log {
+				s.logs.put(unlimited, replica.Job{LogStep: step, Post: w.post})
+			}
+			if apply.Token != 0 {
+				s.applies.put(unlimited, replica.Job{LogStep: apply, Post: w.post})
+			}
+			return true
+		},
+		Send: s.cfg.Transport.Send,
+		Handoff: func(h replica.Handoff) {
+			s.workerOf(h.To).post(func(c *replica.Core) { c.Handoff(h) })
+		},
+		Reserved: s.incoming.reserved,
+		Dropped:  func(id uint64) { s.incoming.finish(id, errNotWanted) },
+		Snapshot: func(snap replica.SendSnapshot) { s.startSend(w, snap) },
+	})
 }

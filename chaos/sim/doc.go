@@ -5,7 +5,7 @@
 // # Real parts
 //
 // These parts are the production code: the replica cores (raftstore/replica), the order of their writes, syncs,
-// messages and answers (replica.Write, Calls.Answer), the tables of range snapshots (raftstore.Export, Importer), the
+// messages and answers (replica.Write, Calls.Dispatch), the tables of range snapshots (raftstore.Export, Importer), the
 // interface for calling the cores (raftstore.Calls), the executor with its latches and mvcc (txn), envelopes
 // (encryption), the timestamp oracle and its batcher (placement/tso), the placement driver with its planner
 // (placement), gateway and router (kv/gateway), the node code that joins them (kv/member), and the client (kv/client).

@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -256,42 +257,34 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 		return
 	}
 	s.observe(e)
-	s.front.calls.Answer(e)
-	for i := range e.Statuses {
-		s.c.oracle.checkLeased(s, &e.Statuses[i])
-	}
-	for i := range e.Log {
-		s.logs.jobs = append(s.logs.jobs, replica.Job{LogStep: e.Log[i], Post: c.post})
-	}
-	s.write(s.logs)
-	if e.Apply.Token != 0 {
-		step := replica.LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch}
-		s.applies.jobs = append(s.applies.jobs, replica.Job{LogStep: step, Post: c.post})
-		s.write(s.applies)
-	}
-	if !s.up { // a write failed, and the process has ended
-		return
-	}
-	for _, m := range e.Messages {
-		s.send(m)
-	}
-	for _, h := range e.Handoffs {
-		s.c.nemesis.moment(s, "handoff")
-		d := between(s.r, 0, 300*us)
-		if s.r.IntN(20) == 0 { // the other core is busy
-			d = between(s.r, 0, 2*sec)
+	write := func(log []replica.LogStep, apply replica.LogStep) bool {
+		for i := range e.Statuses {
+			s.c.oracle.checkLeased(s, &e.Statuses[i])
 		}
-		s.after(d, "handoff", func() { s.with(h.To, func(c *replica.Core) { c.Handoff(h) }) })
+		for _, step := range log {
+			s.logs.jobs = append(s.logs.jobs, replica.Job{LogStep: step, Post: c.post})
+		}
+		s.write(s.logs)
+		if apply.Token != 0 {
+			s.applies.jobs = append(s.applies.jobs, replica.Job{LogStep: apply, Post: c.post})
+			s.write(s.applies)
+		}
+		return s.up // false if a write failed
 	}
-	for _, r := range e.Reservations {
-		s.reserved(r)
+	s.front.calls.Dispatch(e, raftstore.Outlets{Write: write, Send: s.send, Handoff: s.handoff,
+		Reserved: s.reserved, Snapshot: s.sendSnapshot,
+		Dropped: func(id uint64) { delete(s.inbound, id) }, // its tables may still be in flight
+	})
+}
+
+// handoff delivers h to its core after a random delay.
+func (s *store) handoff(h replica.Handoff) {
+	s.c.nemesis.moment(s, "handoff")
+	d := between(s.r, 0, 300*us)
+	if s.r.IntN(20) == 0 { // the other core is busy
+		d = between(s.r, 0, 2*sec)
 	}
-	for _, id := range e.Dropped {
-		delete(s.inbound, id) // its tables may still be in flight
-	}
-	for _, snap := range e.Snapshots {
-		s.sendSnapshot(snap)
-	}
+	s.after(d, "handoff", func() { s.with(h.To, func(c *replica.Core) { c.Handoff(h) }) })
 }
 
 // ranges lists the replicas of the store in the order of their range ids.

@@ -88,7 +88,7 @@ func TestSlowDiskLosesAllRanges(t *testing.T) {
 			}
 		}
 		runMember(t, c)
-		store.Answer(&replica.Effects{SlowDisk: true})
+		dispatch(store.Calls, &replica.Effects{SlowDisk: true})
 		for _, id := range ranges {
 			c.Wait("another store leads the range", func() bool {
 				st, ok := store.Status(id)

@@ -45,7 +45,7 @@ func TestReclaimDoesNotFillTheDisk(t *testing.T) {
 	} {
 		e, calls := &compactions{}, &raftstore.Calls{}
 		calls.SetSpace(raftstore.Space{TotalBytes: 1 << 30, FreeBytes: tc.free << 20, ReserveBytes: 80 << 20})
-		calls.Answer(&replica.Effects{Statuses: []replica.Status{{Range: 2, Bytes: tc.left << 20, LogBytes: tc.log << 20,
+		dispatch(calls, &replica.Effects{Statuses: []replica.Status{{Range: 2, Bytes: tc.left << 20, LogBytes: tc.log << 20,
 			Descriptor: &internalpb.Descriptor{Epoch: &internalpb.Epoch{Version: tc.epoch}}}}})
 		c := &collector{store: calls, engine: e, wait: wait.Real{}, monotonicMs: func() int64 { return 0 },
 			largest: map[proto.RangeID]peak{2: {100 << 20, 1}}}
@@ -53,4 +53,9 @@ func TestReclaimDoesNotFillTheDisk(t *testing.T) {
 			t.Errorf("%+v: compacted %q, %v", tc, e.of, err)
 		}
 	}
+}
+
+// dispatch carries out effects that need no disk and no network.
+func dispatch(calls *raftstore.Calls, e *replica.Effects) {
+	calls.Dispatch(e, raftstore.Outlets{Write: func([]replica.LogStep, replica.LogStep) bool { return true }})
 }
