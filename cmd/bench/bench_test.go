@@ -99,6 +99,32 @@ func TestFailedOperations(t *testing.T) {
 	})
 }
 
+func TestWindowsDoNotRepeatKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		firstDraw := func(s *cluster) uint64 {
+			var draws []uint64
+			draw := func(ctx context.Context, c *caller) error {
+				draws = append(draws, c.rand.Uint64())
+				return get(ctx, c)
+			}
+			c := cell{workload{"draw", draw}, 1}
+			if _, err := c.measure(t.Context(), s, meter{}, 3*time.Second); err != nil {
+				t.Fatal(err)
+			}
+			return draws[0]
+		}
+		stores := []store{slow{takes: time.Second}}
+		ours, theirs := &cluster{stores: stores}, &cluster{stores: stores}
+		first, second := firstDraw(ours), firstDraw(ours)
+		if first == second {
+			t.Error("two windows of one system have the same seed")
+		}
+		if firstDraw(theirs) != first || firstDraw(theirs) != second {
+			t.Error("the two systems have different seeds")
+		}
+	})
+}
+
 func TestServerWithoutTLSIsFound(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
 		server := httptest.NewUnstartedServer(http.NotFoundHandler())

@@ -62,7 +62,7 @@ func (c cell) measure(ctx context.Context, s *cluster, m meter, d time.Duration)
 	}
 	var running sync.WaitGroup
 	for i := range callers {
-		callers[i] = newCaller(s.stores[i%len(s.stores)], i)
+		callers[i] = s.newCaller()
 		running.Go(func() { w.repeat(ctx, pacing, callers[i]) })
 	}
 	_ = wait.Real{}.Sleep(ctx, warmUp) // an end of ctx is noticed below

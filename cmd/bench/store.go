@@ -40,6 +40,7 @@ type cluster struct {
 	refusal   string
 	close     func() error
 	stores    []store // opened by connect
+	callers   int     // counts the calls of newCaller
 }
 
 // connect opens the clients that the callers of a workload share.
@@ -72,8 +73,8 @@ func streamName(i int) string  { return fmt.Sprintf(prefix+"stream/%08d", i) }
 // fill writes the data that the workloads need.
 func (c *cluster) fill(ctx context.Context) error {
 	callers := make(chan *caller, fillers)
-	for i := range fillers {
-		callers <- newCaller(c.stores[i%len(c.stores)], i)
+	for range fillers {
+		callers <- c.newCaller()
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(fillers)

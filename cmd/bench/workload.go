@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 )
@@ -25,11 +26,19 @@ type caller struct {
 	lastErr   error // the error of the most recent failed operation
 }
 
-func newCaller(s store, seed int) *caller {
-	source := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
-	c := &caller{store: s, rand: rand.New(source), noise: make([]byte, 16*valueBytes)}
-	_, _ = source.Read(c.noise) // never fails
-	return c
+// newCaller returns a caller with a seed that c has not used before, so that a window does not find its keys in caches
+// that an earlier window has filled. All clusters use the same sequence of seeds.
+func (c *cluster) newCaller() *caller {
+	var seed [32]byte
+	binary.LittleEndian.PutUint64(seed[:], uint64(c.callers))
+	source := rand.NewChaCha8(seed)
+	w := &caller{
+		store: c.stores[c.callers%len(c.stores)],
+		rand:  rand.New(source), noise: make([]byte, 16*valueBytes),
+	}
+	c.callers++
+	_, _ = source.Read(w.noise) // never fails
+	return w
 }
 
 // value returns random bytes, which do not compress. They are valid until the caller's next call.
