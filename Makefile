@@ -144,6 +144,16 @@ bench-growth: build build-bench ## compare 10,000 ranges with one, and measure 2
 bench-saturated: build build-bench ## check that 1,000 ranges on busy processors cause no elections (half an hour)
 	bin/bench -ranges 1000 -saturate 30m -all -only '^50/50, 256$$' $(BENCH)
 
+bench-others: build build-bench ## compare with NATS and Redis (needs nats-server and redis-server on PATH)
+	bin/bench -peer nats $(BENCH)
+	bin/bench -peer redis $(BENCH)
+
+bench-large: build build-bench ## compare with etcd at 10 million keys (needs 24 GiB of memory, 30 GiB of disk)
+	GOMEMLIMIT=3GiB bin/bench -keys 10000000 -only '^(put|get|scan), 64$$' $(BENCH)
+
+bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
+	bin/bench -restart 8 $(BENCH)
+
 # The bench and etcd have modules of their own, which the product and its tests do not need.
 build-bench:
 	cd cmd/bench && go build -o ../../bin/bench .
@@ -183,4 +193,5 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	go clean -testcache
 
 .PHONY: help build run test test-all unit race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short failover \
-	neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated build-bench load fuzz-short lint proto proto-check govulncheck clean
+	neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
+	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean

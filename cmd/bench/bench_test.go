@@ -68,7 +68,7 @@ func TestMeasure(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d callers, %v", c.callers, c.takes), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &cluster{stores: []store{slow{takes: c.takes}}}
+				s := &cluster{keys: keys, stores: []store{slow{takes: c.takes}}}
 				gets := cell{workload{"get", get}, c.callers}
 				f, err := gets.measure(t.Context(), s, meter{}, 3*time.Second)
 				if err != nil {
@@ -85,7 +85,7 @@ func TestMeasure(t *testing.T) {
 func TestFailedOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
-		s := &cluster{stores: []store{slow{takes: time.Second, err: refused}}}
+		s := &cluster{keys: keys, stores: []store{slow{takes: time.Second, err: refused}}}
 		c := cell{workload{"get", get}, 1}
 		if _, err := c.measure(t.Context(), s, meter{}, 3*time.Second); !errors.Is(err, refused) {
 			t.Errorf("all operations fail, and so must the measurement: %v", err)
@@ -114,7 +114,7 @@ func TestWindowsDoNotRepeatKeys(t *testing.T) {
 			return draws[0]
 		}
 		stores := []store{slow{takes: time.Second}}
-		ours, theirs := &cluster{stores: stores}, &cluster{stores: stores}
+		ours, theirs := &cluster{keys: keys, stores: stores}, &cluster{keys: keys, stores: stores}
 		first, second := firstDraw(ours), firstDraw(ours)
 		if first == second {
 			t.Error("two windows of one system have the same seed")

@@ -32,7 +32,7 @@ const (
 	recoverWithin = time.Minute
 )
 
-// checkBoth runs the checks that apply to both systems. It fails unless the cluster encrypts its connections, requires
+// checkBoth runs the checks for both VIPKV and etcd. It fails unless the cluster encrypts its connections, requires
 // credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise the comparison would
 // reward a weaker default.
 func (c *cluster) checkBoth(ctx context.Context) error {
@@ -182,7 +182,7 @@ func (c *cluster) readsNewest(ctx context.Context) error {
 }
 
 // checkVIPKV runs the checks that apply to VIPKV only: values are encrypted on the disk, and each range has three
-// replicas. other is the etcd cluster.
+// replicas. other is the system that it is compared with.
 func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) error {
 	ranges, err := nodes.Ranges(ctx)
 	if err != nil {

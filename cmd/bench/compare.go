@@ -20,6 +20,8 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 		b.isSpread = true
 	}
 	for i := range b.windows {
+		// Both systems get the same seeds, even if they were filled by different numbers of callers.
+		b.peer.callers = b.vipkv.callers
 		turns := []*cluster{b.vipkv, b.peer}
 		if i%2 == 1 {
 			slices.Reverse(turns)
@@ -47,9 +49,13 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 func (b *bench) checkBalances(ctx context.Context) error {
 	const page = 1000
 	for _, s := range []*cluster{b.vipkv, b.peer} {
+		db, hasAccounts := s.stores[0].(database)
+		if !hasAccounts {
+			continue
+		}
 		sum := 0
 		for at := 0; at < accounts; at += page {
-			values, err := s.stores[0].Scan(ctx, accountName(at), accountName(at+page))
+			values, err := db.Scan(ctx, accountName(at), accountName(at+page))
 			if err != nil {
 				return err
 			}

@@ -3,12 +3,9 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -17,13 +14,13 @@ import (
 )
 
 const (
-	etcdUser     = "bench"
-	etcdPassword = "bench"
-	etcdWithin   = time.Minute // for the start of the cluster
+	etcdUser       = "bench"
+	etcdPassword   = "bench"
+	etcdQuotaBytes = 8 << 30 // the default of 2 GiB is too small for 10 million keys
 )
 
 // startEtcd starts a cluster with its defaults, TLS and authentication in dir, which must exist.
-func startEtcd(ctx context.Context, binary, dir string) (_ *cluster, err error) {
+func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	addrs, err := proc.FreeAddresses(9)
 	if err != nil {
 		return nil, err
@@ -32,36 +29,19 @@ func startEtcd(ctx context.Context, binary, dir string) (_ *cluster, err error) 
 		name: "etcd", clients: addrs[:3], peers: addrs[3:6],
 		syncs: "etcd_disk_wal_fsync_duration_seconds", refusal: "user name is empty",
 	}
-	var nodes []*proc.Process
-	c.close = func() (err error) {
-		for _, p := range nodes {
-			err = errors.Join(err, p.Kill())
-		}
-		return err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.close())
-		}
-	}()
-	for i := range c.clients {
+	err = c.startNodes(binary, dir, func(i int, data string) []string {
 		metrics := "http://" + addrs[6+i]
-		data := filepath.Join(dir, fmt.Sprintf("node%d", i+1))
-		p, err := proc.Start{
-			Binary: binary, Args: c.etcdArgs(i, data, metrics), Log: data + ".log",
-		}.Process()
-		if err != nil {
-			return nil, err
-		}
-		nodes = append(nodes, p)
 		c.metrics = append(c.metrics, metrics+"/metrics")
-		c.data, c.pids = append(c.data, data), append(c.pids, p.PID())
+		return c.etcdArgs(i, data, metrics)
+	})
+	if err != nil {
+		return c, err
 	}
 	c.anonymous = func(ctx context.Context) (store, error) { return c.dialEtcd(ctx, "", "") }
 	c.open = func(ctx context.Context) (store, error) {
 		return c.dialEtcd(ctx, etcdUser, etcdPassword)
 	}
-	ctx, cancel := context.WithTimeout(ctx, etcdWithin)
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	return c, c.enableAuth(ctx)
 }
@@ -78,13 +58,14 @@ func (c *cluster) etcdArgs(i int, data, metrics string) []string {
 		"--listen-client-urls", client, "--advertise-client-urls", client, "--auto-tls",
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--peer-auto-tls",
 		"--listen-metrics-urls", metrics, "--initial-cluster", strings.Join(members, ","),
+		"--quota-backend-bytes", fmt.Sprint(int64(etcdQuotaBytes)),
 	}
 }
 
 func (c *cluster) dialEtcd(ctx context.Context, user, password string) (*etcd, error) {
 	cl, err := clientv3.New(clientv3.Config{
 		Context: ctx, Endpoints: c.clients, Username: user, Password: password,
-		DialTimeout: etcdWithin, Logger: zap.NewNop(),
+		DialTimeout: startWithin, Logger: zap.NewNop(),
 		// The certificates of --auto-tls are self-signed.
 		TLS: &tls.Config{InsecureSkipVerify: true},
 	})
@@ -125,6 +106,15 @@ type etcd struct{ *clientv3.Client }
 
 func (s *etcd) Put(ctx context.Context, key string, value []byte) error {
 	_, err := s.Client.Put(ctx, key, string(value))
+	return err
+}
+
+func (s *etcd) PutAll(ctx context.Context, keys []string, values [][]byte) error {
+	var writes []clientv3.Op
+	for i, key := range keys {
+		writes = append(writes, clientv3.OpPut(key, string(values[i])))
+	}
+	_, err := s.Txn(ctx).Then(writes...).Commit()
 	return err
 }
 

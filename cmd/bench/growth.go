@@ -33,13 +33,13 @@ func (b *bench) startFilled(ctx context.Context, dir string, into **cluster) (er
 	if dir, err = os.MkdirTemp(dir, "vipkv-"); err != nil {
 		return err
 	}
-	if *into, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir); err != nil {
+	if *into, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 3); err != nil {
 		return err
 	}
 	if err := (*into).connect(ctx); err != nil {
 		return err
 	}
-	return (*into).fill(ctx)
+	return (*into).fill(ctx, keys)
 }
 
 // grow compares a cluster of many ranges with one of a single range, and measures what its ranges cost when it is idle.

@@ -1,5 +1,6 @@
 // Command bench compares VIPKV with etcd. It runs three nodes of each on this machine and measures them by turns, so
-// that a change of the machine's speed affects both. It prints the ratios beside their targets.
+// that a change of the machine's speed affects both. It prints the ratios beside their targets. With -peer, NATS or
+// Redis takes the place of etcd.
 //
 // A cell is a workload with a number of concurrent callers. A window is one measurement of a cell on one system. To
 // measure a cluster that is already running, use `vipkv bench` instead.
@@ -36,9 +37,10 @@ func main() {
 // options are the flags.
 type options struct {
 	vipkvBinary, etcdBinary string
-	dir, json               string
+	dir, json, peerName     string
 	cells                   []cell
 	window                  time.Duration
+	keys, restartGiB        int
 	windows, ranges         int
 	saturateFor             time.Duration
 }
@@ -53,6 +55,9 @@ func parse() (o options, err error) {
 	flag.IntVar(&o.ranges, "ranges", 0, "compare this many ranges with one, instead of with etcd")
 	flag.DurationVar(&o.saturateFor, "saturate", 0,
 		"with -ranges: run the first cell for this long, and count stores wrongly judged as failed")
+	flag.StringVar(&o.peerName, "peer", "etcd", "the `system` to compare with: etcd, nats or redis")
+	flag.IntVar(&o.keys, "keys", keys, "number of keys; the targets apply only to the default")
+	flag.IntVar(&o.restartGiB, "restart", 0, "time the restart of one node with this many `GiB`")
 	all := flag.Bool("all", false, "also measure cells without a target")
 	only := flag.String("only", "", "measure only cells that match, such as '^(put|get), 64$'")
 	flag.Parse()
@@ -64,11 +69,15 @@ func parse() (o options, err error) {
 		return o, fmt.Errorf("unknown argument %q", flag.Arg(0))
 	case o.ranges < 0 || o.ranges > keys || o.saturateFor > 0 && o.ranges == 0:
 		return o, fmt.Errorf("-ranges must be from 1 to %d", keys)
+	case o.keys <= scanKeys:
+		return o, fmt.Errorf("-keys must be above %d", scanKeys)
+	case (o.ranges > 0 || o.restartGiB > 0) && !o.targetsApply():
+		return o, errors.New("-ranges and -restart cannot be combined with -peer or -keys")
 	case o.windows < 1 || o.window < 100*time.Millisecond:
 		return o, errors.New("-windows must be at least 1, and -window at least 100ms")
 	}
 	o.cells = slices.DeleteFunc(cells(*all), func(c cell) bool {
-		return !pattern.MatchString(c.String())
+		return !pattern.MatchString(c.String()) || c.needsDatabase() && o.peerName != "etcd"
 	})
 	if len(o.cells) == 0 {
 		return o, errors.New("-only matches no cell; cells without a target need -all")
@@ -76,11 +85,14 @@ func parse() (o options, err error) {
 	return o, nil
 }
 
+// targetsApply reports whether the run is the comparison for which the targets were set.
+func (o options) targetsApply() bool { return o.peerName == "etcd" && o.keys == keys }
+
 // bench is one run of the command.
 type bench struct {
 	options
 	vipkv    *cluster
-	peer     *cluster      // etcd, or with -ranges a VIPKV of one range
+	peer     *cluster      // the system of -peer, or with -ranges a VIPKV of one range
 	nodes    *proc.Cluster // the processes of the cluster vipkv
 	isSpread bool          // the accounts of vipkv lie in spreadRanges ranges
 }
@@ -95,11 +107,13 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	r := &report{Date: time.Now(), Load: loadAverage()}
+	r := &report{Date: time.Now(), Load: loadAverage(), Keys: o.keys}
 	fmt.Printf("Load of the machine before: %s\n", r.Load)
 	b := bench{options: o}
 	defer func() { err = errors.Join(err, b.close()) }()
 	switch {
+	case o.restartGiB > 0:
+		return b.restart(ctx, dir)
 	case o.saturateFor > 0:
 		return b.saturate(ctx, dir)
 	case o.ranges > 0:
@@ -108,13 +122,14 @@ func run(ctx context.Context) (err error) {
 	if err := b.start(ctx, dir); err != nil {
 		return err
 	}
-	printHead(os.Stdout)
+	r.Peer = b.peer.name
+	r.printHead(os.Stdout)
 	for _, c := range b.cells {
 		one, err := b.compare(ctx, c)
 		if err != nil {
 			return err
 		}
-		one.printVerdicts(os.Stdout)
+		one.printVerdicts(os.Stdout, o.targetsApply())
 		r.Cells = append(r.Cells, one)
 	}
 	r.printFigures(os.Stdout)
@@ -131,31 +146,67 @@ func run(ctx context.Context) (err error) {
 
 // start starts both systems in dir, checks their settings, and writes the data of the workloads.
 func (b *bench) start(ctx context.Context, dir string) (err error) {
-	for _, name := range []string{"vipkv", "etcd"} {
+	for _, name := range []string{"vipkv", "peer"} {
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
 			return err
 		}
 	}
-	b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"))
+	if b.peer, err = b.startPeer(ctx, filepath.Join(dir, "peer")); err != nil {
+		return fmt.Errorf("start %s: %w", b.peerName, err)
+	}
+	b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"), 3)
 	if err != nil {
 		return fmt.Errorf("start VIPKV: %w", err)
 	}
-	b.peer, err = startEtcd(ctx, b.etcdBinary, filepath.Join(dir, "etcd"))
-	if err != nil {
-		return fmt.Errorf("start etcd: %w", err)
+	if err := errors.Join(b.vipkv.connect(ctx), b.peer.connect(ctx)); err != nil {
+		return err
+	}
+	if err := b.check(ctx); err != nil {
+		return err
 	}
 	for _, s := range []*cluster{b.vipkv, b.peer} {
-		if err := s.connect(ctx); err != nil {
+		m := meter{servers: s.pids}
+		began, before := time.Now(), m.read()
+		if err := s.fill(ctx, b.keys); err != nil {
 			return err
+		}
+		fmt.Printf("Filled %s with %d keys in %.0f s; its nodes took %.0f s of processor time.\n",
+			s.name, s.keys, time.Since(began).Seconds(), m.read().since(before).servers.Seconds())
+	}
+	return nil
+}
+
+// startWithin is the timeout for the start of a system.
+const startWithin = time.Minute
+
+// startPeer starts the other system in dir. If the cluster is not nil, the caller must close it, also after an error.
+func (b *bench) startPeer(ctx context.Context, dir string) (*cluster, error) {
+	switch b.peerName {
+	case "etcd":
+		return startEtcd(ctx, b.etcdBinary, dir)
+	case "nats":
+		return startNATS(ctx, dir)
+	case "redis":
+		return startRedis(ctx, dir)
+	}
+	return nil, errors.New("-peer must be etcd, nats or redis")
+}
+
+// check verifies the guarantees of VIPKV and etcd, and prints where another system gives fewer.
+func (b *bench) check(ctx context.Context) error {
+	for _, s := range []*cluster{b.vipkv, b.peer} {
+		if s.caveat != "" {
+			fmt.Println(s.caveat)
+			continue
 		}
 		if err := s.checkBoth(ctx); err != nil {
 			return err
 		}
+		fmt.Println(s.name, "uses TLS and credentials, syncs on a quorum, and reads the newest value.")
 	}
 	if err := checkVIPKV(ctx, b.vipkv, b.peer, b.nodes); err != nil {
 		return err
 	}
-	fmt.Println("Both use TLS and credentials, sync writes on a quorum, and read the newest value.")
 	fmt.Println("VIPKV encrypts values on the disk and has three replicas of each range.")
-	return errors.Join(b.vipkv.fill(ctx), b.peer.fill(ctx))
+	return nil
 }

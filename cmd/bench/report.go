@@ -15,6 +15,8 @@ import (
 type report struct {
 	Date  time.Time `json:"date"`
 	Load  string    `json:"load"` // of the machine before the run
+	Peer  string    `json:"peer"` // the name of the other system
+	Keys  int       `json:"keys"`
 	Cells []result  `json:"cells"`
 }
 
@@ -22,7 +24,7 @@ type report struct {
 type result struct {
 	Cell  string    `json:"cell"`
 	VIPKV []figures `json:"vipkv"`
-	Peer  []figures `json:"etcd"`
+	Peer  []figures `json:"peer"`
 	cell  cell
 }
 
@@ -43,16 +45,16 @@ func (r *report) write(file string) error {
 
 const verdictRow = "| %-13s | %-12s | %9s | %9s | %5s | %6s | %-7s |\n"
 
-func printHead(w io.Writer) {
+func (r *report) printHead(w io.Writer) {
 	fmt.Fprintln(w)
-	fmt.Fprintf(w, verdictRow, "cell", "figure", "VIPKV", "etcd", "ratio", "target", "verdict")
+	fmt.Fprintf(w, verdictRow, "cell", "figure", "VIPKV", r.Peer, "ratio", "target", "verdict")
 	fmt.Fprintln(w, "|---|---|---|---|---|---|---|")
 }
 
-// printVerdicts prints the medians of a cell beside its targets.
-func (r *result) printVerdicts(w io.Writer) {
+// printVerdicts prints the medians of a cell beside its targets, if these apply to the run.
+func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 	rows := r.cell.targets()
-	if len(rows) == 0 {
+	if len(rows) == 0 || !targetsApply {
 		rows = []target{{figure: rate}, {figure: p99}}
 	}
 	for _, t := range rows {
@@ -86,7 +88,7 @@ func (r *report) printFigures(w io.Writer) {
 	fmt.Fprintln(w, strings.Repeat("|---", len(names)+2)+"|")
 	for _, c := range r.Cells {
 		for i, windows := range [][]figures{c.VIPKV, c.Peer} {
-			fmt.Fprintf(w, "| %-13s | %-6s |", c.Cell, [...]string{"VIPKV", "etcd"}[i])
+			fmt.Fprintf(w, "| %-13s | %-6s |", c.Cell, [...]string{"VIPKV", r.Peer}[i])
 			for _, name := range names {
 				fmt.Fprintf(w, " %*s |", len(name), short(median(windows, name)))
 			}

@@ -2,17 +2,33 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/chaos/proc"
 )
 
-// store is a client of one of the systems. Its reads are linearizable and its writes are durable on a quorum.
-// All methods may be called concurrently.
+// store is a client of one of the systems. All methods may be called concurrently.
 type store interface {
 	Put(ctx context.Context, key string, value []byte) error
 	// Get returns nil if the key does not exist.
 	Get(ctx context.Context, key string) ([]byte, error)
+	Close() error
+}
+
+// database is a store with ordered keys and transactions: VIPKV or etcd. Its reads are linearizable and its writes are
+// durable on a quorum.
+type database interface {
+	store
+	// PutAll writes at most batchKeys keys in one transaction.
+	PutAll(ctx context.Context, keys []string, values [][]byte) error
 	// Scan returns the values of the keys from start to end, without end.
 	Scan(ctx context.Context, start, end string) ([][]byte, error)
 	// Transfer subtracts 1 from one decimal number and adds it to another, atomically.
@@ -21,18 +37,19 @@ type store interface {
 	Append(ctx context.Context, stream string, body []byte) error
 	// Latest returns the newest n records of a stream, the newest first.
 	Latest(ctx context.Context, stream string, n int) ([][]byte, error)
-	Close() error
 }
 
-// cluster is a running system of three nodes on loopback.
+// cluster is a running system on loopback.
 type cluster struct {
 	name    string
+	caveat  string   // how the guarantees are weaker than those of VIPKV; empty if they are not
 	clients []string // addresses for clients
 	peers   []string // addresses for the other nodes
 	metrics []string // URLs
 	syncs   string   // the metric that counts the syncs of a node's log
 	data    []string // directories
 	pids    []int
+	keys    int // the number of keys that fill has written
 	open    func(context.Context) (store, error)
 	// anonymous returns a client without credentials. Its calls must fail with an error that contains the string in the
 	// field refusal.
@@ -41,6 +58,31 @@ type cluster struct {
 	close     func() error
 	stores    []store // opened by connect
 	callers   int     // counts the calls of newCaller
+}
+
+// startNodes starts a process of binary for each address in c.clients, with its data and its log in dir. args returns
+// the arguments of node i. The caller must call c.close, also after an error.
+func (c *cluster) startNodes(binary, dir string, args func(i int, data string) []string) error {
+	var nodes []*proc.Process
+	c.close = func() (err error) {
+		for _, p := range nodes {
+			err = errors.Join(err, p.Kill())
+		}
+		return err
+	}
+	for i := range c.clients {
+		data := filepath.Join(dir, fmt.Sprintf("node%d", i+1))
+		if err := os.Mkdir(data, 0o700); err != nil {
+			return err
+		}
+		p, err := proc.Start{Binary: binary, Args: args(i, data), Log: data + ".log"}.Process()
+		if err != nil {
+			return err
+		}
+		nodes = append(nodes, p)
+		c.data, c.pids = append(c.data, data), append(c.pids, p.PID())
+	}
+	return nil
 }
 
 // connect opens the clients that the callers of a workload share.
@@ -57,45 +99,78 @@ func (c *cluster) connect(ctx context.Context) error {
 
 // The data that fill writes.
 const (
-	keys       = 100_000
-	accounts   = 10_000
-	balance    = 1000
-	streams    = 200 // the streams that the workload "latest" reads
-	valueBytes = 256
-	prefix     = "bench/" // of all keys and streams
-	fillers    = 256
+	keys           = 100_000 // unless -keys says otherwise
+	accounts       = 10_000
+	balance        = 1000
+	streams        = 200 // the streams that the workload "latest" reads
+	valueBytes     = 256
+	prefix         = "bench/" // of all keys and streams
+	fillers        = 256
+	batchKeys      = 125 // etcd allows 128 operations in a transaction
+	batchFillers   = 16
+	fillRetriesFor = 3 * time.Minute
 )
 
 func keyName(i int) string     { return fmt.Sprintf(prefix+"key/%08d", i) }
 func accountName(i int) string { return fmt.Sprintf(prefix+"account/%08d", i) }
 func streamName(i int) string  { return fmt.Sprintf(prefix+"stream/%08d", i) }
 
-// fill writes the data that the workloads need.
-func (c *cluster) fill(ctx context.Context) error {
-	callers := make(chan *caller, fillers)
-	for range fillers {
-		callers <- c.newCaller()
+// fill writes n keys, and into a database also the accounts and streams.
+func (c *cluster) fill(ctx context.Context, n int) error {
+	c.keys = n
+	if _, ok := c.stores[0].(database); !ok {
+		return c.writeEach(ctx, n, fillers, func(w *caller, i int) error {
+			return w.Put(ctx, keyName(i), w.value())
+		})
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(fillers)
-	each := func(n int, write func(w *caller, i int) error) {
-		for i := 0; i < n && ctx.Err() == nil; i++ {
-			g.Go(func() error {
-				w := <-callers
-				defer func() { callers <- w }()
-				return write(w, i)
-			})
+	if err := c.writeBatches(ctx, n, keyName, (*caller).value); err != nil {
+		return err
+	}
+	opening := func(*caller) []byte { return fmt.Append(nil, balance) }
+	if err := c.writeBatches(ctx, accounts, accountName, opening); err != nil {
+		return err
+	}
+	return c.writeEach(ctx, streams*pageRecords, fillers, func(w *caller, i int) error {
+		return w.store.(database).Append(ctx, streamName(i%streams), w.value())
+	})
+}
+
+// writeBatches writes the keys from key(0) to key(n-1) into a database.
+func (c *cluster) writeBatches(
+	ctx context.Context, n int, key func(int) string, value func(*caller) []byte,
+) error {
+	return c.writeEach(ctx, (n+batchKeys-1)/batchKeys, batchFillers, func(w *caller, batch int) error {
+		var names []string
+		var values [][]byte
+		for i := batch * batchKeys; i < min(n, (batch+1)*batchKeys); i++ {
+			names, values = append(names, key(i)), append(values, value(w))
 		}
-	}
-	each(keys, func(w *caller, i int) error { return w.Put(ctx, keyName(i), w.value()) })
-	each(accounts, func(w *caller, i int) error {
-		return w.Put(ctx, accountName(i), fmt.Append(nil, balance))
+		return w.store.(database).PutAll(ctx, names, values)
 	})
-	each(streams*pageRecords, func(w *caller, i int) error {
-		return w.Append(ctx, streamName(i%streams), w.value())
-	})
-	if err := g.Wait(); err != nil {
-		return fmt.Errorf("fill %s: %w", c.name, err)
+}
+
+// writeEach calls write for 0 to n-1, from the given number of concurrent callers. A write that fails is reported and
+// retried, so that one timeout does not end a long load.
+func (c *cluster) writeEach(
+	ctx context.Context, n, callers int, write func(w *caller, i int) error,
+) error {
+	var next atomic.Int64
+	g, ctx := errgroup.WithContext(ctx)
+	for range callers {
+		w := c.newCaller()
+		g.Go(func() (err error) {
+			for i := int(next.Add(1)); i <= n && err == nil; i = int(next.Add(1)) {
+				err = observe.WaitFor(ctx, fillRetriesFor, "fill "+c.name, func() (string, error) {
+					err := write(w, i-1)
+					if err == nil || ctx.Err() != nil {
+						return "", ctx.Err()
+					}
+					fmt.Printf("%s: retrying write %d of %d: %v\n", c.name, i, n, err)
+					return err.Error(), nil
+				})
+			}
+			return err
+		})
 	}
-	return nil
+	return g.Wait()
 }

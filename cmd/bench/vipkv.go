@@ -14,9 +14,9 @@ import (
 
 const tenant = "bench"
 
-// startVIPKV starts a cluster with its defaults in dir, which must exist.
-func startVIPKV(ctx context.Context, binary, dir string) (*cluster, *proc.Cluster, error) {
-	nodes, err := proc.New(ctx, proc.Options{Binary: binary, Dir: dir})
+// startVIPKV starts a cluster of n nodes with its defaults in dir, which must exist.
+func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc.Cluster, error) {
+	nodes, err := proc.New(ctx, proc.Options{Binary: binary, Dir: dir, Nodes: n})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -64,6 +64,15 @@ type vipkv struct{ *client.Client }
 
 func (s *vipkv) Put(ctx context.Context, key string, value []byte) error {
 	_, err := s.Client.Put(ctx, []byte(key), value, client.PutOptions{})
+	return err
+}
+
+func (s *vipkv) PutAll(ctx context.Context, keys []string, values [][]byte) error {
+	var t client.Transaction
+	for i, key := range keys {
+		t.Mutations = append(t.Mutations, client.Mutation{Key: []byte(key), Value: values[i]})
+	}
+	_, err := s.Commit(ctx, t)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 )
 
 const (
@@ -18,6 +19,7 @@ const (
 // caller makes the operations of one goroutine.
 type caller struct {
 	store
+	keys  int // see cluster.keys
 	rand  *rand.Rand
 	noise []byte
 
@@ -33,15 +35,15 @@ func (c *cluster) newCaller() *caller {
 	binary.LittleEndian.PutUint64(seed[:], uint64(c.callers))
 	source := rand.NewChaCha8(seed)
 	w := &caller{
-		store: c.stores[c.callers%len(c.stores)],
-		rand:  rand.New(source), noise: make([]byte, 16*valueBytes),
+		store: c.stores[c.callers%len(c.stores)], keys: c.keys,
+		rand: rand.New(source), noise: make([]byte, 16*valueBytes),
 	}
 	c.callers++
 	_, _ = source.Read(w.noise) // never fails
 	return w
 }
 
-// value returns random bytes, which do not compress. They are valid until the caller's next call.
+// value returns random bytes, which do not compress. They must not be changed.
 func (c *caller) value() []byte {
 	at := c.rand.IntN(len(c.noise) - valueBytes)
 	return c.noise[at : at+valueBytes]
@@ -64,12 +66,17 @@ func workloads() []workload {
 	}
 }
 
+// needsDatabase reports whether w calls more than Put and Get.
+func (w workload) needsDatabase() bool {
+	return !slices.Contains([]string{"put", "get", "50/50", "95/5"}, w.name)
+}
+
 func put(ctx context.Context, c *caller) error {
-	return c.Put(ctx, keyName(c.rand.IntN(keys)), c.value())
+	return c.Put(ctx, keyName(c.rand.IntN(c.keys)), c.value())
 }
 
 func get(ctx context.Context, c *caller) error {
-	value, err := c.Get(ctx, keyName(c.rand.IntN(keys)))
+	value, err := c.Get(ctx, keyName(c.rand.IntN(c.keys)))
 	return expect(err, len(value), valueBytes)
 }
 
@@ -84,24 +91,24 @@ func mix(gets int) operation {
 }
 
 func scan(ctx context.Context, c *caller) error {
-	first := c.rand.IntN(keys - scanKeys)
-	values, err := c.Scan(ctx, keyName(first), keyName(first+scanKeys))
+	first := c.rand.IntN(c.keys - scanKeys)
+	values, err := c.store.(database).Scan(ctx, keyName(first), keyName(first+scanKeys))
 	return expect(err, len(values), scanKeys)
 }
 
 func transfer(ctx context.Context, c *caller) error {
 	from := c.rand.IntN(accounts)
 	to := (from + 1 + c.rand.IntN(accounts-1)) % accounts
-	return c.Transfer(ctx, accountName(from), accountName(to))
+	return c.store.(database).Transfer(ctx, accountName(from), accountName(to))
 }
 
 // appendOne writes to other streams than those that latest reads.
 func appendOne(ctx context.Context, c *caller) error {
-	return c.Append(ctx, streamName(streams+c.rand.IntN(keys)), c.value())
+	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(keys)), c.value())
 }
 
 func latest(ctx context.Context, c *caller) error {
-	records, err := c.Latest(ctx, streamName(c.rand.IntN(streams)), pageRecords)
+	records, err := c.store.(database).Latest(ctx, streamName(c.rand.IntN(streams)), pageRecords)
 	return expect(err, len(records), pageRecords)
 }
 
