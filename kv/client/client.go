@@ -75,7 +75,8 @@ type Client struct {
 	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
 	// the calls of the transaction that holds the lock.
 	lockGate *gate
-	shared   bool // created by WithCredential; the original Client owns the pool
+	awaited  *wait.Keys // the keys for whose locks transactions of this client wait
+	shared   bool       // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
 	// refused, if set, is returned by every call. WithCredential sets it if the credential is malformed or belongs to
@@ -111,7 +112,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	clock := &clusterClock{machine: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait)}, nil
+		lockGate: newGate(o.World.Wait), awaited: new(wait.Keys)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. It shares c's connections, which only
@@ -122,7 +123,8 @@ func (c *Client) WithCredential(credential string) *Client {
 	o.Credential = credential
 	return &Client{
 		opts: o, pool: c.pool, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: c.clock,
-		lockGate: newGate(o.World.Wait), shared: true, refused: c.pool.trust.admits(credential)}
+		lockGate: newGate(o.World.Wait), awaited: new(wait.Keys),
+		shared: true, refused: c.pool.trust.admits(credential)}
 }
 
 // Close closes the connections. Calls in progress fail. On a client made by WithCredential, Close does nothing.

@@ -49,7 +49,11 @@ func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 // lockAfterConflict makes the next attempts lock the keys that this attempt has both read and written. Without locks,
 // new transactions could overtake this transaction again and again while it backs off.
 func (tx *Tx) lockAfterConflict() {
-	var keys [][]byte
+	_ = tx.locks.add(tx.conflictKeys()...) // cannot fail: conflictLocksMax < locksMax
+}
+
+// conflictKeys returns the keys that the attempt has both read and written, or nil if they are too many to lock.
+func (tx *Tx) conflictKeys() (keys [][]byte) {
 	for _, m := range tx.Mutations {
 		if _, read := tx.read[string(m.Key)]; read {
 			keys = append(keys, m.Key)
@@ -60,9 +64,10 @@ func (tx *Tx) lockAfterConflict() {
 			keys = append(keys, n.Key)
 		}
 	}
-	if len(tx.locks.keys)+len(keys) <= conflictLocksMax {
-		_ = tx.locks.add(keys...) // cannot fail: conflictLocksMax < locksMax
+	if len(tx.locks.keys)+len(keys) > conflictLocksMax {
+		return nil
 	}
+	return keys
 }
 
 // add adds keys to those that are locked before each attempt.
@@ -87,6 +92,8 @@ func (l *locks) take(ctx context.Context, keys ...[]byte) (err error) {
 			return err
 		}
 	}
+	l.c.awaited.Add(keys, 1)
+	defer l.c.awaited.Add(keys, -1)
 	waiting, began := *l.c, l.c.opts.World.Now()
 	waiting.gate = l.c.lockGate
 	for _, key := range keys {

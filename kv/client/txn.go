@@ -60,7 +60,7 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // through tx. If f returns an error, Txn writes nothing and returns that error.
 //
 // After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
-// (see TxnOptions.Lock).
+// (see TxnOptions.Lock). It also counts as a conflict if other transactions of this client wait for these locks.
 //
 // After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve finds that out.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
@@ -110,9 +110,17 @@ func (c *Client) attemptTxn(
 	if err = l.take(ctx, l.keys...); err == nil {
 		err = f(tx)
 	}
+	if err == nil {
+		err = tx.foldNumbers(ctx)
+	}
 	if err != nil {
 		_, conflict = errors.AsType[*rpcerr.DeadlockError](err)
 		return Written{}, conflict, err
+	}
+	if len(l.keys) == 0 && c.awaited.Any(tx.conflictKeys()) {
+		// A commit would probably fail, or else overtake the waiting transactions and make one of them fail.
+		tx.lockAfterConflict()
+		return Written{}, true, rpcerr.Throttled("other transactions wait for the keys", 0)
 	}
 	w, err = tx.commit(ctx, o.Snapshot)
 	if _, conflict = errors.AsType[*rpcerr.ConditionFailedError](err); conflict {
@@ -125,9 +133,6 @@ func (c *Client) attemptTxn(
 // commit sends the writes, with the reads as conditions. A transaction without writes sends nothing, because all its
 // reads were made at one timestamp.
 func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
-	if err := tx.foldNumbers(ctx); err != nil {
-		return Written{}, err
-	}
 	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
 	}

@@ -258,3 +258,32 @@ func TestTxnRunsAgainWithItsLocks(t *testing.T) {
 		}
 	}
 }
+
+// Transactions without locks overtook those that waited for a lock, until these ran out of time.
+func TestTxnDoesNotOvertakeWaitingOnes(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	cl, ctx, key := open(t, cluster, client.Options{}), t.Context(), []byte("a")
+	waits, proceed := make(chan struct{}), make(chan struct{})
+	cluster.Before(first("Lock", 1, func(context.Context, clienttest.Call) error {
+		close(waits)
+		<-proceed
+		return nil
+	}))
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		_, _ = cl.TxnWith(ctx, client.TxnOptions{Lock: [][]byte{key}}, func(*client.Tx) error { return nil })
+	})
+	<-waits
+	runs := 0
+	_, err := cl.Txn(ctx, func(tx *client.Tx) error {
+		runs++
+		tx.Add(key, 1)
+		_, err := tx.Get(ctx, key)
+		return err
+	})
+	if locks, commits := len(cluster.Calls("Lock")), len(cluster.Calls("Commit")); err != nil || runs != 2 || locks != 3 || commits != 1 {
+		t.Errorf("%d runs, %d calls of Lock, %d commits, %v", runs, locks, commits, err)
+	}
+	close(proceed)
+	waiting.Wait()
+}

@@ -67,7 +67,9 @@ type Coordinator struct {
 	end      context.CancelFunc // cancels life
 	draining chan struct{}      // closed by Drain
 
-	contended contended
+	// contended has the keys of the attempts that prewrite in key order. A new transaction on such a key skips its
+	// parallel attempt, which would probably be aborted. This is only a hint: both kinds of attempt are always safe.
+	contended wait.Keys
 
 	mu struct {
 		sync.Mutex
@@ -89,7 +91,7 @@ func New(cfg Config) *Coordinator {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}
 	c := &Coordinator{cfg: cfg, draining: make(chan struct{})}
-	c.contended.byKey, c.mu.finished = map[string]int{}, map[proto.TenantID]*forgetBatch{}
+	c.mu.finished = map[proto.TenantID]*forgetBatch{}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.mu.recovering, c.mu.background = map[transactionID]bool{}, map[proto.TenantID]int{}
 	c.mu.large = map[requestKey]*progress{}
@@ -148,7 +150,7 @@ func (c *Coordinator) Commit(
 			fault.Reached("two-rounds-after-all")
 			t.oneRound = false // the request needs more time than one round allows
 		}
-		resp, err := t.commit(ctx, attempt > 1 || !t.large() && c.contended.any(t.locks))
+		resp, err := t.commit(ctx, attempt > 1 || !t.large() && c.contended.Any(t.locks))
 		var again *againError
 		if !errors.As(err, &again) {
 			return resp, err

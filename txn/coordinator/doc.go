@@ -59,8 +59,8 @@
 //	    becomes a version, and is removed when a command meets it.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
-// running recoveries, the finished transactions and the counts of background work. The types answers and contended have
-// their own mutexes. No mutex is held while waiting.
+// running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its
+// prewrite responses (type answers). Neither mutex is held while waiting.
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //

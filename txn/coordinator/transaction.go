@@ -228,8 +228,8 @@ func (t *transaction) committedBefore(
 // prewrite writes all intents and returns the newest of their timestamps.
 func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timestamp, error) {
 	if inOrder && !t.large() {
-		t.c.contended.add(t.locks, 1)
-		defer t.c.contended.add(t.locks, -1)
+		t.c.contended.Add(t.locks, 1)
+		defer t.c.contended.Add(t.locks, -1)
 	}
 	err := t.prewriteBatches(ctx, inOrder)
 	a := &t.answers

@@ -1,0 +1,33 @@
+package wait
+
+import (
+	"slices"
+	"sync"
+)
+
+// Keys counts the tasks that wait for each key. The zero value is ready, and is safe for concurrent use.
+type Keys struct {
+	mu    sync.Mutex
+	byKey map[string]int // no count is 0
+}
+
+// Any reports whether a task waits for one of the keys.
+func (k *Keys) Any(keys [][]byte) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key []byte) bool { return k.byKey[string(key)] > 0 })
+}
+
+// Add adds n to the count of each key: 1 when a task begins to wait, and -1 afterwards.
+func (k *Keys) Add(keys [][]byte, n int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.byKey == nil {
+		k.byKey = map[string]int{}
+	}
+	for _, key := range keys {
+		if k.byKey[string(key)] += n; k.byKey[string(key)] == 0 {
+			delete(k.byKey, string(key))
+		}
+	}
+}
