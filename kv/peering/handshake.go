@@ -386,7 +386,7 @@ func (h *Handshaker) admit(
 	return newPeer(m, p), err
 }
 
-// admitStranger answers a joining node.
+// admitStranger answers a joining node. It always returns an error, because the connection ends with the answer.
 func (h *Handshaker) admitStranger(
 	ctx context.Context, conn *tls.Conn, hello *internalpb.Hello,
 ) error {
@@ -394,7 +394,8 @@ func (h *Handshaker) admitStranger(
 	case h.strangers <- struct{}{}:
 		defer func() { <-h.strangers }()
 	default:
-		return h.welcome(conn, nil, Refuse("too many nodes join at once; try again"))
+		refusal := Refuse("too many nodes join at once; try again")
+		return errors.Join(h.welcome(conn, nil, refusal), errEnded)
 	}
 	resp, err := h.cfg.Join(ctx, hello.Token, hello.Join)
 	return errors.Join(h.welcome(conn, &internalpb.Welcome{Join: resp}, err), errEnded)

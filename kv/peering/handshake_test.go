@@ -311,3 +311,19 @@ func TestRootKeyIsReplacedNodeByNode(t *testing.T) {
 		}
 	}
 }
+
+// When too many nodes joined at once, the server's handshake returned neither a connection nor an error.
+func TestRefusedJoinIsNoConnection(t *testing.T) {
+	cfg := config(t, newAuthority(t), authority.Member{Node: 1, Store: 1})
+	server := New(cfg)
+	server.strangers <- struct{}{} // another node is joining
+	as := Joiner{Fingerprint: credential.Fingerprint(cfg.Identity.Authority), Key: cfg.Identity.Key,
+		Secrets: cfg.Secrets}
+	_, err, serveErr := meet(t, server, func(ctx context.Context, raw net.Conn) error {
+		_, err := Join(ctx, raw, as, &internalpb.Hello{Join: &internalpb.JoinRequest{}})
+		return err
+	})
+	if err == nil || !strings.Contains(err.Error(), "too many") || !errors.Is(serveErr, errEnded) {
+		t.Errorf("caller %v, server %v", err, serveErr)
+	}
+}
