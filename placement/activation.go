@@ -251,9 +251,7 @@ func (a *activation) plannerInput(levels []string) *schedule.Cluster {
 			CapacityBytes: m.capacity, AvailableBytes: m.available,
 		}
 		for _, level := range levels {
-			if v, ok := m.rec.GetNode().GetLocality()[level]; ok {
-				s.Locality = append(s.Locality, v)
-			}
+			s.Locality = append(s.Locality, m.rec.GetNode().GetLocality()[level])
 		}
 		c.Stores = append(c.Stores, s)
 	}

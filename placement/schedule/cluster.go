@@ -42,7 +42,7 @@ type Store struct {
 	// be live.
 	Awaited bool
 	// Locality is where the store is, from the outermost level to the innermost: region, zone, rack, host. All stores
-	// have the same levels.
+	// have the same levels. A level that the node does not name is "".
 	Locality []string
 
 	CapacityBytes, AvailableBytes uint64 // capacity 0: unknown

@@ -252,7 +252,9 @@ func (v *view) sharedLevels(id proto.StoreID, others []proto.StoreID) int {
 			continue
 		}
 		for i := 0; i < len(l.Locality) && i < len(o.Locality) && l.Locality[i] == o.Locality[i]; i++ {
-			n++
+			if l.Locality[i] != "" {
+				n++
+			}
 		}
 	}
 	return n
