@@ -79,7 +79,8 @@ func (s *step) done(r *Range) bool {
 }
 
 // membershipReached reports whether the range already has the membership that an enterJoint step aims for. This happens
-// if the range entered and left the joint configuration between two reports.
+// if the range entered and left the joint configuration between two reports. A removed voter stays as a learner
+// until another operator removes it.
 func (s *step) membershipReached(r *Range) bool {
 	for _, store := range s.promote {
 		if rep := r.replicaOn(store); rep == nil || rep.GetRole() != internalpb.ReplicaRole_VOTER {
@@ -87,7 +88,7 @@ func (s *step) membershipReached(r *Range) bool {
 		}
 	}
 	for _, id := range s.remove {
-		if r.replica(id) != nil {
+		if rep := r.replica(id); rep != nil && rep.GetRole() != internalpb.ReplicaRole_LEARNER {
 			return false
 		}
 	}

@@ -199,10 +199,10 @@ func (s *sim) execute(r *simRange, req *internalpb.AdminRangeRequest) error {
 		if r.replicaOn(r.Leader).Role == internalpb.ReplicaRole_VOTER_OUTGOING {
 			return fmt.Errorf("range %d: the leader would leave the range leaderless", r.ID())
 		}
-		after.Replicas = slices.DeleteFunc(after.Replicas, func(rep *internalpb.Replica) bool {
-			return rep.Role == internalpb.ReplicaRole_VOTER_OUTGOING
-		})
 		for _, rep := range after.Replicas {
+			if rep.Role == internalpb.ReplicaRole_VOTER_OUTGOING {
+				rep.Role = internalpb.ReplicaRole_LEARNER
+			}
 			if rep.Role == internalpb.ReplicaRole_VOTER_INCOMING {
 				rep.Role = internalpb.ReplicaRole_VOTER
 			}
