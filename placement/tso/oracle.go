@@ -169,9 +169,18 @@ func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	defer o.signalLocked()
+	return o.savedLocked(s, members)
+}
+
+// savedLocked records an acknowledged save and wakes the waiting requests. If the incarnation has ended meanwhile, it
+// changes nothing and returns ErrSuperseded (I4).
+func (o *Oracle) savedLocked(s Save, members []proto.NodeID) error {
+	if err := o.mu.core.Saved(s); err != nil {
+		return err
+	}
 	o.mu.saved = members
-	return o.mu.core.Saved(s)
+	o.signalLocked()
+	return nil
 }
 
 // begin starts the cluster's time for an incarnation that has loaded its bound, and returns the first bound to save.
@@ -311,9 +320,6 @@ func (o *Oracle) extend(ctx context.Context) (failed bool) {
 		o.cfg.Logger.Warn("timestamp bound was not saved", "term", s.Term, "err", err)
 		return true
 	}
-	o.mu.saved = members
-	if o.mu.core.Saved(s) == nil { // fails if the incarnation has ended meanwhile (I4)
-		o.signalLocked()
-	}
+	_ = o.savedLocked(s, members) // a superseded save needs no retry
 	return false
 }

@@ -479,3 +479,30 @@ func TestBatcherEndsWithACallUnderWay(t *testing.T) {
 		}
 	})
 }
+
+// A save of an old incarnation ends after a new incarnation has saved other members (I4).
+func TestLateSaveDoesNotChangeTheSavedMembers(t *testing.T) {
+	for _, first := range []bool{true, false} { // whether it is the old incarnation's first save
+		synctest.Test(t, func(t *testing.T) {
+			saver, gate := &memSaver{}, make(chan struct{})
+			o := newOracle(t, saver, always)
+			save := func() { _ = o.Start(t.Context(), 1) }
+			if !first {
+				save()
+				pass(DefaultWindowMs * time.Millisecond)
+				save = func() { o.extend(t.Context()) }
+			}
+			saver.gate = gate
+			go save()
+			synctest.Wait()
+			want := []proto.NodeID{1, 2, 3}
+			saver.gate, saver.members = nil, want // saved by the leader of term 2
+			err := o.Start(t.Context(), 3)
+			close(gate)
+			synctest.Wait()
+			if err != nil || !slices.Equal(o.mu.saved, want) {
+				t.Errorf("first save %v: members %v, %v", first, o.mu.saved, err)
+			}
+		})
+	}
+}
