@@ -151,13 +151,16 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 }
 
 // Reload loads the tenant's keys even if they are not old: another node may have made a new DEK
-// (IntegrityError.UnknownDEK). Within KeyringConfig.RetryDelay of the last load it returns the cached keys.
+// (IntegrityError.UnknownDEK). Within KeyringConfig.RetryDelay of the last load it returns the cached keys. During the
+// pause after a failed load it returns the cached keys, or the error if there are none.
 func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
+	now := k.cfg.Domain.Now()
 	k.mu.Lock()
 	e := k.mu.entries[tenant]
-	recent := e != nil && e.domain != nil && k.cfg.Domain.Now().Sub(e.loadedAt) < k.cfg.RetryDelay
+	recent := e != nil && e.domain != nil && now.Sub(e.loadedAt) < k.cfg.RetryDelay
+	pausing := e != nil && e.err != nil && now.Before(e.retryAt)
 	k.mu.Unlock()
-	if recent || tenant == proto.SystemTenant {
+	if recent || pausing || tenant == proto.SystemTenant {
 		return k.Domain(ctx, tenant)
 	}
 	return k.load(ctx, tenant)
@@ -168,6 +171,7 @@ func (k *Keyring) Forget(tenant proto.TenantID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.mu.forgetCount++
+	k.flight.Forget(flightKey(tenant)) // later callers must not join a load in flight
 	if e := k.mu.entries[tenant]; e != nil && e.domain != nil {
 		e.domain.Close()
 	}
@@ -225,7 +229,7 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad 
 
 // load reads and unwraps the keys once for all waiting callers. It continues when the context of one caller ends.
 func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
-	answer := k.flight.DoChan(strconv.FormatUint(uint64(tenant), 10), func() (any, error) {
+	answer := k.flight.DoChan(flightKey(tenant), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.cfg.LoadTimeout)
 		defer cancel()
 		return k.fetch(ctx, tenant)
@@ -240,6 +244,8 @@ func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, err
 		return r.Val.(*Domain), nil
 	}
 }
+
+func flightKey(tenant proto.TenantID) string { return strconv.FormatUint(uint64(tenant), 10) }
 
 func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	began := k.cfg.Domain.Now()

@@ -416,3 +416,41 @@ func TestForgetKeepsTheRefreshesOfOthers(t *testing.T) {
 		t.Errorf("%d refreshes wait, %v", len(w.ring.refresh), err)
 	}
 }
+
+func TestReloadBacksOff(t *testing.T) {
+	w := newWorld(t, 1, nil)
+	w.set(0, ErrUnreachable, nil)
+	for range 2 {
+		if _, err := w.ring.Reload(t.Context(), 1); err == nil || w.loads.Load() != 1 {
+			t.Fatalf("%d loads, %v", w.loads.Load(), err)
+		}
+	}
+	w.set(3*time.Second, nil, nil)
+	if _, err := w.ring.Reload(t.Context(), 1); err != nil {
+		t.Errorf("after the pause: %v", err)
+	}
+}
+
+// A call after Forget must not share a load that read the tenant's record before.
+func TestForgottenKeysAreNotHandedOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, func(c *KeyringConfig) {
+			load := c.Load
+			c.Load = func(ctx context.Context, id proto.TenantID) (*internalpb.TenantKeys, error) {
+				keys, err := load(ctx, id)
+				<-time.After(time.Second)
+				return keys, err
+			}
+		})
+		var earlier sync.WaitGroup
+		defer earlier.Wait()
+		earlier.Go(func() { _, _ = w.ring.Domain(t.Context(), 1) })
+		synctest.Wait()
+		deleted := errors.New("the tenant is deleted")
+		w.set(0, nil, deleted)
+		w.ring.Forget(1)
+		if _, err := w.ring.Domain(t.Context(), 1); !errors.Is(err, deleted) {
+			t.Errorf("after Forget: %v", err)
+		}
+	})
+}
