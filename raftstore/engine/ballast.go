@@ -36,11 +36,11 @@ type ballast struct {
 	size      uint64 // 0: there is no ballast
 	log       *slog.Logger
 
-	releases atomic.Uint64 // the number of times that a write has needed the space
+	releases atomic.Uint64 // the number of times that the file was deleted to free its space
 	loopDone chan struct{} // closed when spaceLoop returns
 
 	mu     sync.Mutex // held while the file is created or removed
-	exists bool       // the file exists
+	exists bool       // the file exists and has its full size
 }
 
 // newBallast returns the ballast for dir. It deletes any ballast file that an earlier process has left.
@@ -79,10 +79,11 @@ func (b *ballast) restore() error {
 	if err != nil {
 		return fmt.Errorf("make the ballast: %w", err)
 	}
-	b.exists = true
 	if err := errors.Join(b.fill(f), f.Close()); err != nil {
-		return fmt.Errorf("make the ballast: %w", err)
+		b.releases.Add(1) // a write may have failed because the incomplete file took the last space
+		return fmt.Errorf("make the ballast: %w", errors.Join(err, b.fs.Remove(b.path())))
 	}
+	b.exists = true
 	return nil
 }
 

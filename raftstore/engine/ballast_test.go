@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -183,5 +186,36 @@ func TestDeletionsGiveSpaceBack(t *testing.T) {
 	}
 	if err := e.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// fillingFS is a disk that another program fills right after the first ballast file was created.
+type fillingFS struct {
+	*engine.SmallFS
+	once sync.Once
+}
+
+// Create implements engine.FS.
+func (s *fillingFS) Create(name string, c vfs.DiskWriteCategory) (engine.File, error) {
+	f, err := s.SmallFS.Create(name, c)
+	if err == nil && s.PathBase(name) == engine.Ballast {
+		s.once.Do(func() { err = s.Fill(1500 << 10) })
+	}
+	return f, err
+}
+
+func TestIncompleteBallastIsMadeAgain(t *testing.T) {
+	fs := &fillingFS{SmallFS: engine.NewSmallFS(engine.MemFS(), 64<<20)} // the ballast is 8 MiB
+	e, err := engine.OpenPebble(storeDir, engine.Options{FS: fs, MemTableBytes: 1 << 20, CacheBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = engine.RestoreBallast(e) // fails, unless the engine's own attempt has failed before
+	fs.Grow(0)
+	if err := errors.Join(engine.RestoreBallast(e), e.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if u, err := fs.GetDiskUsage(storeDir); err != nil || u.UsedBytes < 8<<20 {
+		t.Errorf("%d bytes are used, %v", u.UsedBytes, err)
 	}
 }
