@@ -256,30 +256,31 @@ func (tx *Tx) Append(stream string, records ...Record) {
 	}
 }
 
-// Scan reads the keys in [start, end) in order; an empty end is the end of all keys. If the caller stops early, only
-// the part of the span that it has seen is checked for conflicts. The transaction must not write during a Scan.
+// Scan reads the keys in [start, end) in order; an empty end is the end of all keys. If the caller stops early or the
+// scan fails, only the part of the span that the caller has seen is checked for conflicts. The transaction must not
+// write during a Scan.
 func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error] {
 	return tx.scan(ctx, ScanOptions{Start: start, End: end})
 }
 
 func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
-	start, end := o.Start, o.End
 	return func(yield func(Item, error) bool) {
-		seen := end // the end of the part that the caller has seen
+		var seen []byte // the end of the part that the caller has seen
+		complete := false
 		defer func() {
-			if len(seen) == 0 || bytes.Compare(start, seen) < 0 {
-				part := Unchanged{Start: start, End: seen, Since: tx.at}
-				tx.scanned = append(tx.scanned, part)
+			if complete && len(seen) == 0 || bytes.Compare(o.Start, seen) < 0 {
+				tx.scanned = append(tx.scanned, Unchanged{Start: o.Start, End: seen, Since: tx.at})
 			}
 		}()
 		for item, err := range tx.merged(ctx, o) {
+			if item.Key != nil {
+				seen = append(append(seen[:0], item.Key...), 0)
+			}
 			if !yield(item, err) || err != nil {
-				if seen = start; item.Key != nil {
-					seen = append(bytes.Clone(item.Key), 0)
-				}
 				return
 			}
 		}
+		seen, complete = o.End, true
 	}
 }
 

@@ -287,3 +287,45 @@ func TestTxnDoesNotOvertakeWaitingOnes(t *testing.T) {
 	close(proceed)
 	waiting.Wait()
 }
+
+// A scan returns "a" and "b" and then fails, or fails at once. The caller ignores the error. The transaction must
+// conflict with a write to a key that the caller has seen, and with no other.
+func TestFailedScanWatchesThePartSeen(t *testing.T) {
+	for _, c := range []struct {
+		start, other string
+		pages, runs  int
+	}{{"", "b", 0, 1}, {"", "c", 1, 1}, {"a", "b", 1, 2}} {
+		cluster := clienttest.Start(t, 1)
+		cl, ctx := open(t, cluster, client.Options{}), t.Context()
+		write := func(key string) {
+			if _, err := cl.Put(ctx, []byte(key), nil, client.PutOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, k := range []string{"a", "b", "c"} {
+			write(k)
+		}
+		cluster.Before(func(_ context.Context, call clienttest.Call) error {
+			if r, ok := call.Request.(*vipkvpb.ScanRequest); ok {
+				if r.Limit = 2; c.pages == 0 || len(r.ResumeToken) > 0 {
+					return rpcerr.Invalid("scan", "is refused by the test")
+				}
+			}
+			return nil
+		})
+		runs := 0
+		_, err := cl.Txn(ctx, func(tx *client.Tx) error {
+			if _, err := list(ctx, tx, c.start, "", 0); err == nil {
+				t.Error("the scan did not fail")
+			}
+			if runs++; runs == 1 {
+				write(c.other)
+			}
+			tx.Put([]byte("result"), nil)
+			return nil
+		})
+		if err != nil || runs != c.runs {
+			t.Errorf("%+v: %d runs, %v", c, runs, err)
+		}
+	}
+}
