@@ -86,6 +86,9 @@ const resealPageSize = 100
 // Resealer replaces the root key in the system's records. After another root key has become active, it writes all
 // records again, with the tenants' keys wrapped by the new key, and deletes the older versions. Progress is saved, so
 // the Resealer of any node can resume the work.
+//
+// It skips deleted records. Their old versions stay sealed by the old root key until garbage collection removes them.
+// They contain no keys of tenants, because the Eraser destroys those before it deletes a tenant's record.
 type Resealer struct {
 	cfg         ResealerConfig
 	activeKey   string    // the root key passed to UseRootKey, or "" while not leading; owned by Run
