@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -252,6 +254,25 @@ func (n *streamsServer) Head(ctx context.Context, r *vipkvpb.HeadRequest) (res *
 		return nil
 	})
 	return res, err
+}
+
+func (n *streamsServer) List(
+	ctx context.Context, r *vipkvpb.ListRequest,
+) (*vipkvpb.ListResponse, error) {
+	res := &vipkvpb.ListResponse{}
+	return res, n.data(ctx, func(_ *store, t *tenant) error {
+		for _, name := range slices.Sorted(maps.Keys(t.streams)) {
+			if !strings.HasPrefix(name, string(r.Prefix)) || name <= string(r.After) {
+				continue
+			}
+			if res.More = len(res.Streams) == cmp.Or(int(r.Limit), 100); res.More {
+				break
+			}
+			res.Streams = append(res.Streams,
+				&vipkvpb.NamedHead{Stream: []byte(name), Head: t.streams[name].head()})
+		}
+		return nil
+	})
 }
 
 func (n *streamsServer) BatchAppend(ctx context.Context, r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendResponse, error) {
