@@ -117,7 +117,7 @@ func newDebugLocks(a *app) *cobra.Command {
 			case len(list) == 0:
 				return a.printf("no locks\n")
 			case more:
-				defer a.note("more locks follow: --limit N shows more, --limit 0 all")
+				defer a.noteMore("locks")
 			}
 			return a.table(rows)
 		}),

@@ -26,20 +26,20 @@ func newScan(a *app, enc *codec) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			if a.json {
-				return a.scanJSON(read.scan(c, cl, o))
-			}
-			rows := [][]string{{"KEY", "VERSION", "VALUE"}}
 			shown, limit := 0, o.Limit
 			if !c.Flags().Changed("limit") {
 				o.Limit++ // to see whether more keys follow
 			}
+			if a.json {
+				return a.scanJSON(read.scan(c, cl, o), limit)
+			}
+			rows := [][]string{{"KEY", "VERSION", "VALUE"}}
 			for item, err := range read.scan(c, cl, o) {
 				if err != nil {
 					return err
 				}
 				if shown++; limit > 0 && shown > limit {
-					defer a.note("more keys follow: --limit N shows more, --limit 0 all")
+					defer a.noteMore("keys")
 					break
 				}
 				rows = append(rows, []string{quote(item.Key), strconv.FormatUint(item.Version, 10), quote(item.Value)})
@@ -86,14 +86,19 @@ func scanBounds(o *client.ScanOptions, enc *codec, prefix, start, end string) er
 	return err
 }
 
-// scanJSON prints one document, item by item, so that memory stays bounded.
-func (a *app) scanJSON(items iter.Seq2[client.Item, error]) error {
+// scanJSON prints one document, item by item, so that memory stays bounded. It stops after limit items, unless limit
+// is 0.
+func (a *app) scanJSON(items iter.Seq2[client.Item, error], limit int) error {
 	w := bufio.NewWriter(a.out)
 	w.WriteString(`{"items":[`) // a failed write is reported by Flush
-	separator := ""
+	separator, shown := "", 0
 	for item, err := range items {
 		if err != nil {
 			return err
+		}
+		if shown++; limit > 0 && shown > limit {
+			defer a.noteMore("keys")
+			break
 		}
 		b, err := json.Marshal(object{"version": item.Version}.bytes("key", item.Key).
 			bytes("value", item.Value).expires(item.Expires))

@@ -303,17 +303,39 @@ func TestDefaultLimitsAreTold(t *testing.T) {
 		{"kv scan --start 001", 101, ""},
 		{"kv scan --limit 50", 51, ""},
 		{"kv scan --limit 0", 102, ""},
-		{"kv scan --json", 100, ""},
+		{"kv scan --json", 100, "more keys follow: --limit N shows more, --limit 0 all\n"},
 		{"stream read s", 101, "more records follow: go on with --after 100\n"},
 		{"stream read s --reverse", 101, "more records follow: go on with --before 2\n"},
 		{"stream read s --after 1", 101, ""},
 		{"stream read s --limit 50", 51, ""},
 		{"stream read s --limit 0", 102, ""},
-		{"stream read s --json", 1, ""},
+		{"stream read s --json", 1, "more records follow: go on with --after 100\n"},
 	} {
 		code, out, errs := vipkv(t, "", append(append([]string{}, base...), strings.Fields(c.args)...)...)
 		if n := strings.Count(out, "\n"); code != exitOK || n != c.lines || errs != c.note {
 			t.Errorf("%s: exit %d, %d lines, %q", c.args, code, n, errs)
+		}
+	}
+}
+
+// An empty list of streams was null in JSON, and a long one ended without a note.
+func TestStreamListEmptyAndCut(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"), "--json", "stream"}
+	if _, out, errs := vipkv(t, "", append(base, "list")...); out != `{"streams":[]}`+"\n" {
+		t.Errorf("no streams: %q, %q", out, errs)
+	}
+	names := []string{"other"}
+	for i := range 1000 {
+		names = append(names, fmt.Sprint("s", i))
+	}
+	if code, _, errs := vipkv(t, "", append(append(base, "fan-out", "body"), names...)...); code != exitOK {
+		t.Fatal(errs)
+	}
+	for prefix, note := range map[string]string{"s": "", "": "more streams follow: --limit N shows more, --limit 0 all\n"} {
+		_, out, errs := vipkv(t, "", append(base, "list", "--prefix", prefix)...)
+		if n := strings.Count(out, `"head"`); n != 1000 || errs != note {
+			t.Errorf("prefix %q: %d streams, %q", prefix, n, errs)
 		}
 	}
 }

@@ -111,6 +111,11 @@ func (a *app) table(rows [][]string) error {
 // note prints a line to standard error, so that it is not part of the output.
 func (a *app) note(text string) { fmt.Fprintln(a.err, text) }
 
+// noteMore says that a list of the named things has ended at its limit.
+func (a *app) noteMore(things string) {
+	a.note("more " + things + " follow: --limit N shows more, --limit 0 all")
+}
+
 // printf prints to standard output.
 func (a *app) printf(format string, args ...any) error {
 	_, err := fmt.Fprintf(a.out, format, args...)

@@ -39,6 +39,9 @@ func newRange(a *app) *cobra.Command {
 				}
 				all = append(all, ranges...)
 				if len(next) == 0 || len(ranges) == 0 || len(all) == limit {
+					if len(next) > 0 && !c.Flags().Changed("limit") {
+						defer a.noteMore("ranges")
+					}
 					break
 				}
 				after = next

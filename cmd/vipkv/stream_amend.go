@@ -125,17 +125,20 @@ func newStreamList(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			var list []object
+			list := []object{}
 			rows := [][]string{{"STREAM", "FIRST", "LAST"}}
 			for s, err := range cl.Streams(c.Context(), prefix) {
 				if err != nil {
 					return err
 				}
-				list = append(list, object{"head": headJSON(s.Head)}.bytes("stream", []byte(s.Name)))
-				rows = append(rows, []string{quote([]byte(s.Name)), u64(s.Head.FloorSeq), u64(s.Head.LastSeq)})
-				if len(list) == limit {
+				if limit > 0 && len(list) == limit {
+					if !c.Flags().Changed("limit") {
+						defer a.noteMore("streams")
+					}
 					break
 				}
+				list = append(list, object{"head": headJSON(s.Head)}.bytes("stream", []byte(s.Name)))
+				rows = append(rows, []string{quote([]byte(s.Name)), u64(s.Head.FloorSeq), u64(s.Head.LastSeq)})
 			}
 			return a.resultTable(object{"streams": list}, rows)
 		},

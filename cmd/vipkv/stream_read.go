@@ -36,7 +36,7 @@ func newRead(a *app) *cobra.Command {
 			if err != nil {
 				return streamError(args[0], err)
 			}
-			if err := a.printRecords(records); err != nil || !more || a.json || f.Changed("limit") {
+			if err := a.printRecords(records); err != nil || !more || f.Changed("limit") {
 				return err
 			}
 			from := "--after "
