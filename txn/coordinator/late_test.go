@@ -43,3 +43,28 @@ func TestCommitByOthersIsNoFailure(t *testing.T) {
 		w.checkClean()
 	})
 }
+
+// The answer to the commit of the primary key is lost. The coordinator tries to abort, and learns that the transaction
+// is committed. It left the other intents, so their readers waited for the transaction's time limit.
+func TestLostCommitAnswerLeavesNoIntents(t *testing.T) {
+	for name, timeout := range map[string]time.Duration{"caller waits": time.Minute, "caller is gone": time.Second / 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				d := &deaf{world: w, after: time.Second}
+				d.left.Store(5) // three prewrites, the check, the commit
+				c := w.coordinator(d)
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				_, err := c.Commit(ctx, tenant, given(write(1, "abc", "1"), "d", 0))
+				c.Drain()
+				if w.checkClean(); t.Failed() {
+					return // a read would wait forever, because checkClean has stopped recovery
+				}
+				if got := w.readAll(); got != "111" || (err == nil) != (ctx.Err() == nil) {
+					t.Errorf("%v, and the keys have %q", err, got)
+				}
+			})
+		})
+	}
+}

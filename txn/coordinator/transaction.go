@@ -168,14 +168,21 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	}
 	if ended.GetCommitted() != 0 {
 		fault.Reached("committed-after-all")
+		t.inBackground(ctx, func(ctx context.Context) {
+			t.commitOthers(ctx, proto.Timestamp(ended.Committed), t.others)
+		})
 		return t.committedBefore(ctx, ended.Committed, false)
 	}
 	version, known := t.answers.duplicate, t.answers.known
 	t.inBackground(ctx, func(ctx context.Context) {
 		if abortErr != nil {
 			ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
-			if err != nil || ended.Committed != 0 {
+			if err != nil {
 				return // the transaction is recovered when a command meets one of its intents
+			}
+			if ended.Committed != 0 {
+				t.commitOthers(ctx, proto.Timestamp(ended.Committed), t.others)
+				return
 			}
 		}
 		_, _ = t.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, t.others)
