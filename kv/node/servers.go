@@ -82,7 +82,7 @@ func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 	n.member.Register(peerS)
 	methods := new(pipe.Methods)
 	n.member.Register(methods)
-	n.peerPipes = pipe.NewServer(methods.Handler(recoverCommands(n.log)))
+	n.peerPipes = pipe.NewPeerServer(methods.Handler(recoverCommands(n.log)))
 	vipkvpb.RegisterPipeServer(peerS, n.peerPipes) // gate.stream checks the sender of each message
 	return clientS, peerS, healthS
 }

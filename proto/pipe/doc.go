@@ -33,6 +33,7 @@
 //   - I4. All calls on a pipe have the same credential.
 //   - I5. The server reads no further calls while aheadMax answers wait to be sent. So a client that reads no answers
 //     cannot make the server queue refusals without bound. The Handler limits the calls that it admits.
+//     Between nodes, only callsMax bounds the waiting answers (NewPeerServer).
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged. A Get also
 //     waits for the earlier Gets of the same message, but only as long as they are answered from memory.
 //

@@ -2,8 +2,10 @@ package pipe
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc/metadata"
 
@@ -30,5 +32,47 @@ func TestPeerCalls(t *testing.T) {
 		get(t.Context(), 1, 0) // opens the pipe
 		get(t.Context(), responseBytesMax+1, 1)
 		get(metadata.AppendToOutgoingContext(t.Context(), "relayed-for", "2"), 1, 0)
+	})
+}
+
+// slowLink serves pipes on which each message of answers takes a millisecond.
+type slowLink struct{ *Server }
+
+func (s slowLink) Connect(stream vipkvpb.Pipe_ConnectServer) error {
+	return s.Server.Connect(slowStream{stream})
+}
+
+type slowStream struct{ vipkvpb.Pipe_ConnectServer }
+
+func (s slowStream) Send(a *vipkvpb.Answers) error {
+	time.Sleep(time.Millisecond)
+	return s.Pipe_ConnectServer.Send(a)
+}
+
+// All tenants share the pipe between two nodes. While one tenant's large answers were sent, no other call began.
+func TestLargeAnswersDoNotStallAPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t, func(s *Server) vipkvpb.PipeServer {
+			s = NewPeerServer(s.handle)
+			t.Cleanup(s.Drain)
+			return slowLink{s}
+		})
+		n.kv.get = func(_ context.Context, r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
+			return &vipkvpb.GetResponse{Value: make([]byte, len(r.Key)*400<<10)}, nil
+		}
+		n.open()
+		var large sync.WaitGroup
+		defer large.Wait()
+		for range aheadMax + 6 {
+			large.Go(func() { _, _ = n.get(t.Context(), []byte("L")) })
+		}
+		synctest.Wait()
+		for range 2 { // the server may already be waiting to read the first one
+			began := time.Now()
+			_, err := n.get(t.Context(), nil)
+			if took := time.Since(began); err != nil || took > 100*time.Millisecond {
+				t.Errorf("a small call took %s, more than one part of each large answer: %v", took, err)
+			}
+		}
 	})
 }

@@ -87,6 +87,7 @@ type Server struct {
 	workers *workers
 	drain   chan struct{} // closed by Drain
 	once    sync.Once
+	peers   bool // see NewPeerServer
 }
 
 // NewServer returns a server that passes each call to handle. Its idle goroutines end with Drain.
@@ -94,6 +95,14 @@ func NewServer(handle Handler) *Server {
 	drain := make(chan struct{})
 	return &Server{handle: handle, drain: drain,
 		workers: &workers{work: make(chan func()), end: drain}}
+}
+
+// NewPeerServer is NewServer for the pipes of other nodes. It begins calls however many answers wait to be sent, up to
+// callsMax. All tenants share such a pipe, so the large answers of one tenant must not keep other calls from beginning.
+func NewPeerServer(handle Handler) *Server {
+	s := NewServer(handle)
+	s.peers = true
+	return s
 }
 
 // Drain asks the clients of all pipes to make no more calls on them. Each pipe ends when its calls are answered.
@@ -228,13 +237,14 @@ func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 }
 
 // hasRoom reports whether more calls may begin. That requires two things:
-//   - Fewer than aheadMax answers are queued.
+//   - Fewer than aheadMax answers are queued, or the client is another node.
 //   - The requests that were just started are all charged (*uncharged is 0). Once chargeTime has passed, late is true,
 //     and it is enough that at most lateBytes of requests are still uncharged.
 func (p *serverPipe) hasRoom(uncharged *int, late bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.mu.queue) < aheadMax && (*uncharged == 0 || late && p.mu.late <= lateBytes)
+	return (p.server.peers || len(p.mu.queue) < aheadMax) &&
+		(*uncharged == 0 || late && p.mu.late <= lateBytes)
 }
 
 // begin registers a call, counts its request as uncharged, and returns the call's context.
