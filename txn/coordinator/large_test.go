@@ -181,3 +181,32 @@ func TestLargeTransactionReportsProgress(t *testing.T) {
 		}
 	})
 }
+
+// The answer to the commit of the primary key is lost, and another range becomes unavailable. The coordinator learned of
+// the commit when it tried to abort, but told the caller only after waiting for that range.
+func TestUnavailableRangeDoesNotHideALargeCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {
+			switch s, _ := cmd.Message.(*internalpb.SettleRequest); {
+			case s.GetStep() != internalpb.SettleRequest_STEP_COMMIT:
+				return nil
+			case s.Primary:
+				_, _ = w.Send(t.Context(), cmd)
+			default:
+				time.Sleep(10 * time.Second)
+			}
+			return errDead
+		}})
+		began := time.Now()
+		_, err := c.Commit(t.Context(), tenant, padded(write(1, "abc", "1"), "b", 2))
+		if took := time.Since(began); err != nil || took > time.Second/2 {
+			t.Errorf("answered after %s: %v", took, err)
+		}
+		time.Sleep(10 * time.Second)
+		if got := w.readAll(); got != "111" {
+			t.Errorf("read %q", got)
+		}
+		w.checkClean()
+	})
+}

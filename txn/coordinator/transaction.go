@@ -168,9 +168,11 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	}
 	if ended.GetCommitted() != 0 {
 		fault.Reached("committed-after-all")
-		t.inBackground(ctx, func(ctx context.Context) {
-			t.commitOthers(ctx, proto.Timestamp(ended.Committed), t.others)
-		})
+		if commit := proto.Timestamp(ended.Committed); t.large() {
+			t.commitLarge(ctx, commit)
+		} else {
+			t.inBackground(ctx, func(ctx context.Context) { t.commitOthers(ctx, commit, t.others) })
+		}
 		return t.committedBefore(ctx, ended.Committed, false)
 	}
 	version, known := t.answers.duplicate, t.answers.known
