@@ -16,7 +16,7 @@ import (
 func TestBarrierHoldsOneTenant(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		o, ctx, key := options(t), t.Context(), []byte("k")
-		o.Plain, o.Tune = true, func(n *node.Tunables) { n.History = time.Minute }
+		o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.History = time.Minute }
 		c, err := bubble.New(ctx, 3, o)
 		must(t, err)
 		var tenants [3]*client.Client

@@ -23,24 +23,24 @@ const (
 	clientPort, peerPort, httpPort = 1, 2, 3
 
 	dataDir     = "/data"
-	startWithin = 10 * time.Minute // limit for a node's start and other waits, in virtual time
+	waitTimeout = 10 * time.Minute // limit for a node's start and other waits, in virtual time
 )
 
 // Options of a Cluster.
 type Options struct {
 	// Dir is a real directory for the keyfile, the admin credential and the nodes' identities. Required.
 	Dir string
-	// Beside, when set, is a running cluster. The new one shares its network and keyfile, and has addresses of its own.
-	Beside *Cluster
+	// Neighbor, when set, is a running cluster. The new one shares its network and keyfile, in another subnet.
+	Neighbor *Cluster
 	// Seed determines the network's delays. Nothing else is reproducible.
 	Seed uint64
 	// Tune changes the tunables of each node before it starts.
 	Tune func(*node.Tunables)
-	// Endpoints is how many node addresses clients get. Set it when nodes are added later. Default: the nodes that exist
-	// when the client is opened.
-	Endpoints int
-	// Plain selects disks that do not track synced data, so that a sync costs nothing. They do not support power losses.
-	Plain bool
+	// EndpointCount is the number of addresses that clients get. Set it when nodes are added later. Default: the number
+	// of nodes when the client is opened.
+	EndpointCount int
+	// UntrackedDisks selects faster disks that do not track synced data, and so do not support PowerLoss or Copy.
+	UntrackedDisks bool
 	// WrapFS, when set, wraps a node's file system at each start of the node.
 	WrapFS func(n int, fs engine.FS) engine.FS
 	// Log receives the nodes' logs. Default: none.
@@ -52,22 +52,22 @@ type Cluster struct {
 	*observe.View
 	Net *Network
 
-	opts    Options
-	block   int // third byte of the nodes' addresses; the clients' host has block+1
-	clients *Host
-	// identities numbers the identity directories, so that each gets a new name.
-	identities int
-	members    []*member
-	unpowered  []*process // nodes that lost power; Close waits for them
+	opts       Options
+	subnet     int // third byte of the nodes' addresses; the clients' host has subnet+1
+	clientHost *Host
+	// identityCount numbers the identity directories, so that each gets a new name.
+	identityCount int
+	members       []*member
+	unpowered     []*process // nodes that lost power; Close waits for them
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
 type member struct {
-	addr  string // IP address of the node's host
-	host  *Host  // nil after a loss of power
-	dirs  Dirs
-	alive *process     // nil while the node does not run
-	ahead atomic.Int64 // how many milliseconds the node's wall clock is fast; negative: slow
+	addr    string // IP address of the node's host
+	host    *Host  // nil after a loss of power
+	dirs    Dirs
+	running *process     // nil while the node does not run
+	skewMs  atomic.Int64 // how many milliseconds the node's wall clock is fast; negative: slow
 }
 
 // process is one run of a node, from its start to its end.
@@ -94,53 +94,53 @@ func New(ctx context.Context, nodes int, o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// NewEmpty makes a cluster without nodes. Add or Place adds them.
+// NewEmpty makes a cluster without nodes. Add or AddStopped adds them.
 func NewEmpty(o Options) (*Cluster, error) {
 	if o.Log == nil {
 		o.Log = io.Discard
 	}
 	c := &Cluster{opts: o}
-	c.View = observe.New(c, o.Dir, startWithin)
-	if o.Beside == nil {
+	c.View = observe.New(c, o.Dir, waitTimeout)
+	if o.Neighbor == nil {
 		c.Net = NewNetwork(o.Seed)
 	} else {
-		c.Net, c.block = o.Beside.Net, o.Beside.block+2
+		c.Net, c.subnet = o.Neighbor.Net, o.Neighbor.subnet+2
 	}
-	c.clients = c.Net.Up(c.Clients())
-	if o.Beside != nil {
+	c.clientHost = c.Net.AddHost(c.ClientAddr())
+	if o.Neighbor != nil {
 		return c, nil
 	}
 	return c, encryption.CreateKeyfile(c.keyfile())
 }
 
 func (c *Cluster) keyfile() string {
-	if c.opts.Beside != nil {
-		return c.opts.Beside.keyfile()
+	if c.opts.Neighbor != nil {
+		return c.opts.Neighbor.keyfile()
 	}
 	return filepath.Join(c.opts.Dir, "keyfile")
 }
 
-func (c *Cluster) addrOf(n int) string { return fmt.Sprintf("127.0.%d.%d", c.block, n) }
+func (c *Cluster) addrOf(n int) string { return fmt.Sprintf("127.0.%d.%d", c.subnet, n) }
 
 // Addr returns the address of node n's host.
 func (c *Cluster) Addr(n int) string { return c.members[n-1].addr }
 
-// Clients returns the address of the host that all clients share.
-func (c *Cluster) Clients() string { return fmt.Sprintf("127.0.%d.1", c.block+1) }
+// ClientAddr returns the address of the host that all clients share.
+func (c *Cluster) ClientAddr() string { return fmt.Sprintf("127.0.%d.1", c.subnet+1) }
 
 // Len returns how many nodes the cluster has had, including those that do not run.
 func (c *Cluster) Len() int { return len(c.members) }
 
 // Add starts one more node with an empty disk and returns its number.
 func (c *Cluster) Add() (int, error) {
-	n := c.Place(c.EmptyDirs())
+	n := c.AddStopped(c.EmptyDirs())
 	return n, c.Start(n)
 }
 
 // Start starts a node that is not running, and waits until it serves.
 func (c *Cluster) Start(n int) error {
 	if c.Running(n) {
-		return fmt.Errorf("node %d runs already", n)
+		return fmt.Errorf("node %d is already running", n)
 	}
 	if err := c.invite(n); err != nil {
 		return fmt.Errorf("invite node %d: %w", n, err)
@@ -148,30 +148,30 @@ func (c *Cluster) Start(n int) error {
 	l := c.launch(n, n == 1)
 	select {
 	case <-l.ready:
-		c.members[n-1].alive = l
+		c.members[n-1].running = l
 		return nil
 	case err := <-l.done:
 		l.cancel()
 		return fmt.Errorf("node %d: %w", n, err)
-	case <-time.After(startWithin):
+	case <-time.After(waitTimeout):
 		l.cancel()
-		return fmt.Errorf("node %d does not serve after %v: %w", n, startWithin, <-l.done)
+		return fmt.Errorf("node %d does not serve after %v: %w", n, waitTimeout, <-l.done)
 	}
 }
 
-// launch starts node n. With init, a node with empty directories creates a new cluster.
-func (c *Cluster) launch(n int, init bool) *process {
+// launch starts node n. With bootstrap, a node with empty directories creates a new cluster.
+func (c *Cluster) launch(n int, bootstrap bool) *process {
 	m := c.members[n-1]
 	if m.host == nil {
-		m.host = c.Net.Up(m.addr)
+		m.host = c.Net.AddHost(m.addr)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &process{cancel: cancel, done: make(chan error, 1), ready: make(chan node.Addresses, 1)}
 	cfg := c.config(n)
 	cfg.Ready = func(a node.Addresses) { l.ready <- a }
-	cfg.Init = init
+	cfg.Init = bootstrap
 	// If the credential file exists, the cluster has been created already.
-	if _, err := os.Stat(c.AdminFile); init && errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(c.AdminFile); bootstrap && errors.Is(err, os.ErrNotExist) {
 		cfg.AdminCredentialOut = c.AdminFile
 	}
 	go func() { l.done <- node.Run(ctx, cfg) }() // cancel ends it; Stop or Close waits for it
@@ -186,7 +186,7 @@ func (c *Cluster) config(n int) node.Config {
 		Listen: at(clientPort), ListenPeer: at(peerPort), ListenHTTP: at(httpPort),
 		Logger:   slog.New(slog.NewTextHandler(c.opts.Log, nil)).With("node", n),
 		Tunables: node.DefaultTunables(), Identity: string(m.dirs.Identity),
-		WallMs: func() int64 { return time.Now().UnixMilli() + m.ahead.Load() },
+		WallMs: func() int64 { return time.Now().UnixMilli() + m.skewMs.Load() },
 	}
 	cfg.CacheBytes = 8 << 20
 	if c.opts.Tune != nil {
@@ -199,7 +199,7 @@ func (c *Cluster) config(n int) node.Config {
 }
 
 // SetClock makes the wall clock of node n wrong by d: fast if d is positive, slow if negative.
-func (c *Cluster) SetClock(n int, d time.Duration) { c.members[n-1].ahead.Store(d.Milliseconds()) }
+func (c *Cluster) SetClock(n int, d time.Duration) { c.members[n-1].skewMs.Store(d.Milliseconds()) }
 
 // invite lets node n join the cluster, if it belongs to none yet.
 func (c *Cluster) invite(n int) error {
@@ -218,8 +218,8 @@ func (c *Cluster) invite(n int) error {
 // Stop shuts a node down gracefully, as an operator does, and waits for its end.
 func (c *Cluster) Stop(n int) error {
 	m := c.members[n-1]
-	l := m.alive
-	m.alive = nil
+	l := m.running
+	m.running = nil
 	l.cancel()
 	if err := <-l.done; err != nil {
 		return fmt.Errorf("node %d ended with: %w", n, err)
@@ -234,15 +234,15 @@ func (c *Cluster) PowerLoss(nodes ...int) {
 		m := c.members[n-1]
 		disk, ok := m.dirs.Disk.(*engine.CrashableFS)
 		if !ok {
-			panic("bubble: power loss needs a crashable disk, not a plain one")
+			panic("bubble: PowerLoss does not work with UntrackedDisks")
 		}
 		m.host.PowerLoss()
 		m.host = nil
 		m.dirs.Disk = disk.CrashClone()
-		if m.alive != nil {
-			m.alive.cancel()
-			c.unpowered = append(c.unpowered, m.alive)
-			m.alive = nil
+		if m.running != nil {
+			m.running.cancel()
+			c.unpowered = append(c.unpowered, m.running)
+			m.running = nil
 		}
 	}
 }
@@ -251,7 +251,7 @@ func (c *Cluster) PowerLoss(nodes ...int) {
 func (c *Cluster) Disk(n int) engine.FS { return c.members[n-1].dirs.Disk }
 
 // Running reports whether a node runs.
-func (c *Cluster) Running(n int) bool { return c.members[n-1].alive != nil }
+func (c *Cluster) Running(n int) bool { return c.members[n-1].running != nil }
 
 // Isolate cuts all links of a node in both directions. With spareClients the links to clients stay.
 func (c *Cluster) Isolate(n int, spareClients bool) {
@@ -262,8 +262,8 @@ func (c *Cluster) Isolate(n int, spareClients bool) {
 		}
 	}
 	if !spareClients {
-		c.Net.Cut(c.Addr(n), c.Clients())
-		c.Net.Cut(c.Clients(), c.Addr(n))
+		c.Net.Cut(c.Addr(n), c.ClientAddr())
+		c.Net.Cut(c.ClientAddr(), c.Addr(n))
 	}
 }
 
@@ -281,19 +281,19 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// ClientOptions implements observe.Starter.
+// ClientOptions implements observe.Cluster.
 func (c *Cluster) ClientOptions() client.Options {
-	o := client.Options{Dial: c.clients.Dial}
-	for n := range max(c.opts.Endpoints, len(c.members)) {
+	o := client.Options{Dial: c.clientHost.Dial}
+	for n := range max(c.opts.EndpointCount, len(c.members)) {
 		o.Endpoints = append(o.Endpoints, fmt.Sprintf("%s:%d", c.addrOf(n+1), clientPort))
 	}
 	return o
 }
 
-// WaitHealthy waits until exactly live nodes are live, and each range has a leader and all its replicas.
+// WaitHealthy waits for exactly this number of live nodes, and for each range to have a leader and all replicas.
 func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
-	return c.WaitStatus(ctx, startWithin, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
-		if observe.Unhealthy(s, live) != "" || len(observe.Live(s)) > live {
+	return c.WaitStatus(ctx, waitTimeout, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
+		if observe.UnhealthyReason(s, live) != "" || len(observe.LiveNodes(s)) > live {
 			return fmt.Sprintf("want %d live nodes: %v", live, s)
 		}
 		return ""
@@ -302,9 +302,9 @@ func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
 
 // Leader waits until the last range, which holds tenants' data, has a running leader, and returns that node.
 func (c *Cluster) Leader(ctx context.Context) (n int, err error) {
-	err = c.WaitRanges(ctx, startWithin, "a leader", func(ranges observe.Ranges) string {
+	err = c.WaitRanges(ctx, waitTimeout, "a leader", func(ranges observe.Ranges) string {
 		if n = int(ranges[len(ranges)-1].LeaderStore); n == 0 || !c.Running(n) {
-			return fmt.Sprintf("leader is store %d (0: none), which does not run", n)
+			return fmt.Sprintf("no running leader; the reported store is %d", n)
 		}
 		return ""
 	})

@@ -28,7 +28,7 @@ func TestDeletedDataGivesSpaceBack(t *testing.T) {
 	const keys, value = 600, 32 << 10
 	inBubble(t, func(t *testing.T) {
 		o := options(t)
-		o.Plain = true
+		o.UntrackedDisks = true
 		c, err := bubble.New(t.Context(), 3, o)
 		must(t, err)
 		acme, err := c.Tenant(t.Context(), "acme")
@@ -71,7 +71,7 @@ func TestDeletedDataGivesSpaceBack(t *testing.T) {
 func TestFullDisksTakeDataAgainAfterDeletes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		o := options(t)
-		o.Plain = true
+		o.UntrackedDisks = true
 		o.Tune = func(n *node.Tunables) { n.DiskReserveBytes, n.History = 110<<20, 2*time.Minute }
 		disks := map[int]engine.FS{}
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {

@@ -24,14 +24,14 @@ type conn struct {
 
 // pipe is one direction of a connection. Reader and writer wait on the same condition.
 type pipe struct {
-	cond  *sync.Cond
-	parts []part
-	size  int       // bytes in parts, at most window
-	last  time.Time // arrival time of the newest part
+	cond        *sync.Cond
+	segments    []segment
+	size        int       // bytes in segments, at most windowBytes
+	lastArrival time.Time // arrival time of the newest segment
 }
 
-// part is the data of one segment. A part with fin set marks the end of the stream.
-type part struct {
+// segment is a piece of the byte stream. A segment with fin set marks the end of the stream.
+type segment struct {
 	data []byte
 	at   time.Time // when it arrives
 	fin  bool
@@ -39,13 +39,13 @@ type part struct {
 
 func newPipe(n *Network) *pipe { return &pipe{cond: sync.NewCond(&n.mu)} }
 
-// addLocked queues s. It arrives no earlier than the part before it.
-func (p *pipe) addLocked(s part) {
-	if s.at.Before(p.last) {
-		s.at = p.last
+// addLocked queues s. It arrives no earlier than the segment before it.
+func (p *pipe) addLocked(s segment) {
+	if s.at.Before(p.lastArrival) {
+		s.at = p.lastArrival
 	}
-	p.last = s.at
-	p.parts = append(p.parts, s)
+	p.lastArrival = s.at
+	p.segments = append(p.segments, s)
 	p.size += len(s.data)
 	p.wakeAtLocked(s.at)
 }
@@ -59,23 +59,23 @@ func (p *pipe) wakeAtLocked(at time.Time) {
 	p.cond.Broadcast()
 }
 
-// dropLocked removes all parts that have not arrived by now.
+// dropLocked removes all segments that have not arrived by now.
 func (p *pipe) dropLocked(now time.Time) {
-	for i := range p.parts {
-		if p.parts[i].at.After(now) {
-			for _, lost := range p.parts[i:] {
+	for i := range p.segments {
+		if p.segments[i].at.After(now) {
+			for _, lost := range p.segments[i:] {
 				p.size -= len(lost.data)
 			}
-			p.parts = p.parts[:i]
+			p.segments = p.segments[:i]
 			return
 		}
 	}
 }
 
-// passed reports whether a deadline is set and has passed.
-func passed(deadline time.Time) bool { return !deadline.IsZero() && !time.Now().Before(deadline) }
+// expired reports whether a deadline is set and has passed.
+func expired(deadline time.Time) bool { return !deadline.IsZero() && !time.Now().Before(deadline) }
 
-func (c *conn) fail(op string, err error) error {
+func (c *conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
 }
 
@@ -86,10 +86,10 @@ func (c *conn) Read(b []byte) (int, error) {
 	defer n.mu.Unlock()
 	for {
 		if c.err != nil {
-			return 0, c.fail("read", c.err)
+			return 0, c.opError("read", c.err)
 		}
-		if passed(c.readDeadline) {
-			return 0, c.fail("read", os.ErrDeadlineExceeded)
+		if expired(c.readDeadline) {
+			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		}
 		if c.arrivedLocked() {
 			return c.takeLocked(b)
@@ -100,16 +100,16 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // arrivedLocked reports whether data can be read. Data that would arrive during a cut arrives when the cut ends.
 func (c *conn) arrivedLocked() bool {
-	if len(c.in.parts) == 0 || time.Now().Before(c.in.parts[0].at) {
+	if len(c.in.segments) == 0 || time.Now().Before(c.in.segments[0].at) {
 		return false
 	}
-	cut := c.host.net.linkLocked(c.peer.host.addr, c.host.addr).cut
-	return cut.IsZero() || !c.in.parts[0].at.After(cut)
+	cut := c.host.net.linkLocked(c.peer.host.addr, c.host.addr).cutAt
+	return cut.IsZero() || !c.in.segments[0].at.After(cut)
 }
 
 // takeLocked moves arrived data into b.
 func (c *conn) takeLocked(b []byte) (int, error) {
-	s := &c.in.parts[0]
+	s := &c.in.segments[0]
 	if s.fin {
 		return 0, io.EOF
 	}
@@ -117,8 +117,8 @@ func (c *conn) takeLocked(b []byte) (int, error) {
 	s.data = s.data[k:]
 	c.in.size -= k
 	if len(s.data) == 0 {
-		c.in.parts[0] = part{}
-		c.in.parts = c.in.parts[1:]
+		c.in.segments[0] = segment{}
+		c.in.segments = c.in.segments[1:]
 	}
 	c.in.cond.Broadcast() // a writer may wait for room
 	return k, nil
@@ -131,23 +131,23 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 	defer n.mu.Unlock()
 	for {
 		if c.err != nil {
-			return sent, c.fail("write", c.err)
+			return sent, c.opError("write", c.err)
 		}
-		if passed(c.writeDeadline) {
-			return sent, c.fail("write", os.ErrDeadlineExceeded)
+		if expired(c.writeDeadline) {
+			return sent, c.opError("write", os.ErrDeadlineExceeded)
 		}
 		if len(b) == 0 {
 			return sent, nil
 		}
-		if !n.pathLocked(c.host.addr, c.peer.host.addr) {
-			c.unacknowledgedLocked()
+		if !n.reachableLocked(c.host.addr, c.peer.host.addr) {
+			c.startAckTimerLocked()
 		} else if c.peer.err != nil {
-			c.refusedLocked()
+			c.scheduleResetLocked()
 			return sent + len(b), nil // the data has left this host; the reset comes later
 		}
-		if k := min(len(b), window-c.out.size); k > 0 {
+		if k := min(len(b), windowBytes-c.out.size); k > 0 {
 			data := append([]byte(nil), b[:k]...)
-			c.out.addLocked(part{data: data, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
+			c.out.addLocked(segment{data: data, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
 			b, sent = b[k:], sent+k
 			continue
 		}
@@ -155,8 +155,8 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 	}
 }
 
-// unacknowledgedLocked starts the timeout for unacknowledged data, unless it runs already.
-func (c *conn) unacknowledgedLocked() {
+// startAckTimerLocked starts the timeout for unacknowledged data, unless it runs already.
+func (c *conn) startAckTimerLocked() {
 	if !c.pendingSince.IsZero() {
 		return
 	}
@@ -171,13 +171,13 @@ func (c *conn) unacknowledgedLocked() {
 	})
 }
 
-// refusedLocked resets this end after one round trip: the far host answers a segment for a closed connection with a
-// reset.
-func (c *conn) refusedLocked() {
+// scheduleResetLocked resets this end after one round trip: the far host answers a segment for a closed connection with
+// a reset.
+func (c *conn) scheduleResetLocked() {
 	n, there, here := c.host.net, c.peer.host.addr, c.host.addr
 	at := n.arrivalLocked(here, there).Add(n.linkLocked(there, here).delay)
-	if at.Before(c.in.last) {
-		at = c.in.last
+	if at.Before(c.in.lastArrival) {
+		at = c.in.lastArrival
 	}
 	time.AfterFunc(time.Until(at), func() { // fires once, so it need not be stopped
 		n.mu.Lock()
@@ -211,7 +211,7 @@ func (c *conn) Close() error {
 		c.err = net.ErrClosed
 		return nil
 	}
-	c.out.addLocked(part{fin: true, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
+	c.out.addLocked(segment{fin: true, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
 	c.breakLocked(net.ErrClosed)
 	return nil
 }

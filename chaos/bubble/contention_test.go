@@ -20,7 +20,7 @@ import (
 func TestContendedKeysAreSharedFairly(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		o := options(t)
-		o.Plain = true
+		o.UntrackedDisks = true
 		w, ctx := newWorld(t, 3, o), t.Context()
 		acme, err := w.Tenant(ctx, "acme")
 		must(t, err)

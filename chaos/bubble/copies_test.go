@@ -23,7 +23,7 @@ func (w *world) twin(d bubble.Dirs) *bubble.Cluster {
 	w.t.Helper()
 	c, err := bubble.NewEmpty(w.elsewhere())
 	must(w.t, err)
-	c.Launch(c.Place(d), false)
+	c.Launch(c.AddStopped(d), false)
 	return c
 }
 
@@ -40,7 +40,7 @@ func TestOldCopyOfANode(t *testing.T) {
 			twin = w.twin(old)
 			w.sleep(5 * time.Second)
 		})
-		reason, err := twin.Waits(t.Context(), 1)
+		reason, err := twin.NotReadyReason(t.Context(), 1)
 		if must(t, err); reason == "" {
 			t.Error("the old copy serves")
 		}
@@ -54,11 +54,11 @@ func TestOldCopyOfANode(t *testing.T) {
 		// If only the data is old, the generation in the identity directory gives it away.
 		must(t, w.Stop(n))
 		own := w.Dirs(n)
-		w.Replace(n, bubble.Dirs{Disk: old.Disk, Identity: own.Identity})
+		w.ReplaceDirs(n, bubble.Dirs{Disk: old.Disk, Identity: own.Identity})
 		if err := w.Start(n); !errors.Is(err, node.ErrOldCopy) {
 			t.Errorf("an old copy of the data ends with %v", err)
 		}
-		w.Replace(n, own)
+		w.ReplaceDirs(n, own)
 		w.mend()
 		w.finish(300)
 	})
@@ -78,7 +78,7 @@ func TestNodeMovesAndTheOldOneComesBack(t *testing.T) {
 			moved = w.twin(w.copyOf(n))
 			w.sleep(5 * time.Second)
 		})
-		reason, err := moved.Waits(t.Context(), 1)
+		reason, err := moved.NotReadyReason(t.Context(), 1)
 		if must(t, err); reason != "" {
 			t.Errorf("the node that moved does not serve: %s", reason)
 		}
@@ -88,7 +88,7 @@ func TestNodeMovesAndTheOldOneComesBack(t *testing.T) {
 		w.during("the node that moved is away", 20, func() {
 			w.sleep(22 * time.Second) // the old node may not become newer by itself
 		})
-		if reason, err := w.Waits(t.Context(), n); err != nil || reason == "" {
+		if reason, err := w.NotReadyReason(t.Context(), n); err != nil || reason == "" {
 			t.Errorf("the old machine's node is let in when the one that moved is away: %q, %v", reason, err)
 		}
 		must(t, moved.Start(1))
@@ -98,7 +98,7 @@ func TestNodeMovesAndTheOldOneComesBack(t *testing.T) {
 		// The node moves back, with all its data.
 		must(t, moved.Stop(1))
 		w.PowerLoss(n)
-		w.Replace(n, moved.Dirs(1))
+		w.ReplaceDirs(n, moved.Dirs(1))
 		w.mend()
 		must(t, moved.Close())
 		w.finish(200)
@@ -114,14 +114,14 @@ func TestOldCopyIsStartedAgainAndAgain(t *testing.T) {
 		old := w.copyOf(n)
 		w.sleep(13 * time.Second)
 		w.PowerLoss(n)
-		own := w.Replace(n, old)
+		own := w.ReplaceDirs(n, old)
 		for range 6 {
 			w.Launch(n, false)
 			w.sleep(time.Second)
 			w.waits(n, "is an old copy")
 			must(t, w.Stop(n))
 		}
-		w.Replace(n, own)
+		w.ReplaceDirs(n, own)
 		w.mend()
 		w.finish(200)
 	})

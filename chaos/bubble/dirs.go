@@ -31,7 +31,7 @@ type Dirs struct {
 // EmptyDirs returns the directories of a node that has never run.
 func (c *Cluster) EmptyDirs() Dirs {
 	d := Dirs{Disk: engine.NewCrashableMemFS(), Identity: c.newIdentity()}
-	if c.opts.Plain {
+	if c.opts.UntrackedDisks {
 		d.Disk = engine.MemFS()
 	}
 	return d
@@ -39,8 +39,8 @@ func (c *Cluster) EmptyDirs() Dirs {
 
 // newIdentity returns an unused path for an identity directory.
 func (c *Cluster) newIdentity() identity.Dir {
-	c.identities++
-	return identity.Dir(filepath.Join(c.opts.Dir, fmt.Sprintf("identity%d", c.identities)))
+	c.identityCount++
+	return identity.Dir(filepath.Join(c.opts.Dir, fmt.Sprintf("identity%d", c.identityCount)))
 }
 
 // Dirs returns the directories of a node.
@@ -51,14 +51,14 @@ func (c *Cluster) Copy(n int) (Dirs, error) {
 	from := c.Dirs(n)
 	disk, ok := from.Disk.(*engine.CrashableFS)
 	if !ok {
-		return Dirs{}, errors.New("cannot copy a plain disk: it does not track synced data")
+		return Dirs{}, errors.New("cannot copy a disk that does not track synced data")
 	}
 	to := Dirs{Disk: disk.CrashClone(), Identity: c.newIdentity()}
 	return to, proc.CopyDir(string(from.Identity), string(to.Identity))
 }
 
-// Stored counts the versions of a tenant's keys on a node that is not running.
-func (c *Cluster) Stored(n int, tenant proto.TenantID) (count int, err error) {
+// CountVersions counts the versions of a tenant's keys on a node that is not running.
+func (c *Cluster) CountVersions(n int, tenant proto.TenantID) (count int, err error) {
 	e, err := engine.OpenPebble(dataDir, engine.Options{FS: c.Disk(n)})
 	if err != nil {
 		return 0, err
@@ -75,35 +75,35 @@ func (c *Cluster) Stored(n int, tenant proto.TenantID) (count int, err error) {
 	return count, it.Close()
 }
 
-// Replace replaces the directories of node n by d, and returns the old ones. The node must not be running.
-func (c *Cluster) Replace(n int, d Dirs) (old Dirs) {
+// ReplaceDirs replaces the directories of node n by d, and returns the old ones. The node must not be running.
+func (c *Cluster) ReplaceDirs(n int, d Dirs) (old Dirs) {
 	m := c.members[n-1]
-	if m.alive != nil {
+	if m.running != nil {
 		panic("bubble: cannot replace the directories of a running node")
 	}
 	old, m.dirs = m.dirs, d
 	return old
 }
 
-// Place adds a node with the given directories and returns its number. It does not start the node.
-func (c *Cluster) Place(d Dirs) int {
+// AddStopped adds a node with the given directories and returns its number. It does not start the node.
+func (c *Cluster) AddStopped(d Dirs) int {
 	n := len(c.members) + 1
 	c.members = append(c.members, &member{addr: c.addrOf(n), dirs: d})
 	return n
 }
 
-// Launch starts a node without waiting until it serves, for nodes that the cluster may refuse. With init, a node
+// Launch starts a node without waiting until it serves, for nodes that the cluster may refuse. With bootstrap, a node
 // with empty directories creates a new cluster.
-func (c *Cluster) Launch(n int, init bool) {
+func (c *Cluster) Launch(n int, bootstrap bool) {
 	if c.Running(n) {
 		panic("bubble: cannot launch a running node")
 	}
-	c.members[n-1].alive = c.launch(n, init)
+	c.members[n-1].running = c.launch(n, bootstrap)
 }
 
 // Certificate returns the certificate that a node presents to clients.
 func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, error) {
-	raw, err := c.clients.Dial(ctx, fmt.Sprintf("%s:%d", c.Addr(n), clientPort))
+	raw, err := c.clientHost.Dial(ctx, fmt.Sprintf("%s:%d", c.Addr(n), clientPort))
 	if err != nil {
 		return nil, err
 	}
@@ -116,17 +116,17 @@ func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, er
 	return conn.ConnectionState().PeerCertificates[0], nil
 }
 
-// Waits returns the node's reason for not serving, or "" if it serves.
-func (c *Cluster) Waits(ctx context.Context, n int) (reason string, err error) {
+// NotReadyReason returns the node's reason for not serving, or "" if it serves.
+func (c *Cluster) NotReadyReason(ctx context.Context, n int) (reason string, err error) {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return c.clients.Dial(ctx, addr)
+		return c.clientHost.Dial(ctx, addr)
 	}
 	t := &http.Transport{DisableKeepAlives: true, DialContext: dial}
-	return proc.Waits(ctx, t, fmt.Sprintf("%s:%d", c.Addr(n), httpPort))
+	return proc.NotReadyReason(ctx, t, fmt.Sprintf("%s:%d", c.Addr(n), httpPort))
 }
 
-// OnDisk writes copies of nodes to real directories. addr returns the peer address of copy i, counted from 0.
-func (c *Cluster) OnDisk(copies []Dirs, addr func(i int) string) (out []node.Copy, err error) {
+// CopyToDisk writes copies of nodes to real directories. addr returns the peer address of copy i, counted from 0.
+func (c *Cluster) CopyToDisk(copies []Dirs, addr func(i int) string) (out []node.Copy, err error) {
 	dir, err := os.MkdirTemp(c.opts.Dir, "copies")
 	if err != nil {
 		return nil, err
@@ -141,11 +141,11 @@ func (c *Cluster) OnDisk(copies []Dirs, addr func(i int) string) (out []node.Cop
 	return out, nil
 }
 
-// RestoreIdle creates a new cluster from copies of this one's nodes, on the same network. Copy i becomes node i+1.
+// RestoreStopped creates a new cluster from copies of this one's nodes, on the same network. Copy i becomes node i+1.
 // The nodes are not started.
-func (c *Cluster) RestoreIdle(copies []Dirs) (r *Cluster, err error) {
+func (c *Cluster) RestoreStopped(copies []Dirs) (r *Cluster, err error) {
 	o := c.opts
-	o.Beside = c
+	o.Neighbor = c
 	if o.Dir, err = os.MkdirTemp(c.opts.Dir, "restored"); err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (c *Cluster) RestoreIdle(copies []Dirs) (r *Cluster, err error) {
 		return nil, err
 	}
 	r.AdminFile = c.AdminFile
-	onDisk, err := r.OnDisk(copies, func(i int) string {
+	onDisk, err := r.CopyToDisk(copies, func(i int) string {
 		return fmt.Sprintf("%s:%d", r.addrOf(i+1), peerPort)
 	})
 	if err != nil {
@@ -168,14 +168,14 @@ func (c *Cluster) RestoreIdle(copies []Dirs) (r *Cluster, err error) {
 		if err := copyDir(d.Disk, dataDir, engine.DefaultFS(), n.DataDir); err != nil {
 			return nil, err
 		}
-		r.Place(d)
+		r.AddStopped(d)
 	}
 	return r, nil
 }
 
-// Restore does the same as RestoreIdle and starts the nodes.
+// Restore does the same as RestoreStopped and starts the nodes.
 func (c *Cluster) Restore(copies []Dirs) (r *Cluster, err error) {
-	if r, err = c.RestoreIdle(copies); err != nil {
+	if r, err = c.RestoreStopped(copies); err != nil {
 		return nil, err
 	}
 	for n := range copies {
@@ -207,11 +207,11 @@ func copyDir(to engine.FS, toDir string, from engine.FS, fromDir string) error {
 			return fmt.Errorf("copy %s: %w", source, err)
 		}
 	}
-	above, err := to.OpenDir(to.PathDir(toDir))
+	parent, err := to.OpenDir(to.PathDir(toDir))
 	if err != nil {
 		return err
 	}
-	return errors.Join(above.Sync(), above.Close())
+	return errors.Join(parent.Sync(), parent.Close())
 }
 
 func copyFile(to engine.FS, target string, from engine.FS, source string) error {

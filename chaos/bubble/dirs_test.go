@@ -26,7 +26,7 @@ func members(t *testing.T, c *bubble.Cluster) string {
 // waits checks why node n does not serve. An empty reason means that it must serve.
 func (w *world) waits(n int, reason string) {
 	w.t.Helper()
-	got, err := w.Waits(w.t.Context(), n)
+	got, err := w.NotReadyReason(w.t.Context(), n)
 	must(w.t, err)
 	if !strings.Contains(got, reason) || reason == "" && got != "" {
 		w.t.Errorf("node %d waits because %q, not because %q", n, got, reason)
@@ -39,14 +39,14 @@ func (w *world) impostor(what string, n int, dirs bubble.Dirs, init bool, reason
 	w.t.Helper()
 	before := members(w.t, w.Cluster)
 	w.PowerLoss(n)
-	own := w.Replace(n, dirs)
+	own := w.ReplaceDirs(n, dirs)
 	w.during(what, 40, func() {
 		w.Launch(n, init)
 		w.sleep(7 * time.Second)
 		w.waits(n, reason)
 	})
 	must(w.t, w.Stop(n))
-	w.Replace(n, own)
+	w.ReplaceDirs(n, own)
 	w.mend()
 	if after := members(w.t, w.Cluster); after != before {
 		w.t.Errorf("%s: the members were %s, now they are %s", what, before, after)
@@ -64,7 +64,7 @@ func (w *world) beside(nodes int) *bubble.Cluster {
 // elsewhere returns the options of another cluster on the same network.
 func (w *world) elsewhere() bubble.Options {
 	o := options(w.t)
-	o.Beside = w.Cluster
+	o.Neighbor = w.Cluster
 	return o
 }
 
@@ -100,7 +100,7 @@ func TestNewClusterAtAnOldAddress(t *testing.T) {
 		w.sleep(2 * time.Second)
 		w.impostor("a new cluster has the leader's address", w.leader(), w.EmptyDirs(), true, "")
 		w.PowerLoss(1, 2, 3)
-		own := w.Replace(1, w.EmptyDirs())
+		own := w.ReplaceDirs(1, w.EmptyDirs())
 		w.sleep(time.Millisecond) // clients take the answers that had arrived
 		from := w.load.Now()
 		w.Launch(1, true)
@@ -113,7 +113,7 @@ func TestNewClusterAtAnOldAddress(t *testing.T) {
 		must(t, w.Start(3))
 		w.during("the others are back", 20, func() { w.sleep(5 * time.Second) })
 		must(t, w.Stop(1))
-		w.Replace(1, own)
+		w.ReplaceDirs(1, own)
 		w.mend()
 		w.finish(100)
 	})

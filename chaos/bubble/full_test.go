@@ -27,7 +27,7 @@ func TestDisksFullTogether(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		disks := map[int]*engine.SmallFS{}
 		o := options(t)
-		o.Plain = true
+		o.UntrackedDisks = true
 		o.Tune = func(n *node.Tunables) { n.DiskReserveBytes = smallReserve }
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
 			if disks[n] == nil {

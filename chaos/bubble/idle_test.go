@@ -74,7 +74,7 @@ func take(t *testing.T, c *bubble.Cluster) (s sample) {
 func TestIdle(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		o := options(t)
-		o.Plain = true
+		o.UntrackedDisks = true
 		c, err := bubble.New(t.Context(), 3, o)
 		must(t, err)
 		acme, err := c.Tenant(t.Context(), "acme")

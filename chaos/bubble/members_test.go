@@ -103,7 +103,7 @@ func TestLateJoin(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		o := options(t)
 		o.Tune = func(n *node.Tunables) { n.SplitBytes = 256 << 10 }
-		o.Endpoints = 3
+		o.EndpointCount = 3
 		w := &world{t: t, live: 3}
 		var err error
 		w.Cluster, err = bubble.New(t.Context(), 1, o)

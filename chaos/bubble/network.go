@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// window is how many bytes one direction of a connection buffers. Then writers wait, as with TCP.
-	window = 1 << 20
+	// windowBytes is how many bytes one direction of a connection buffers. Then writers wait, as with TCP.
+	windowBytes = 1 << 20
 	// backlog is how many connections may wait for Accept. Further ones are refused.
 	backlog = 128
 	// userTimeout is how long sent bytes may stay unacknowledged before the sender gives the connection up. gRPC sets it
 	// in the kernel (TCP_USER_TIMEOUT); this network applies it to every connection.
 	userTimeout = 3 * time.Second
-	// latency is the default time that a segment takes one way. A random part of up to latencyJitter is added.
+	// latency is the default time that a segment takes one way. A random delay of up to latencyJitter is added.
 	latency       = 200 * time.Microsecond
 	latencyJitter = 100 * time.Microsecond
 	// portsFrom is the port above which the network assigns ports itself.
@@ -34,23 +34,23 @@ const (
 // bytes as TCP does: in order, without loss while both ends live, and delayed while a link is cut. mu guards all of
 // it and is never held during a wait.
 type Network struct {
-	mu    sync.Mutex
-	rng   *rand.Rand
-	hosts map[string]*Host    // running hosts, by address without port
-	links map[[2]string]*link // by the addresses of sender and receiver
-	conns map[*conn]struct{}  // connection ends that are neither closed nor broken
-	next  int                 // last port that was assigned
+	mu       sync.Mutex
+	rng      *rand.Rand
+	hosts    map[string]*Host    // running hosts, by address without port
+	links    map[[2]string]*link // by the addresses of sender and receiver
+	conns    map[*conn]struct{}  // connection ends that are neither closed nor broken
+	lastPort int                 // last port that was assigned
 }
 
 // link is one direction between two hosts.
 type link struct {
 	delay time.Duration
-	cut   time.Time // when the link was cut; zero: it works
+	cutAt time.Time // when the link was cut; zero: it works
 }
 
 // NewNetwork returns a network without hosts. seed determines its delays.
 func NewNetwork(seed uint64) *Network {
-	return &Network{rng: rand.New(rand.NewPCG(seed, 1)), next: portsFrom,
+	return &Network{rng: rand.New(rand.NewPCG(seed, 1)), lastPort: portsFrom,
 		hosts: map[string]*Host{}, links: map[[2]string]*link{}, conns: map[*conn]struct{}{}}
 }
 
@@ -63,13 +63,13 @@ type Host struct {
 	listeners map[int]*listener // by port
 }
 
-// Up adds a host under an address that no running host has. Connections of an earlier host with this address are
+// AddHost adds a host under an address that no running host has. Connections of an earlier host with this address are
 // dead: the far end gets a reset when it sends, or has sent, data.
-func (n *Network) Up(addr string) *Host {
+func (n *Network) AddHost(addr string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.hosts[addr] != nil {
-		panic("bubble: two hosts " + addr)
+		panic("bubble: duplicate host address " + addr)
 	}
 	h := &Host{net: n, addr: addr, listeners: map[int]*listener{}}
 	n.hosts[addr] = h
@@ -108,10 +108,10 @@ func (n *Network) linkLocked(from, to string) *link {
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.linkLocked(from, to).cut = time.Now()
+	n.linkLocked(from, to).cutAt = cmp.Or(n.linkLocked(from, to).cutAt, time.Now())
 	for c := range n.conns {
-		if c.host.addr == from && c.peer.host.addr == to && len(c.out.parts) > 0 {
-			c.unacknowledgedLocked()
+		if c.host.addr == from && c.peer.host.addr == to && len(c.out.segments) > 0 {
+			c.startAckTimerLocked()
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (n *Network) Cut(from, to string) {
 func (n *Network) Heal(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.linkLocked(from, to).cut = time.Time{}
+	n.linkLocked(from, to).cutAt = time.Time{}
 	n.retransmitLocked()
 }
 
@@ -129,7 +129,7 @@ func (n *Network) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
-		l.cut, l.delay = time.Time{}, latency
+		l.cutAt, l.delay = time.Time{}, latency
 	}
 	n.retransmitLocked()
 }
@@ -145,8 +145,8 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 // resumes, or is reset if it has unacknowledged data and its other end is closed or broken.
 func (n *Network) retransmitLocked() {
 	for c := range n.conns {
-		if n.pathLocked(c.host.addr, c.peer.host.addr) {
-			if c.peer.err != nil && (!c.pendingSince.IsZero() || len(c.out.parts) > 0) {
+		if n.reachableLocked(c.host.addr, c.peer.host.addr) {
+			if c.peer.err != nil && (!c.pendingSince.IsZero() || len(c.out.segments) > 0) {
 				c.resetLocked()
 			}
 			c.pendingSince = time.Time{}
@@ -155,10 +155,10 @@ func (n *Network) retransmitLocked() {
 	}
 }
 
-// pathLocked reports whether bytes from a reach b and the acknowledgement comes back.
-func (n *Network) pathLocked(a, b string) bool {
+// reachableLocked reports whether bytes from a reach b and the acknowledgement comes back.
+func (n *Network) reachableLocked(a, b string) bool {
 	return n.hosts[a] != nil && n.hosts[b] != nil &&
-		n.linkLocked(a, b).cut.IsZero() && n.linkLocked(b, a).cut.IsZero()
+		n.linkLocked(a, b).cutAt.IsZero() && n.linkLocked(b, a).cutAt.IsZero()
 }
 
 // arrivalLocked returns when a segment that is sent now arrives.
@@ -181,8 +181,8 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 	case name != h.addr:
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: syscall.EADDRNOTAVAIL}
 	case port == 0:
-		h.net.next++
-		port = h.net.next
+		h.net.lastPort++
+		port = h.net.lastPort
 	case h.listeners[port] != nil:
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: syscall.EADDRINUSE}
 	}
@@ -210,7 +210,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	for {
 		h.net.mu.Lock()
 		trip := h.net.linkLocked(h.addr, name).delay + h.net.linkLocked(name, h.addr).delay
-		if !h.down && h.net.pathLocked(h.addr, name) {
+		if !h.down && h.net.reachableLocked(h.addr, name) {
 			l := h.net.hosts[name].listeners[port]
 			if l == nil || len(l.queue) >= backlog {
 				h.net.mu.Unlock()
@@ -232,8 +232,8 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // connectLocked makes a connection and queues its far end for Accept.
 func (n *Network) connectLocked(from *Host, l *listener) *conn {
-	n.next++
-	local := &net.TCPAddr{IP: net.ParseIP(from.addr), Port: n.next}
+	n.lastPort++
+	local := &net.TCPAddr{IP: net.ParseIP(from.addr), Port: n.lastPort}
 	there, back := newPipe(n), newPipe(n)
 	a := &conn{host: from, in: back, out: there, local: local, remote: l.addr}
 	b := &conn{host: l.host, in: there, out: back, local: l.addr, remote: local}

@@ -16,7 +16,7 @@ import (
 func pair(t *testing.T) (n *Network, a, b net.Conn) {
 	t.Helper()
 	n = NewNetwork(1)
-	from, to := n.Up("127.0.0.1"), n.Up("127.0.0.2")
+	from, to := n.AddHost("127.0.0.1"), n.AddHost("127.0.0.2")
 	l, err := to.Listen("127.0.0.2:0")
 	if err != nil {
 		t.Fatal(err)
@@ -88,6 +88,8 @@ func TestNetworkHoldsBackWhatIsCut(t *testing.T) {
 		if got, err := hear(b); got != "before" || err != nil {
 			t.Fatalf("%q, %v", got, err)
 		}
+		time.Sleep(time.Millisecond)
+		n.Cut("127.0.0.1", "127.0.0.2") // a second cut must not release the data
 		if _, err := hear(b); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal(err)
 		}
@@ -132,7 +134,7 @@ func TestNetworkPowerLoss(t *testing.T) {
 		if _, err := a.Write([]byte("x")); !errors.Is(err, syscall.ETIMEDOUT) {
 			t.Fatal(err)
 		}
-		again := n.Up("127.0.0.2")
+		again := n.AddHost("127.0.0.2")
 		if _, err := a.(*conn).host.Dial(t.Context(), "127.0.0.2:1"); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Fatal(err)
 		}

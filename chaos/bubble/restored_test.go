@@ -56,7 +56,7 @@ func TestClientsOfAPartialCopyStayThere(t *testing.T) {
 		copies := []bubble.Dirs{w.copyOf(1), w.copyOf(2)}
 		w.mend()
 		write(t, acme, "original")
-		r, err := w.RestoreIdle(copies)
+		r, err := w.RestoreStopped(copies)
 		must(t, err)
 		must(t, r.Start(1))
 		must(t, r.Start(2))
@@ -88,7 +88,7 @@ func TestCopiesOfDifferentMomentsAreNotRestored(t *testing.T) {
 		write(t, acme, "2")
 		w.sleep(time.Second)
 		w.PowerLoss(1, 2, 3)
-		if _, err := w.RestoreIdle([]bubble.Dirs{old, w.copyOf(3), w.copyOf(2)}); err == nil ||
+		if _, err := w.RestoreStopped([]bubble.Dirs{old, w.copyOf(3), w.copyOf(2)}); err == nil ||
 			!strings.Contains(err.Error(), "node 1 ran on") {
 			t.Errorf("got %v", err)
 		}
@@ -107,7 +107,7 @@ func TestRestorationThatWasCutShortIsFinished(t *testing.T) {
 			must(t, w.Stop(n))
 			dirs = append(dirs, w.copyOf(n))
 		}
-		copies, err := w.OnDisk(dirs, func(i int) string { return fmt.Sprintf("%s:2", w.Addr(i+1)) })
+		copies, err := w.CopyToDisk(dirs, func(i int) string { return fmt.Sprintf("%s:2", w.Addr(i+1)) })
 		must(t, err)
 		blocked := copies[2].DataDir + ".identity"
 		must(t, os.Symlink(t.TempDir()+"/gone", blocked))
@@ -138,11 +138,11 @@ func TestOldCopyOfANodeThatWasStartedOften(t *testing.T) {
 		old := w.copyOf(3)
 		w.sleep(33 * time.Second)
 		w.PowerLoss(3)
-		w.Replace(3, old)
+		w.ReplaceDirs(3, old)
 		for range 8 {
 			w.Launch(3, false)
 			w.sleep(time.Second)
-			if reason, err := w.Waits(t.Context(), 3); err != nil || !strings.Contains(reason, "old copy") {
+			if reason, err := w.NotReadyReason(t.Context(), 3); err != nil || !strings.Contains(reason, "old copy") {
 				t.Fatalf("the node waits for %q, %v", reason, err)
 			}
 			must(t, w.Stop(3))

@@ -10,7 +10,7 @@ import (
 
 // slow delays all links of a node in both directions, including those to clients.
 func (w *world) slow(n int, d time.Duration) {
-	ends := []string{w.Clients()}
+	ends := []string{w.ClientAddr()}
 	for _, other := range w.others(n) {
 		ends = append(ends, w.Addr(other))
 	}

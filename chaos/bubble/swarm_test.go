@@ -55,7 +55,7 @@ func (w *world) strike(r *rand.Rand) {
 		w.slow(n, d)
 	case 6:
 		w.t.Logf("clients do not reach node %d", n)
-		w.Net.Cut(w.Clients(), w.Addr(n))
+		w.Net.Cut(w.ClientAddr(), w.Addr(n))
 	case 7:
 		w.rightClocks() // a majority of the clocks must be right
 		d := time.Duration(r.Int64N(int64(40*year))) - 20*year

@@ -99,7 +99,7 @@ func TestTenantIsStoppedAndDeleted(t *testing.T) {
 		}
 		w.finish(500) // the load of another tenant went on
 		for n := 1; n <= w.Len(); n++ {
-			left, err := w.Stored(n, proto.TenantID(info.Id))
+			left, err := w.CountVersions(n, proto.TenantID(info.Id))
 			if err != nil || left != 0 {
 				t.Errorf("node %d holds %d versions of the deleted tenant: %v", n, left, err)
 			}

@@ -51,7 +51,7 @@ func (w *world) startLoad(tenant string) {
 	w.t.Helper()
 	var err error
 	w.load, err = live.Start(w.t.Context(), live.SessionConfig{
-		Name: tenant, Tenant: w.Tenant, Patience: time.Minute, Load: load.Config{Pace: 300 * time.Millisecond},
+		Name: tenant, Tenant: w.Tenant, Timeout: time.Minute, Load: load.Config{Pace: 300 * time.Millisecond},
 		Workloads: []string{"register", "streams", "set", "counter"}, Options: workload.Options{Clients: 3},
 	})
 	must(w.t, err)
