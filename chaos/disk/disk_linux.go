@@ -16,20 +16,20 @@ const (
 	shutdownNoFlush = 2          // EXT4_GOING_FLAGS_NOLOGFLUSH
 	// The kernel writes the journal every ten minutes instead of every five seconds, so in practice only on a sync.
 	mountOptions = "commit=600"
-	lostName     = "vkchaos-unsynced" // unsynced file, which must not survive a power loss
+	unsyncedName = "vkchaos-unsynced" // unsynced file, which must not survive a power loss
 	fillerName   = "vkchaos-filler"   // file with which Fill takes up the free space
 	loopTries    = 20                 // attempts to get a free loop device
 )
 
 // Disk is an ext4 file system on a loop device of its own.
 type Disk struct {
-	image *os.File  // the file is removed after the loop device is attached
-	size  int64     // of the image, in bytes
-	loop  *os.File  // the loop device
-	mount string    // directory at which the file system is mounted
-	watch *exec.Cmd // the watchdog process; nil unless the disk is frozen
-	input *os.File  // the watchdog's input; closing it thaws the disk
-	down  bool      // true between PowerOff and PowerOn
+	image         *os.File  // the file is removed after the loop device is attached
+	size          int64     // of the image, in bytes
+	loop          *os.File  // the loop device
+	mount         string    // directory at which the file system is mounted
+	watchdog      *exec.Cmd // the watchdog process; nil unless the disk is frozen
+	watchdogStdin *os.File  // the watchdog's input; closing it thaws the disk
+	down          bool      // true between PowerOff and PowerOn
 }
 
 // New creates a disk with this many bytes and mounts it at dir, which it creates. The sparse image file is in the
@@ -54,7 +54,7 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 	if err := format(d.image.Name()); err != nil {
 		return d, err
 	}
-	if d.loop, err = attach(d.image); err != nil {
+	if d.loop, err = attachLoop(d.image); err != nil {
 		return d, err
 	}
 	return d, d.mountDevice()
@@ -68,8 +68,8 @@ func format(path string) error {
 	return nil
 }
 
-// attach connects the image to a free loop device. The device detaches itself when its last user is gone.
-func attach(image *os.File) (*os.File, error) {
+// attachLoop connects the image to a free loop device. The device detaches itself when its last user is gone.
+func attachLoop(image *os.File) (*os.File, error) {
 	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
@@ -106,19 +106,19 @@ func (d *Disk) mountDevice() error {
 	return nil
 }
 
-// Detach unmounts the disk, which leaves an empty directory on another file system. No process may use the disk.
-func (d *Disk) Detach() error {
+// Unmount unmounts the disk, which must be unused. Writes to the mount point then go to the parent file system.
+func (d *Disk) Unmount() error {
 	if err := unix.Unmount(d.mount, 0); err != nil {
 		return fmt.Errorf("unmount %s: %w", d.mount, err)
 	}
 	return nil
 }
 
-// Attach removes the files that were written to the directory since Detach, and mounts the disk again. No process may
+// Remount removes the files that were written to the directory since Unmount, and mounts the disk again. No process may
 // be using the directory.
-func (d *Disk) Attach() error {
+func (d *Disk) Remount() error {
 	if d.mounted() {
-		return fmt.Errorf("attach %s: it is mounted", d.mount)
+		return fmt.Errorf("remount %s: already mounted", d.mount)
 	}
 	return cmp.Or(os.RemoveAll(d.mount), os.Mkdir(d.mount, 0o700), d.mountDevice())
 }
@@ -140,7 +140,7 @@ func (d *Disk) Close() error {
 	var errs []error
 	errs = append(errs, d.Thaw())
 	if d.mounted() {
-		errs = append(errs, d.Detach())
+		errs = append(errs, d.Unmount())
 	}
 	if d.loop != nil {
 		errs = append(errs, d.loop.Close())
@@ -153,16 +153,16 @@ func (d *Disk) Close() error {
 
 // mounted reports whether the directory is on another device than its parent.
 func (d *Disk) mounted() bool {
-	var at, above unix.Stat_t
-	if unix.Stat(d.mount, &at) != nil || unix.Stat(filepath.Dir(d.mount), &above) != nil {
+	var at, parent unix.Stat_t
+	if unix.Stat(d.mount, &at) != nil || unix.Stat(filepath.Dir(d.mount), &parent) != nil {
 		return false
 	}
-	return at.Dev != above.Dev
+	return at.Dev != parent.Dev
 }
 
-// Replace replaces the file system by an empty one. No process may use it.
-func (d *Disk) Replace() error {
-	if err := d.Detach(); err != nil {
+// Reformat replaces the file system by an empty one. No process may use it.
+func (d *Disk) Reformat() error {
+	if err := d.Unmount(); err != nil {
 		return err
 	}
 	if err := format(d.loop.Name()); err != nil {

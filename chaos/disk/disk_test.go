@@ -77,20 +77,20 @@ func TestPowerLossTakesWhatWasNotSynced(t *testing.T) {
 func TestDetachedDiskIsAnEmptyDirectory(t *testing.T) {
 	d := newDisk(t)
 	write(t, d, "kept", true)
-	must(t, d.Detach())
+	must(t, d.Unmount())
 	if _, err := os.Stat(filepath.Join(d.Path(), "kept")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a file of the disk that is not mounted: %v", err)
 	}
 	write(t, d, "strange", true)
-	must(t, d.Attach())
+	must(t, d.Remount())
 	if _, err := os.Stat(filepath.Join(d.Path(), "kept")); err != nil {
 		t.Error(err)
 	}
-	must(t, d.Detach())
+	must(t, d.Unmount())
 	if files, err := os.ReadDir(d.Path()); err != nil || len(files) > 0 {
 		t.Errorf("the directory below the disk holds %v, %v", files, err)
 	}
-	must(t, d.Attach())
+	must(t, d.Remount())
 }
 
 // blockedFor starts a synced write and returns a channel for its duration.
@@ -133,7 +133,7 @@ func TestFrozenDiskIsThawedByItsLimit(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	d := newDisk(t)
 	must(t, d.Fill())
-	free, err := d.Free()
+	free, err := d.FreeBytes()
 	must(t, err)
 	if free > 128<<10 {
 		t.Errorf("%d bytes are free", free)
@@ -143,14 +143,14 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("a write to a full disk: %v", err)
 	}
 	must(t, os.Remove(filepath.Join(d.Path(), "big")))
-	must(t, d.Empty())
+	must(t, d.RemoveFiller())
 	must(t, os.WriteFile(filepath.Join(d.Path(), "big"), make([]byte, 1<<20), 0o600))
 }
 
 func TestReplacedDiskIsEmpty(t *testing.T) {
 	d := newDisk(t)
 	write(t, d, "a", true)
-	must(t, d.Replace())
+	must(t, d.Reformat())
 	if _, err := os.Stat(filepath.Join(d.Path(), "a")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the file of the old disk: %v", err)
 	}

@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 )
 
-// PowerOff cuts the disk's power: all unsynced data is lost, and every call on the disk fails until PowerOn. Stop the
-// processes that use the disk before, so that they do not notice the failure, and kill them afterwards.
+// PowerOff cuts the disk's power: all unsynced data is lost, and every call on the disk fails until PowerOn. Pause the
+// disk's processes first (SIGSTOP), so that they do not notice the failure, and kill them afterwards.
 func (d *Disk) PowerOff() error {
 	// This file is not synced. Its absence after PowerOn proves that the page cache was lost.
-	err := os.WriteFile(filepath.Join(d.mount, lostName), []byte("not synced"), 0o600)
+	err := os.WriteFile(filepath.Join(d.mount, unsyncedName), []byte("not synced"), 0o600)
 	if err != nil {
 		return fmt.Errorf("power loss: %w", err)
 	}
-	if err := d.control(shutdownIoctl, shutdownNoFlush); err != nil {
+	if err := d.ioctl(shutdownIoctl, shutdownNoFlush); err != nil {
 		return fmt.Errorf("power loss: shut the file system down: %w", err)
 	}
 	d.down = true
@@ -28,13 +28,13 @@ func (d *Disk) PowerOn() (evidence string, err error) {
 	if !d.down {
 		return "", errors.New("power on: the disk was not powered off")
 	}
-	if err := d.Detach(); err != nil {
+	if err := d.Unmount(); err != nil {
 		return "", err
 	}
 	if err := d.mountDevice(); err != nil {
 		return "", err
 	}
-	_, err = os.Stat(filepath.Join(d.mount, lostName))
+	_, err = os.Stat(filepath.Join(d.mount, unsyncedName))
 	switch {
 	case err == nil:
 		return "", errors.New("power loss: an unsynced file has survived, so nothing was lost")

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Fill allocates all free space of the disk to one file, until Empty removes that file.
+// Fill allocates all free space of the disk to one file, until RemoveFiller.
 func (d *Disk) Fill() error {
-	free, err := d.Free()
+	free, err := d.FreeBytes()
 	if err != nil {
 		return err
 	}
@@ -37,11 +37,11 @@ func (d *Disk) Fill() error {
 	return nil
 }
 
-// Empty frees the space that Fill took.
-func (d *Disk) Empty() error { return os.RemoveAll(filepath.Join(d.mount, fillerName)) }
+// RemoveFiller frees the space that Fill took.
+func (d *Disk) RemoveFiller() error { return os.RemoveAll(filepath.Join(d.mount, fillerName)) }
 
-// Free returns how many bytes can be written.
-func (d *Disk) Free() (int64, error) {
+// FreeBytes returns how many bytes can be written.
+func (d *Disk) FreeBytes() (int64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(d.mount, &s); err != nil {
 		return 0, err
