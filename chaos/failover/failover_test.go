@@ -114,7 +114,7 @@ func measure(t *testing.T, b *failover.Bench, m failover.Mode) failover.Row {
 	t.Helper()
 	row := failover.Row{Mode: m.Name, Text: m.Text}
 	trials := *set.trials
-	if m.Lasts > 0 {
+	if m.Duration > 0 {
 		trials = 1
 	}
 	for n := range trials {

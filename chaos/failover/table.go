@@ -14,7 +14,7 @@ type Trial struct {
 	Target   string `json:"target"`   // the nodes that the fault hit
 	Evidence string `json:"evidence"` // observation that proves the fault's effect
 	Gap      int64  `json:"gap_ms"`   // longest wait for an acknowledgement during the fault
-	// Open is true if the gap had not ended when the fault was ended, so that Gap is only a lower limit.
+	// Open is true if the gap had not ended when the fault was ended, so that Gap is only a lower bound.
 	Open   bool  `json:"open,omitempty"`
 	Quiet  int64 `json:"quiet_ms"` // gap in the seconds before the fault
 	After  int64 `json:"after_ms"` // gap after the end of the fault
@@ -41,8 +41,8 @@ type Table struct {
 	Rows   []Row  `json:"rows"`
 }
 
-// longer compares two gaps. An open gap counts as longer than any that ended.
-func longer(a, b Trial) int {
+// compareGaps compares two gaps. An open gap counts as longer than any that ended.
+func compareGaps(a, b Trial) int {
 	if a.Open != b.Open {
 		if a.Open {
 			return 1
@@ -74,7 +74,7 @@ func (t *Table) Markdown() string {
 		if len(r.Trials) == 0 {
 			continue
 		}
-		gaps := slices.SortedFunc(slices.Values(r.Trials), longer)
+		gaps := slices.SortedFunc(slices.Values(r.Trials), compareGaps)
 		var quiet, after int64
 		failed := 0
 		for _, x := range r.Trials {

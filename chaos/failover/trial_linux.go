@@ -17,22 +17,22 @@ import (
 const (
 	tenant      = "failover"
 	ranges      = 6
-	warm        = 2 * time.Second // duration of the load before the fault
+	warmUp      = 2 * time.Second // duration of the load before the fault
 	holdAtLeast = 6 * time.Second // minimum duration of a fault; a second gap may follow the first
 	// Writes count as steady when, during the last steadyFor, no key waited longer than steadyGap for an
 	// acknowledgement.
 	steadyFor, steadyGap = 3 * time.Second, 500 * time.Millisecond
-	rest                 = 4 * time.Second // duration of the load after the fault
+	coolDown             = 4 * time.Second // duration of the load after the fault
 	pollEvery            = 100 * time.Millisecond
 )
 
 // Mode is one kind of failure.
 type Mode struct {
 	Name, Text string // short name, and description for the table
-	// Lasts is a fixed duration of the fault. Such a mode gets only one trial. 0: the fault lasts until writes go on.
-	Lasts time.Duration
-	fault string // name in package machine
-	aim   aim
+	// Duration is a fixed duration of the fault. Such a mode gets only one trial. 0: until writes resume.
+	Duration time.Duration
+	fault    string // name in package machine
+	aim      aim
 }
 
 // aim selects the nodes that a fault hits. The leader is the node that leads the most ranges under load. The oracle
@@ -44,7 +44,7 @@ const (
 	atOracle           // the oracle, which may also lead ranges under load
 	leaderToOther      // the leader and any other node
 	otherToLeader      // any other node and the leader
-	leaderToOracle     // the leader, chosen among the other nodes, and the oracle
+	leaderToOracle     // the leader among the nodes other than the oracle, and the oracle
 )
 
 // Modes returns all modes.
@@ -67,7 +67,7 @@ func Modes() []Mode {
 			Text: "messages from another node to the leader are lost"},
 		{Name: "no-oracle", fault: "cut-pair", aim: leaderToOracle,
 			Text: "the leader and the node where timestamps come from lose each other"},
-		{Name: "no-oracle-long", fault: "cut-pair", aim: leaderToOracle, Lasts: 90 * time.Second,
+		{Name: "no-oracle-long", fault: "cut-pair", aim: leaderToOracle, Duration: 90 * time.Second,
 			Text: "the leader and the node where timestamps come from lose each other for 90 s"},
 		{Name: "client-cut", fault: "cut-client",
 			Text: "the leader is well, but clients do not reach it"},
@@ -92,7 +92,7 @@ type Bench struct {
 // Prepare creates the tenant and its ranges.
 func Prepare(ctx context.Context, c *machine.Cluster, hold time.Duration, seed uint64) (
 	*Bench, error) {
-	cl, err := c.DefaultClient(ctx, tenant)
+	cl, err := c.NewTenantClient(ctx, tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (b *Bench) Ranges() int { return len(b.keys) }
 
 // settle waits until the cluster is healthy and all replicas have caught up.
 func (b *Bench) settle(ctx context.Context) error {
-	return errors.Join(b.Cluster.Healthy(ctx), b.Cluster.WaitCaughtUp(ctx))
+	return errors.Join(b.Cluster.WaitReady(ctx), b.Cluster.WaitCaughtUp(ctx))
 }
 
 // victims returns the nodes that a fault of this mode hits.
@@ -127,9 +127,9 @@ func (b *Bench) victims(ctx context.Context, m Mode) ([]int, error) {
 	if m.aim == leaderToOracle {
 		except = oracle
 	}
-	leader := all.Beginning(b.starts).MostLeaders(except)
+	leader := all.StartingAt(b.starts).TopLeader(except)
 	if leader == 0 || oracle == 0 {
-		return nil, errors.New("no node leads a range that is written to, or the system range")
+		return nil, errors.New("no leader for the ranges under load or for the system range")
 	}
 	others := b.Cluster.Others(leader)
 	other := others[b.rand.IntN(len(others))]
@@ -145,17 +145,17 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	}
 	probe := load.StartProbe(b.client, b.keys)
 	defer probe.Stop()
-	time.Sleep(warm + rand.N(time.Second)) // a random phase of ticks and heartbeats
+	time.Sleep(warmUp + rand.N(time.Second)) // a random phase of ticks and heartbeats
 	nodes, err := b.victims(ctx, m)
 	if err != nil {
 		return t, err
 	}
 	from := probe.Now()
 	var end int64
-	var open time.Duration
+	var silence time.Duration
 	done, err := b.Cluster.Inject(ctx, fault, nodes, b.rand, func() {
-		b.hold(probe, m.Lasts)
-		end, open = probe.Now(), probe.Silence()
+		b.hold(probe, m.Duration)
+		end, silence = probe.Now(), probe.Silence()
 	})
 	if err != nil {
 		return t, err
@@ -163,7 +163,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	if !done.Effective {
 		return t, fmt.Errorf("%s had no visible effect: %s", m.Name, done.Evidence)
 	}
-	time.Sleep(rest)
+	time.Sleep(coolDown)
 	stop := probe.Now()
 	writes := probe.Stop()
 	counts, gaps := history.CountAll(writes), check.Measure(writes, check.ByKey)
@@ -174,28 +174,28 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 		}
 	}
 	gap := check.Longest(gaps, from, end)
-	t.Gap, t.Open = gap.Milliseconds(), open > steadyGap && open >= gap-pollEvery
-	t.Quiet = check.Longest(gaps, from-int64(warm), from).Milliseconds()
+	t.Gap, t.Open = gap.Milliseconds(), silence > steadyGap && silence >= gap-pollEvery
+	t.Quiet = check.Longest(gaps, from-int64(warmUp), from).Milliseconds()
 	t.After = check.Longest(gaps, end, stop).Milliseconds()
 	t.Target, t.Evidence = done.Target, done.Evidence
 	return t, b.settle(ctx)
 }
 
-// hold waits for the duration of the fault: for lasts or, if that is 0, until writes go on steadily, but at most for
-// b.Hold.
-func (b *Bench) hold(probe *load.Probe, lasts time.Duration) {
-	if lasts > 0 {
-		time.Sleep(lasts)
+// hold waits for the duration of the fault: a fixed time if one is given, otherwise until writes succeed steadily, but
+// at most for b.Hold.
+func (b *Bench) hold(probe *load.Probe, fixed time.Duration) {
+	if fixed > 0 {
+		time.Sleep(fixed)
 		return
 	}
 	began := time.Now()
-	silent := began // when a key last had waited longer than steadyGap for an acknowledgement
+	lastStall := began // last time that a key's gap exceeded steadyGap
 	for time.Since(began) < b.Hold {
 		time.Sleep(pollEvery)
 		if probe.Silence() > steadyGap {
-			silent = time.Now()
+			lastStall = time.Now()
 		}
-		if time.Since(began) > holdAtLeast && time.Since(silent) > steadyFor {
+		if time.Since(began) > holdAtLeast && time.Since(lastStall) > steadyFor {
 			return
 		}
 	}
