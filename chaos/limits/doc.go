@@ -1,4 +1,4 @@
-// Package limits restricts processes in processor time, memory and disk writes, through Linux control groups (version
+// Package limits restricts the CPU time, memory and disk writes of processes through Linux control groups (version
 // 1 controllers). A Group consists of one control group in each controller. It is created below the group of this
 // program, so that limits on the program still hold.
 //

@@ -36,7 +36,7 @@ type Group struct {
 func New(name string) (*Group, error) {
 	g := &Group{dirs: map[string]string{}}
 	for _, c := range controllers() {
-		parent, err := own(c)
+		parent, err := ownGroupDir(c)
 		if err != nil {
 			return nil, errors.Join(err, g.Close())
 		}
@@ -49,8 +49,8 @@ func New(name string) (*Group, error) {
 	return g, nil
 }
 
-// own returns the directory of the control group that this program is in.
-func own(controller string) (string, error) {
+// ownGroupDir returns the directory of the control group that this program is in.
+func ownGroupDir(controller string) (string, error) {
 	self, err := procfs.Self()
 	if err != nil {
 		return "", err
@@ -102,7 +102,7 @@ func removeGroup(dir string) (err error) {
 func Sweep() error {
 	var errs []error
 	for _, c := range controllers() {
-		parent, err := own(c)
+		parent, err := ownGroupDir(c)
 		if err != nil {
 			continue // this controller has no groups
 		}
@@ -128,8 +128,8 @@ func (g *Group) write(controller, file, value string) error {
 	return nil
 }
 
-// field returns one number from a file with lines of the form "name number". The name may be empty.
-func (g *Group) field(controller, file, name string) (n uint64, err error) {
+// read returns one number from a file with lines of the form "name number". The name may be empty.
+func (g *Group) read(controller, file, name string) (n uint64, err error) {
 	text, err := os.ReadFile(filepath.Join(g.dirs[controller], file))
 	for line := range strings.Lines(string(text)) {
 		if _, err := fmt.Sscanf(line, strings.TrimSpace(name+" %d"), &n); err == nil {

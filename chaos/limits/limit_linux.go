@@ -18,7 +18,7 @@ func (g *Group) LimitCPU(share float64) error {
 }
 
 // Throttled returns the number of 0.1 s periods in which the group used up its processor time and had to wait.
-func (g *Group) Throttled() (uint64, error) { return g.field("cpu", "cpu.stat", "nr_throttled") }
+func (g *Group) Throttled() (uint64, error) { return g.read("cpu", "cpu.stat", "nr_throttled") }
 
 // LimitMemory limits the group's memory, including page cache. 0 lifts the limit. The kernel first reclaims memory,
 // and returns an error if the group still uses more.
@@ -30,14 +30,14 @@ func (g *Group) LimitMemory(bytes uint64) error {
 	return g.write("memory", "memory.limit_in_bytes", limit)
 }
 
-// MemoryRefused returns how often the group has reached its limit of memory.
-func (g *Group) MemoryRefused() (uint64, error) { return g.field("memory", "memory.failcnt", "") }
+// MemoryLimitHits returns how often the group has reached its limit of memory.
+func (g *Group) MemoryLimitHits() (uint64, error) { return g.read("memory", "memory.failcnt", "") }
 
-// Anonymous returns the group's memory without page cache, in bytes.
-func (g *Group) Anonymous() (uint64, error) { return g.field("memory", "memory.stat", "rss") }
+// AnonymousBytes returns the group's memory without page cache, in bytes.
+func (g *Group) AnonymousBytes() (uint64, error) { return g.read("memory", "memory.stat", "rss") }
 
-// SlowWrites limits the group to perSecond write operations per second on a device (major:minor). 0 lifts the limit.
-func (g *Group) SlowWrites(device string, perSecond int) error {
+// LimitWrites limits the group to perSecond write operations per second on a device (major:minor). 0 lifts the limit.
+func (g *Group) LimitWrites(device string, perSecond int) error {
 	limit := fmt.Sprintf("%s %d", device, perSecond)
 	return g.write("blkio", "blkio.throttle.write_iops_device", limit)
 }

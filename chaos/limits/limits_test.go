@@ -65,7 +65,7 @@ func TestMemory(t *testing.T) {
 	if _, err := run(g, "head -c 100000000 /dev/zero | tail -c 100000000 >/dev/null"); err == nil {
 		t.Error("it got 100 MB with a limit of 16")
 	}
-	if refused, err := g.MemoryRefused(); err != nil || refused == 0 {
+	if refused, err := g.MemoryLimitHits(); err != nil || refused == 0 {
 		t.Errorf("it never ran against its limit: %v", err)
 	}
 	must(t, g.LimitMemory(0))
@@ -85,11 +85,11 @@ func TestSlowWrites(t *testing.T) {
 	command := "dd if=/dev/zero bs=4k count=20 oflag=dsync status=none of=" + d.Path() + "/x"
 	fast, err := run(g, command)
 	must(t, err)
-	must(t, g.SlowWrites(device, perSecond))
+	must(t, g.LimitWrites(device, perSecond))
 	slow, err := run(g, command)
 	must(t, err)
 	if least := time.Second * writes / perSecond / 2; slow < least {
 		t.Errorf("%d writes took %v, %v without the limit", writes, slow, fast)
 	}
-	must(t, g.SlowWrites(device, 0))
+	must(t, g.LimitWrites(device, 0))
 }

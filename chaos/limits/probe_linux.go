@@ -9,5 +9,5 @@ func Probe() error {
 		return err
 	}
 	return errors.Join(g.LimitCPU(0.5), g.LimitMemory(64<<20),
-		g.SlowWrites("7:0", 100), g.SlowWrites("7:0", 0), g.Close())
+		g.LimitWrites("7:0", 100), g.LimitWrites("7:0", 0), g.Close())
 }
