@@ -30,7 +30,7 @@ func (d *apiDriver) Prepare(_ context.Context, a Aim) (Injection, error) {
 	return d.faults()[a.Fault](a)
 }
 
-// transfer moves a range's leadership to another voter. With times above one it goes back and forth.
+// transfer moves a range's leadership to another voter. If times > 1, leadership moves back and forth.
 func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 	ranges := a.view.rangesOf(d.tenant)
 	if len(ranges) == 0 {
@@ -41,7 +41,7 @@ func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 		return p.StoreId == r.LeaderStore || !p.Live || p.Role != vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER
 	})
 	if r.LeaderStore == 0 || len(followers) == 0 {
-		return Injection{}, fmt.Errorf("range %d has no other voter that is live, or no leader", r.Id)
+		return Injection{}, fmt.Errorf("range %d has no leader, or no other live voter", r.Id)
 	}
 	to, done := followers[a.rand.IntN(len(followers))].StoreId, 0
 	return Injection{
@@ -97,7 +97,7 @@ func (d *apiDriver) disconnect() Injection {
 
 const (
 	hotClients = 4
-	hotEnough  = 20 // minimum number of operations for the fault to count as effective
+	hotOpsMin  = 20 // minimum number of operations for the fault to count as effective
 )
 
 // hotKey starts clients that read and write one key without a pause while the fault lasts.
@@ -123,7 +123,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 			return nil
 		},
 		Effective: func(context.Context) (bool, string) {
-			return n.Load() >= hotEnough, fmt.Sprintf("%d operations on it", n.Load())
+			return n.Load() >= hotOpsMin, fmt.Sprintf("%d operations on it", n.Load())
 		},
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/report"
 )
 
-func percent(s string) (float64, error) {
+func parsePercent(s string) (float64, error) {
 	number, ok := strings.CutSuffix(strings.TrimSpace(s), "%")
 	f, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if !ok || err != nil || f < 0 || f > 100 {
@@ -30,7 +30,7 @@ func (p *Plan) stopShare() (float64, error) {
 	if p.StopIf.Errors == "" {
 		return 0, nil
 	}
-	f, err := percent(p.StopIf.Errors)
+	f, err := parsePercent(p.StopIf.Errors)
 	if err == nil && f == 0 {
 		err = fmt.Errorf("0%% would end every run")
 	}
@@ -40,8 +40,8 @@ func (p *Plan) stopShare() (float64, error) {
 	return f / 100, nil
 }
 
-// measured is the data that budgets are checked against.
-type measured struct {
+// measurements is the data that budgets are checked against.
+type measurements struct {
 	probes   []history.Op
 	faults   []history.Fault
 	recovery time.Duration // longest time from an undo until the cluster was healthy
@@ -49,7 +49,7 @@ type measured struct {
 }
 
 // judge checks the budgets of a plan, in the order of their names. It returns an error if one cannot be parsed.
-func (m *measured) judge(budgets map[string]string) (out []report.Budget, err error) {
+func (m *measurements) judge(budgets map[string]string) (out []report.Budget, err error) {
 	for _, name := range slices.Sorted(maps.Keys(budgets)) {
 		b := report.Budget{Name: name, Limit: budgets[name]}
 		if b.Value, b.OK, err = m.compare(name, b.Limit); err != nil {
@@ -60,24 +60,24 @@ func (m *measured) judge(budgets map[string]string) (out []report.Budget, err er
 	return out, nil
 }
 
-// compare returns the measured value of a budget, and whether it keeps the limit. A budget for which nothing was
+// compare returns the measured value of a budget, and whether it is within the limit. A budget for which nothing was
 // measured counts as broken.
-func (m *measured) compare(name, limit string) (value string, kept bool, err error) {
+func (m *measurements) compare(name, limit string) (value string, kept bool, err error) {
 	probed := len(m.probes) > 0
 	switch parts := strings.Split(name, "."); {
 	case name == "gap.max":
-		value, kept, err = atMost(m.longest(nil), limit)
+		value, kept, err = atMost(m.longestGap(nil), limit)
 		return value, kept && probed, err
 	case len(parts) == 3 && parts[0] == "gap" && parts[2] == "max":
-		_, unknown := fault(parts[1])
-		mine := func(f history.Fault) bool { return f.Name == parts[1] && f.Effective }
-		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), mine))
-		value, kept, err = atMost(m.longest(mine), limit)
+		_, unknown := findFault(parts[1])
+		matches := func(f history.Fault) bool { return f.Name == parts[1] && f.Effective }
+		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), matches))
+		value, kept, err = atMost(m.longestGap(matches), limit)
 		return fmt.Sprintf("%s, of %d", value, n), kept && probed && n > 0, cmp.Or(unknown, err)
 	case name == "recovery.max":
 		return atMost(m.recovery, limit)
 	case name == "errors.max":
-		most, err := percent(limit)
+		most, err := parsePercent(limit)
 		all := max(1, len(m.probes))
 		failed := 100 * float64(all-history.CountAll(m.probes).OK) / float64(all)
 		return fmt.Sprintf("%.2f%%", failed), failed <= most && probed, err
@@ -88,7 +88,7 @@ func (m *measured) compare(name, limit string) (value string, kept bool, err err
 	return "", false, errors.New("want gap.max, gap.FAULT.max, recovery.max, errors.max or ops.min")
 }
 
-// atMost is compare for a duration.
+// atMost formats d and reports whether it is within limit.
 func atMost(d time.Duration, limit string) (value string, kept bool, err error) {
 	most, err := time.ParseDuration(limit)
 	if err == nil && most <= 0 {
@@ -100,9 +100,9 @@ func atMost(d time.Duration, limit string) (value string, kept bool, err error) 
 // aftermath is how long after a fault's end a new gap still counts as caused by it.
 const aftermath = 5 * time.Second
 
-// longest returns the longest time between two acknowledged writes of one key. It counts only gaps that overlap a fault
-// for which match returns true, or that fault's aftermath. If match is nil, it counts all gaps.
-func (m *measured) longest(match func(history.Fault) bool) time.Duration {
+// longestGap returns the longest time between two acknowledged writes of one key. It counts only gaps that overlap a
+// fault for which match returns true, or that fault's aftermath. If match is nil, it counts all gaps.
+func (m *measurements) longestGap(match func(history.Fault) bool) time.Duration {
 	for _, gap := range check.Measure(m.probes, check.ByKey) { // the longest first
 		if match == nil || slices.ContainsFunc(m.faults, func(f history.Fault) bool {
 			return match(f) && gap.Within(f.Start, f.End+int64(aftermath)) > 0

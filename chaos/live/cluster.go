@@ -54,8 +54,8 @@ type view struct {
 	status *vipkvpb.StatusResponse
 }
 
-// look reads the cluster's status and all its ranges. vars holds the plan's template variables, by node id.
-func look(ctx context.Context, a admin, vars map[uint64]map[string]string) (*view, error) {
+// readView reads the cluster's status and all its ranges. vars holds the plan's template variables, by node id.
+func readView(ctx context.Context, a admin, vars map[uint64]map[string]string) (*view, error) {
 	s, err := a.Status(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("status of the cluster: %w", err)
@@ -79,14 +79,14 @@ func (v *view) find(match func(Node) bool) []Node {
 	return slices.DeleteFunc(slices.Clone(v.nodes), func(n Node) bool { return !match(n) })
 }
 
-// unhealthy returns the first reason why the cluster is not healthy, or "".
-func (v *view) unhealthy() string {
+// unhealthyReason returns the first reason why the cluster is not healthy, or "".
+func (v *view) unhealthyReason() string {
 	for _, n := range v.nodes {
 		if !n.live {
 			return fmt.Sprintf("%v is not live", n)
 		}
 	}
-	reason := observe.Unhealthy(v.status, len(v.nodes))
+	reason := observe.UnhealthyReason(v.status, len(v.nodes))
 	if reason == "" && v.status.PlacementLeaderNode == 0 {
 		return "no node runs the placement driver"
 	}
@@ -104,11 +104,11 @@ func waitHealthy(ctx context.Context, a admin, limit time.Duration) error {
 
 // healthProblem returns the reason why the cluster is not healthy now, or "".
 func healthProblem(ctx context.Context, a admin) string {
-	v, err := look(ctx, a, nil)
+	v, err := readView(ctx, a, nil)
 	if err != nil {
 		return err.Error()
 	}
-	if reason := v.unhealthy(); reason != "" {
+	if reason := v.unhealthyReason(); reason != "" {
 		return reason
 	}
 	for _, n := range v.nodes {
@@ -130,7 +130,7 @@ func (c Cluster) dial(ctx context.Context, credential string, timeout time.Durat
 // answers reports whether node n itself answers a call.
 func (c Cluster) answers(ctx context.Context, n Node) bool {
 	c.Endpoints = []string{n.ClientAddress}
-	cl, err := c.dial(ctx, c.AdminCredential, answerWithin)
+	cl, err := c.dial(ctx, c.AdminCredential, answerTimeout)
 	if err != nil {
 		return false
 	}
@@ -139,5 +139,5 @@ func (c Cluster) answers(ctx context.Context, n Node) bool {
 	return err == nil
 }
 
-// answerWithin is how long a node has to answer before it counts as silent.
-const answerWithin = 1500 * time.Millisecond
+// answerTimeout is how long a node has to answer before it counts as silent.
+const answerTimeout = 1500 * time.Millisecond

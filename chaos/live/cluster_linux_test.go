@@ -38,8 +38,8 @@ func startDemo(t *testing.T) *demo {
 		t.Fatal(err)
 	}
 	log := filepath.Join(d.dir, "demo.log")
-	p, err := proc.Start{Binary: d.binary, Log: log, Args: []string{
-		"demo", "--json", "--nodes", "3", "--data", filepath.Join(d.dir, "demo")}}.Process()
+	p, err := proc.Spec{Binary: d.binary, Log: log, Args: []string{
+		"demo", "--json", "--nodes", "3", "--data", filepath.Join(d.dir, "demo")}}.Start()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func (d *demo) write(t *testing.T, name, text string) string {
 // healthy waits until the cluster is healthy.
 func (d *demo) healthy(t *testing.T) {
 	t.Helper()
-	cl, err := d.cluster().dial(t.Context(), d.ready.Admin, callWithin)
+	cl, err := d.cluster().dial(t.Context(), d.ready.Admin, callTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ type bystander struct{ cl *client.Client }
 
 func (d *demo) bystander(t *testing.T) *bystander {
 	t.Helper()
-	admin, err := d.cluster().dial(t.Context(), d.ready.Admin, callWithin)
+	admin, err := d.cluster().dial(t.Context(), d.ready.Admin, callTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +212,7 @@ func testCommands(t *testing.T, d *demo) {
 			Exec: &Exec{Faults: map[string]Template{"restart": {
 				Do:   "kill -TERM {{.Vars.pid}}; while kill -0 {{.Vars.pid}} 2>&-; do sleep 0.1; done",
 				Undo: "true", Check: "! kill -0 {{.Vars.pid}} 2>&-"}}},
-			SSH: &Exec{Over: []string{shim, "-oBatchMode=yes", "user@{{.Host}}"},
+			SSH: &Exec{Wrapper: []string{shim, "-oBatchMode=yes", "user@{{.Host}}"},
 				Faults: map[string]Template{"pause": {
 					Do: "kill -STOP {{.Vars.pid}}", Undo: "kill -CONT {{.Vars.pid}}"}}},
 		},
@@ -221,7 +221,7 @@ func testCommands(t *testing.T, d *demo) {
 			// Its effect shows only when the others answer, for which they may need a new placement driver.
 			{At: 4 * time.Second, Fault: "pause", Target: "node:3", Hold: 10 * time.Second},
 		}},
-	}, Options{Journal: filepath.Join(d.dir, "commands.journal"), Understood: true, Progress: &progress})
+	}, Options{Journal: filepath.Join(d.dir, "commands.journal"), Confirmed: true, Progress: &progress})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, progress.String())
 	}
@@ -243,7 +243,7 @@ func testHalfInjected(t *testing.T, d *demo) {
 	seen, err := Run(t.Context(), d.cluster(), Plan{WarmUp: 2 * time.Second, Workloads: []string{"set"},
 		Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"isolate": {Do: "echo no; exit 3", Undo: "touch " + mark}}}},
 		Faults: FaultPlan{Script: []Step{{Fault: "isolate", Target: "node:1", Hold: 3 * time.Second}}},
-	}, Options{Journal: filepath.Join(d.dir, "half.journal"), Understood: true, Progress: &progress})
+	}, Options{Journal: filepath.Join(d.dir, "half.journal"), Confirmed: true, Progress: &progress})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -358,7 +358,7 @@ func testInterrupted(t *testing.T, d *demo) {
 	plan := d.write(t, "interrupt.yaml", gentle+
 		"warm-up: 100ms\nfaults: {script: [{at: 0s, fault: pause, target: 'node:3', hold: 5m}]}\n")
 	d.healthy(t)
-	p, err := listener(d.ready.Endpoints[2])
+	p, err := findListener(d.ready.Endpoints[2])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -395,7 +395,7 @@ func testKilled(t *testing.T, d *demo, flags ...string) {
 	plan := d.write(t, "pause.yaml", gentle+
 		"warm-up: 100ms\nfaults: {script: [{at: 0s, fault: pause, target: 'node:2', hold: 5m}]}\n")
 	d.healthy(t)
-	p, err := listener(d.ready.Endpoints[1])
+	p, err := findListener(d.ready.Endpoints[1])
 	if err != nil {
 		t.Fatal(err)
 	}

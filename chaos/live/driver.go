@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Driver injects faults (package nemesis) into nodes. For a fault that is a shell command use the Exec driver; other
-// drivers are for faults that are not.
+// Driver injects faults (package nemesis) into nodes. If a shell command can cause the fault, use Exec instead of
+// writing a Driver.
 type Driver interface {
 	Name() string
 	// Can reports whether the driver supports a fault, as far as it can know without trying.
@@ -16,7 +16,7 @@ type Driver interface {
 	Prepare(ctx context.Context, a Aim) (Injection, error)
 }
 
-// Aim is one fault on one node.
+// Aim tells a driver which fault to prepare, on which node, and for how long.
 type Aim struct {
 	Fault string
 	Node  Node
@@ -29,7 +29,7 @@ type Aim struct {
 
 // Injection is a fault that is ready to be injected.
 type Injection struct {
-	Text   string                          // the command or action, for people
+	Text   string                          // human-readable command or action
 	Target string                          // the target, if it is not the node of the Aim
 	Undo   Undo                            // ends the fault
 	Inject func(ctx context.Context) error // starts the fault
@@ -38,9 +38,9 @@ type Injection struct {
 	Effective func(ctx context.Context) (bool, string)
 }
 
-// Builtin returns the name of the driver that injects a fault without user-written commands: "processes" or "api". ""
-// means that there is none.
-func Builtin(fault string) string {
+// BuiltinDriver returns the name of the driver that injects a fault without user-written commands: "processes" or
+// "api". "" means that there is none.
+func BuiltinDriver(fault string) string {
 	for _, d := range []Driver{&Processes{}, &apiDriver{}} {
 		if d.Can(fault) {
 			return d.Name()

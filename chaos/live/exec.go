@@ -15,7 +15,7 @@ import (
 
 // Template is a fault as commands for sh. In each, {{.ID}}, {{.Host}}, {{.ClientAddress}}, {{.PeerAddress}},
 // {{.HTTPAddress}}, {{.Locality.zone}} and {{.Vars.name}} describe the node, {{.Peers}} lists the other nodes,
-// {{.Seconds}} is the duration of the fault, and quote quotes its argument for the shell.
+// {{.Seconds}} is the duration of the fault, and {{quote X}} quotes X for the shell.
 type Template struct {
 	Do    string `yaml:"do"`    // injects the fault
 	Undo  string `yaml:"undo"`  // ends the fault; must be harmless if there is none
@@ -25,14 +25,14 @@ type Template struct {
 // Exec injects faults by commands that the user writes, for everything that the harness has no driver for.
 type Exec struct {
 	Faults map[string]Template `yaml:"faults"` // by the name of the fault
-	// Over is a command that runs each fault command elsewhere, as a list of words, each a template. Empty: commands run
-	// here by sh. ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them by sh on the node's host.
-	Over []string `yaml:"command"`
+	// Wrapper is a command line to which each fault command is appended. Its words are templates. Empty: commands run
+	// locally. ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them by sh on the node's host.
+	Wrapper []string `yaml:"command"`
 }
 
-// Name returns "ssh" if Over is set, else "exec".
+// Name returns "ssh" if Wrapper is set, else "exec".
 func (d *Exec) Name() string {
-	if len(d.Over) > 0 {
+	if len(d.Wrapper) > 0 {
 		return "ssh"
 	}
 	return "exec"
@@ -53,13 +53,13 @@ func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 	i := Injection{
 		Text:   strings.Join(do, " "),
 		Undo:   Undo{Text: strings.Join(undo, " "), Run: undo},
-		Inject: func(ctx context.Context) error { _, err := command(ctx, do); return err },
+		Inject: func(ctx context.Context) error { _, err := runCommand(ctx, do); return err },
 	}
 	if t.Check == "" {
 		return i, nil
 	}
 	i.Effective = func(ctx context.Context) (bool, string) {
-		out, err := command(ctx, check)
+		out, err := runCommand(ctx, check)
 		if err != nil {
 			return false, "its check: " + err.Error()
 		}
@@ -74,12 +74,12 @@ func (d *Exec) argv(a Aim, what, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(d.Over) == 0 {
+	if len(d.Wrapper) == 0 {
 		return []string{"sh", "-c", script}, nil
 	}
 	var argv []string
-	for _, word := range d.Over {
-		w, err := render("over", word, a)
+	for _, word := range d.Wrapper {
+		w, err := render("command", word, a)
 		if err != nil {
 			return nil, err
 		}
@@ -97,7 +97,7 @@ func (d *Exec) validate(vars map[string]string) error {
 		return errors.New("it has no faults")
 	}
 	for _, name := range slices.Sorted(maps.Keys(d.Faults)) {
-		if _, err := fault(name); err != nil {
+		if _, err := findFault(name); err != nil {
 			return err
 		}
 		if t := d.Faults[name]; t.Do == "" || t.Undo == "" {
@@ -110,23 +110,23 @@ func (d *Exec) validate(vars map[string]string) error {
 	return nil
 }
 
-// plain matches addresses that are safe in a shell command: they contain no character with a meaning for the shell.
-func plain() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9\[][A-Za-z0-9_.:\[\]%-]*$`) }
+// safeWord matches addresses that are safe in a shell command: they contain no special characters.
+func safeWord() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9\[][A-Za-z0-9_.:\[\]%-]*$`) }
 
-// render fills in a template. It refuses node addresses and localities that are not plain, because the result goes to
-// a shell.
+// render fills in a template. It refuses node addresses and localities with special characters, because the result goes
+// to a shell.
 func render(name, text string, a Aim) (string, error) {
-	fine := plain()
+	safe := safeWord()
 	for _, n := range append([]Node{a.Node}, a.Peers...) {
-		said := []string{n.Host, n.ClientAddress, n.PeerAddress, n.HTTPAddress}
-		for _, s := range append(said, slices.Collect(maps.Values(n.Locality))...) {
-			if s != "" && !fine.MatchString(s) {
+		names := []string{n.Host, n.ClientAddress, n.PeerAddress, n.HTTPAddress}
+		for _, s := range append(names, slices.Collect(maps.Values(n.Locality))...) {
+			if s != "" && !safe.MatchString(s) {
 				return "", fmt.Errorf("%v reports the name %q, which is not safe in a shell command", n, s)
 			}
 		}
 	}
-	words := template.FuncMap{"quote": quote}
-	t, err := template.New(name).Option("missingkey=error").Funcs(words).Parse(text)
+	funcs := template.FuncMap{"quote": quote}
+	t, err := template.New(name).Option("missingkey=error").Funcs(funcs).Parse(text)
 	if err != nil {
 		return "", err
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	guardLook  = 500 * time.Millisecond // interval at which the guard reads the journal
-	guardGrace = 15 * time.Second       // how long a fault may be overdue before the guard undoes it
+	guardPollInterval = 500 * time.Millisecond // interval at which the guard reads the journal
+	guardGrace        = 15 * time.Second       // how long a fault may be overdue until the guard acts
 )
 
 // Heal undoes all faults that are open in a journal, the newest first, and records each as closed. If an undo fails,
@@ -35,7 +35,7 @@ func Heal(ctx context.Context, path string, log io.Writer) error {
 	return errors.Join(append(errs, j.Close())...)
 }
 
-func undoOne(ctx context.Context, j *Journal, o *Open, log io.Writer) error {
+func undoOne(ctx context.Context, j *Journal, o *OpenFault, log io.Writer) error {
 	if err := o.Undo.Do(ctx); err != nil {
 		fmt.Fprintf(log, "%s on %s is NOT undone: %v\n", o.Fault, o.Target, err)
 		return fmt.Errorf("undo %s on %s: %w", o.Fault, o.Target, err)
@@ -59,8 +59,8 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-gone:
-			return healLeft(ctx, path, log)
-		case <-time.After(guardLook):
+			return healRemaining(ctx, path, log)
+		case <-time.After(guardPollInterval):
 			if err := healOverdue(ctx, path, undone, log); err != nil {
 				fmt.Fprintf(log, "guard: %v\n", err)
 			}
@@ -68,8 +68,8 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 	}
 }
 
-// healLeft undoes the faults that are left. It waits while another process has the journal, which may be healing too.
-func healLeft(ctx context.Context, path string, log io.Writer) error {
+// healRemaining undoes the faults that are left. It waits while another process has locked the journal.
+func healRemaining(ctx context.Context, path string, log io.Writer) error {
 	for {
 		open, err := ReadJournal(path)
 		if err != nil || len(open) == 0 {
@@ -78,7 +78,7 @@ func healLeft(ctx context.Context, path string, log io.Writer) error {
 		if err := Heal(ctx, path, log); !errors.Is(err, ErrInUse) {
 			return err
 		}
-		if err := pause(ctx, guardLook); err != nil {
+		if err := pause(ctx, guardPollInterval); err != nil {
 			return err
 		}
 	}

@@ -17,12 +17,12 @@ import (
 	"github.com/vipkv/vipkv/chaos/report"
 )
 
-// injected is a fault on one node or range, from its injection to its undo.
-type injected struct {
+// activeFault is a fault on one node or range, from its injection to its undo.
+type activeFault struct {
 	Injection
 	id        int    // number in the journal
 	effective bool   // true if the fault had a visible effect
-	why       string // evidence for effective
+	evidence  string // the observation that shows whether it had
 }
 
 // inject injects one fault, holds it, and undoes it. If ctx ends, the undo comes early.
@@ -38,7 +38,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	for _, n := range nodes {
 		f.Nodes = append(f.Nodes, n.ID)
 	}
-	var active []*injected
+	var active []*activeFault
 	hold := time.Duration(0)
 	f.Effective = true
 	targets := nodes
@@ -52,7 +52,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		} else {
 			f.Effective = false
 			f.Evidence = join(f.Evidence, err.Error())
-			r.say("%s on %v FAILED: %v", s.fault.Name, n, err)
+			r.logf("%s on %v FAILED: %v", s.fault.Name, n, err)
 		}
 		if i != nil {
 			active = append(active, i)
@@ -63,25 +63,25 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		r.skip(s, f.Evidence)
 		return
 	}
-	r.say("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
+	r.logf("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
 	until := time.Now().Add(hold) // undo at once if every injection failed
 	for _, i := range active {
-		observe.Poll(ctx, min(effectWithin, hold), func() bool {
-			i.effective, i.why = i.Effective(ctx)
+		observe.Poll(ctx, min(effectTimeout, hold), func() bool {
+			i.effective, i.evidence = i.Effective(ctx)
 			return i.effective
 		})
 	}
 	_ = pause(ctx, time.Until(until)) // if ctx ends, undo early
 	for _, i := range active {
 		if effective, why := i.Effective(context.WithoutCancel(ctx)); effective || !i.effective {
-			i.effective, i.why = effective, why // the later evidence is better
+			i.effective, i.evidence = effective, why // the later evidence is better
 		}
 		f.Effective = f.Effective && i.effective
-		f.Evidence = join(f.Evidence, i.why)
+		f.Evidence = join(f.Evidence, i.evidence)
 		r.end(ctx, s, i)
 	}
 	f.End = r.work.Now()
-	r.say("%s on %s is over: %s", s.fault.Name, f.Target, f.Evidence)
+	r.logf("%s on %s is over: %s", s.fault.Name, f.Target, f.Evidence)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.work.Report.Faults = append(r.work.Report.Faults, f)
@@ -103,16 +103,16 @@ func (v *view) aim(s *planned, n Node, rnd *rand.Rand) Aim {
 func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 	v *view, nodes []Node, reason string,
 ) {
-	until := time.Now().Add(safeWithin)
+	until := time.Now().Add(reserveTimeout)
 	for {
 		var err error
-		if v, err = look(ctx, r.admin, r.p.Nodes); err != nil {
+		if v, err = readView(ctx, r.admin, r.p.Nodes); err != nil {
 			reason = err.Error()
 		} else if nodes, reason = r.tryReserve(v, s, rnd); reason == "" {
 			return v, nodes, ""
 		}
 		hopeless := s.target.Kind == nemesis.All && s.fault.Away && !r.p.AllowQuorumLoss
-		if hopeless || time.Now().After(until) || pause(ctx, lookEvery) != nil {
+		if hopeless || time.Now().After(until) || pause(ctx, pollInterval) != nil {
 			return nil, nil, reason
 		}
 	}
@@ -130,8 +130,8 @@ func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 	for _, n := range nodes {
 		busy[n.ID] = true
 	}
-	guarded := len(nodes) > 0 && s.fault.Away && !r.p.AllowQuorumLoss
-	if lost := v.losesQuorum(busy); guarded && lost != "" {
+	keepQuorum := len(nodes) > 0 && s.fault.Away && !r.p.AllowQuorumLoss
+	if lost := v.quorumLoss(busy); keepQuorum && lost != "" {
 		return nil, "it would lose a quorum: " + lost
 	}
 	if i := slices.IndexFunc(nodes, func(n Node) bool { return r.mu.busy[n.ID] }); i >= 0 {
@@ -151,29 +151,29 @@ func (r *run) free(nodes []Node) {
 }
 
 // release makes nodes available for other faults. If their fault took them out of service, it first waits until the
-// cluster is healthy again, awaitWithin has passed, or ctx ends. Giving up is safe, because reserve checks the quorums
-// before each fault. The measurement of the recovery continues after awaitWithin.
+// cluster is healthy again, recoveryTimeout has passed, or ctx ends. Giving up is safe, because reserve checks the
+// quorums before each fault. The measurement of the recovery continues after recoveryTimeout.
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	free := sync.OnceFunc(func() { r.free(nodes) })
 	defer free()
 	if len(nodes) == 0 || !s.fault.Away {
 		return
 	}
-	giveUp := time.AfterFunc(awaitWithin, free)
+	giveUp := time.AfterFunc(recoveryTimeout, free)
 	defer giveUp.Stop()
-	took, recovered := recovery(ctx, r.admin)
+	took, recovered := measureRecovery(ctx, r.admin)
 	if recovered {
-		r.event("healthy again after %s", s.fault.Name)
+		r.addEvent("healthy again after %s", s.fault.Name)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.recovery = max(r.mu.recovery, took)
-	r.mu.waiting = r.mu.waiting || !recovered // carryOut then completes the measurement
+	r.mu.recovering = r.mu.recovering || !recovered // carryOut then completes the measurement
 }
 
-// recovery waits until the cluster is healthy, for at least settleTime. took is the time until the last report of a
-// problem. ok is false if ctx ended first.
-func recovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
+// measureRecovery waits until the cluster is healthy and settleTime has passed. It returns the time until the last
+// reported problem. ok is false if ctx ended first.
+func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
 	begin := time.Now()
 	for {
 		if healthProblem(ctx, a) != "" {
@@ -181,7 +181,7 @@ func recovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
 		} else if time.Since(begin) >= settleTime {
 			return took, true
 		}
-		if pause(ctx, lookEvery) != nil {
+		if pause(ctx, pollInterval) != nil {
 			return took, false
 		}
 	}
@@ -189,8 +189,8 @@ func recovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
 
 // begin prepares an injection, journals its undo, and injects the fault. If the injection fails after the journal
 // entry, begin returns the fault together with the error, because a part of it may have taken effect.
-func (r *run) begin(ctx context.Context, s *planned, a Aim) (*injected, error) {
-	j, err := s.by.Prepare(ctx, a)
+func (r *run) begin(ctx context.Context, s *planned, a Aim) (*activeFault, error) {
+	j, err := s.driver.Prepare(ctx, a)
 	if err != nil {
 		return nil, err
 	}
@@ -198,10 +198,10 @@ func (r *run) begin(ctx context.Context, s *planned, a Aim) (*injected, error) {
 		j.Target = a.Node.String()
 	}
 	if j.Effective == nil {
-		j.Effective = r.silent(a.Node, s.target.Kind == nemesis.All)
+		j.Effective = r.checkSilent(a.Node, s.target.Kind == nemesis.All)
 	}
-	i := &injected{Injection: j}
-	o := Open{Fault: s.fault.Name, Target: j.Target, Until: time.Now().Add(s.Hold), Undo: j.Undo}
+	i := &activeFault{Injection: j}
+	o := OpenFault{Fault: s.fault.Name, Target: j.Target, Until: time.Now().Add(s.Hold), Undo: j.Undo}
 	if i.id, err = r.journal.Begin(o); err != nil {
 		return nil, err // not journaled, so not injected
 	}
@@ -211,9 +211,9 @@ func (r *run) begin(ctx context.Context, s *planned, a Aim) (*injected, error) {
 	return i, nil
 }
 
-// silent returns the default for Injection.Effective: a check that node n does not answer although other nodes do. If
-// all is set, the fault hits every node, so the other nodes need not answer.
-func (r *run) silent(n Node, all bool) func(context.Context) (bool, string) {
+// checkSilent returns the default for Injection.Effective: a check that node n does not answer although other nodes do.
+// If the fault hits all nodes, the other nodes need not answer.
+func (r *run) checkSilent(n Node, all bool) func(context.Context) (bool, string) {
 	return func(ctx context.Context) (bool, string) {
 		if r.c.answers(ctx, n) {
 			return false, fmt.Sprintf("%v still answers (add a check command if that is expected)", n)
@@ -221,7 +221,7 @@ func (r *run) silent(n Node, all bool) func(context.Context) (bool, string) {
 		if all {
 			return true, fmt.Sprintf("%v does not answer", n)
 		}
-		ctx, cancel := context.WithTimeout(ctx, 2*answerWithin)
+		ctx, cancel := context.WithTimeout(ctx, 2*answerTimeout)
 		defer cancel()
 		if _, err := r.admin.Status(ctx); err != nil {
 			return false, fmt.Sprintf("no node answers, so the silence of %v proves nothing", n)
@@ -234,7 +234,7 @@ const undoAttempts = 3
 
 // end undoes a fault and closes it in the journal. If that fails repeatedly, the fault stays open there and the
 // report names it.
-func (r *run) end(ctx context.Context, s *planned, i *injected) {
+func (r *run) end(ctx context.Context, s *planned, i *activeFault) {
 	ctx = context.WithoutCancel(ctx)
 	var errs []error
 	for range undoAttempts {
@@ -245,40 +245,40 @@ func (r *run) end(ctx context.Context, s *planned, i *injected) {
 		if err == nil {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.mu.undone = time.Now()
+			r.mu.lastUndo = time.Now()
 			return
 		}
 		errs = append(errs, err)
 		_ = pause(ctx, time.Second) // cannot fail, because ctx cannot be cancelled
 	}
-	r.say("%s on %s is NOT undone: %v", s.fault.Name, i.Target, errors.Join(errs...))
+	r.logf("%s on %s is NOT undone: %v", s.fault.Name, i.Target, errors.Join(errs...))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.work.Report.AddProblem(fmt.Errorf("undo %s on %s: %w", s.fault.Name, i.Target, errs[0]))
 }
 
 func (r *run) skip(s *planned, reason string) {
-	r.say("%s at %s is skipped: %s", s.fault.Name, s.target, reason)
+	r.logf("%s at %s is skipped: %s", s.fault.Name, s.target, reason)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.work.Report.Skipped = append(r.work.Report.Skipped,
 		report.Skipped{Fault: s.fault.Name, Target: s.target.String(), Reason: reason})
 }
 
-// watch ends the run when too many of the probes' writes are not acknowledged.
-func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
+// watchStopIf ends the run when too many of the probes' writes are not acknowledged.
+func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
 	share, err := r.p.stopShare()
 	if err != nil || share == 0 {
 		return
 	}
 	began := time.Now()
-	for pause(ctx, stopInterval) == nil {
+	for pause(ctx, stopIfInterval) == nil {
 		if time.Since(began) < r.p.StopIf.For {
 			continue
 		}
 		written := r.probes.Since(r.probes.Now() - int64(r.p.StopIf.For)).OK
-		asked := r.p.StopIf.For.Seconds() * probeRate * float64(r.probeKeys())
-		if failed := 1 - float64(written)/asked; failed >= share {
+		expected := r.p.StopIf.For.Seconds() * probeRate * float64(r.probeKeys())
+		if failed := 1 - float64(written)/expected; failed >= share {
 			stop(fmt.Errorf("stop-if: %.0f%% of the probes' writes were not acknowledged in the last %v",
 				100*failed, r.p.StopIf.For))
 			return
@@ -286,22 +286,22 @@ func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
 	}
 }
 
-// startGuard starts the guard process. Its standard input stays open until release, or until this process dies and
-// the kernel closes it; then the guard finishes.
+// startGuard starts the guard process. Its standard input stays open until release is called, or until this process
+// dies and the kernel closes it; then the guard finishes.
 func startGuard(argv []string) (release func() error, err error) {
 	cmd := inOwnSession(argv)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	return func() error {
 		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
-			return fmt.Errorf("the guard: %w: %s", err, strings.TrimSpace(said.String()))
+			return fmt.Errorf("the guard: %w: %s", err, strings.TrimSpace(stderr.String()))
 		}
 		return nil
 	}, nil

@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// ErrUnhealed refuses a run while faults of an earlier run are not undone.
+// ErrUnhealed means that faults of an earlier run are not yet undone.
 var ErrUnhealed = errors.New("an earlier run left faults behind")
 
-// ErrInUse refuses a journal that another process is using.
+// ErrInUse means that another process has locked the journal.
 var ErrInUse = errors.New("another run is using this journal")
 
-// Open is one fault that a journal lists as not undone.
-type Open struct {
+// OpenFault is one fault that a journal lists as not undone.
+type OpenFault struct {
 	ID     int       `json:"id"`
 	Fault  string    `json:"fault"`
 	Target string    `json:"target"`
@@ -29,12 +29,12 @@ type Open struct {
 	Undo   Undo      `json:"undo"`
 }
 
-// line is one line of the file. Either Open is set (a fault is about to be injected), or Closed (a fault was undone).
-type line struct {
-	At     time.Time `json:"at"`
-	Open   *Open     `json:"open,omitempty"`
-	Closed int       `json:"closed,omitempty"` // id of an earlier Open
-	How    string    `json:"how,omitempty"`    // with Closed: why the fault was undone
+// journalLine is one line of the file. It sets either Open (before an injection) or Closed (after an undo).
+type journalLine struct {
+	At     time.Time  `json:"at"`
+	Open   *OpenFault `json:"open,omitempty"`
+	Closed int        `json:"closed,omitempty"` // ID of an earlier OpenFault
+	How    string     `json:"how,omitempty"`    // with Closed: why the fault was undone
 }
 
 // Journal is the record on disk of the faults that must be undone. A fault is in it, synced, before it is injected
@@ -66,7 +66,7 @@ func OpenJournal(path string) (*Journal, error) {
 }
 
 // lockJournal opens and locks a journal and returns its open faults.
-func lockJournal(path string) (*Journal, []Open, error) {
+func lockJournal(path string) (*Journal, []OpenFault, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("journal: %w", err)
@@ -83,14 +83,14 @@ func lockJournal(path string) (*Journal, []Open, error) {
 }
 
 // ReadJournal lists the open faults, the oldest first. A missing file counts as empty.
-func ReadJournal(path string) ([]Open, error) {
+func ReadJournal(path string) ([]OpenFault, error) {
 	open, _, err := readOpen(path)
 	return open, err
 }
 
 // readOpen returns the faults that are not closed, and the size of all complete lines. It ignores an incomplete last
 // line: that write was never synced, so its fault was not injected. Any other line that it cannot parse is an error.
-func readOpen(path string) (open []Open, size int64, err error) {
+func readOpen(path string) (open []OpenFault, size int64, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, 0, fmt.Errorf("read the journal: %w", err)
@@ -99,7 +99,7 @@ func readOpen(path string) (open []Open, size int64, err error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	for n := 1; ; n++ {
-		var l line
+		var l journalLine
 		switch err := d.Decode(&l); {
 		case errors.Is(err, io.EOF):
 			return open, int64(len(b)), nil
@@ -108,7 +108,7 @@ func readOpen(path string) (open []Open, size int64, err error) {
 		case l.Open != nil:
 			open = append(open, *l.Open)
 		case l.Closed > 0:
-			open = slices.DeleteFunc(open, func(o Open) bool { return o.ID == l.Closed })
+			open = slices.DeleteFunc(open, func(o OpenFault) bool { return o.ID == l.Closed })
 		default:
 			return nil, 0, fmt.Errorf("read the journal: line %d neither opens nor closes a fault", n)
 		}
@@ -116,26 +116,26 @@ func readOpen(path string) (open []Open, size int64, err error) {
 }
 
 // Begin records a fault that is about to be injected. When it returns nil, the record is synced.
-func (j *Journal) Begin(o Open) (int, error) {
+func (j *Journal) Begin(o OpenFault) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.last++
 	o.ID = j.last
-	return o.ID, j.appendLocked(line{Open: &o})
+	return o.ID, j.appendLocked(journalLine{Open: &o})
 }
 
 // End records that a fault is undone.
 func (j *Journal) End(id int, how string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.appendLocked(line{Closed: id, How: how})
+	return j.appendLocked(journalLine{Closed: id, How: how})
 }
 
 // Close unlocks the journal. The file stays.
 func (j *Journal) Close() error { return j.f.Close() }
 
 // appendLocked appends a line and syncs it.
-func (j *Journal) appendLocked(l line) error {
+func (j *Journal) appendLocked(l journalLine) error {
 	l.At = time.Now().UTC()
 	b, err := json.Marshal(l)
 	if err == nil {

@@ -31,12 +31,12 @@ func (leaderless) ListRanges(context.Context, []byte, int) ([]*vipkvpb.RangeInfo
 }
 
 // The recovery in the report was 3 s longer than it took, because it included the time in which the cluster's report on
-// itself may be old. A recovery longer than awaitWithin was not measured to its end.
+// itself may be old. A recovery longer than recoveryTimeout was not measured to its end.
 func TestRecoveryIsWithoutTheSettleTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, lasts := range []time.Duration{0, time.Second, 10 * time.Second, 2 * awaitWithin} {
-			took, ok := recovery(t.Context(), leaderless{until: time.Now().Add(lasts)})
-			if !ok || took > lasts || took < lasts-lookEvery {
+		for _, lasts := range []time.Duration{0, time.Second, 10 * time.Second, 2 * recoveryTimeout} {
+			took, ok := measureRecovery(t.Context(), leaderless{until: time.Now().Add(lasts)})
+			if !ok || took > lasts || took < lasts-pollInterval {
 				t.Errorf("without a leader for %v: %v, %v", lasts, took, ok)
 			}
 		}

@@ -37,7 +37,7 @@ type Plan struct {
 	Nodes map[uint64]map[string]string `yaml:"nodes"`
 	// Faults to inject.
 	Faults FaultPlan `yaml:"faults"`
-	// Budgets are limits that the run must keep: gap.max, gap.FAULT.max, recovery.max (times), errors.max (a
+	// Budgets are limits that the run must keep: gap.max, gap.FAULT.max, recovery.max (durations), errors.max (a
 	// percentage), ops.min.
 	Budgets map[string]string `yaml:"budgets"`
 	// StopIf is the condition that ends the run early.
@@ -56,7 +56,7 @@ type Tenant struct {
 type DriverPlan struct {
 	Processes *Processes `yaml:"processes"`
 	Exec      *Exec      `yaml:"exec"`
-	SSH       *Exec      `yaml:"ssh"` // Over defaults to ssh with the node's host
+	SSH       *Exec      `yaml:"ssh"` // Wrapper defaults to ssh with the node's host
 }
 
 // FaultPlan lists faults at fixed times (Script), describes random faults (Swarm), or both.
@@ -97,8 +97,8 @@ const (
 	probesMax   = 64 // maximum of Plan.Ranges
 )
 
-// suite fills in the defaults of the plan's suite.
-func (p *Plan) suite() error {
+// applySuite fills in the defaults of the plan's suite.
+func (p *Plan) applySuite() error {
 	swarm := Swarm{Every: 12 * time.Second, Hold: 4 * time.Second}
 	duration := 100 * time.Second // default for a swarm; a script's duration comes from its steps
 	switch p.Suite {
@@ -137,7 +137,7 @@ func (p Plan) Complete() (Plan, error) {
 		own := *s
 		p.Faults.Swarm = &own
 	}
-	if err := p.suite(); err != nil {
+	if err := p.applySuite(); err != nil {
 		return p, err
 	}
 	p.WarmUp = cmp.Or(p.WarmUp, 5*time.Second)
@@ -148,7 +148,7 @@ func (p Plan) Complete() (Plan, error) {
 	if p.StopIf.Errors != "" {
 		p.StopIf.For = cmp.Or(p.StopIf.For, 30*time.Second)
 	}
-	_, budgetErr := (&measured{}).judge(p.Budgets)
+	_, budgetErr := (&measurements{}).judge(p.Budgets)
 	_, stopErr := p.stopShare()
 	return p, cmp.Or(
 		p.checkSizes(), p.checkWorkloads(), p.checkFaults(), p.checkDrivers(), budgetErr, stopErr)
@@ -161,7 +161,7 @@ func (p *Plan) checkSizes() error {
 	case p.Rate < 1 || p.Rate > 1e6:
 		return fmt.Errorf("rate %v is out of bounds", p.Rate)
 	case p.Ranges < -1 || p.Ranges > probesMax:
-		return fmt.Errorf("ranges: %d is not -1 to %d", p.Ranges, probesMax)
+		return fmt.Errorf("ranges: %d is not between -1 and %d", p.Ranges, probesMax)
 	case p.StopIf.For < 0 || p.StopIf.For > time.Hour:
 		return fmt.Errorf("stop-if: %v is out of bounds", p.StopIf.For)
 	case (p.Tenant.Name == "") != (p.Tenant.Credential == ""):
@@ -194,7 +194,7 @@ func (p *Plan) checkFaults() error {
 		return fmt.Errorf("swarm: every %v for %v is out of bounds", s.Every, s.Hold)
 	}
 	for _, name := range s.Allow {
-		if _, err := fault(name); err != nil {
+		if _, err := findFault(name); err != nil {
 			return fmt.Errorf("swarm: %w", err)
 		}
 	}
@@ -206,8 +206,8 @@ func (p *Plan) checkFaults() error {
 	return nil
 }
 
-// fault finds a fault by its primary name. Aliases are refused.
-func fault(name string) (nemesis.Fault, error) {
+// findFault finds a fault by its primary name. Aliases are refused.
+func findFault(name string) (nemesis.Fault, error) {
 	f, ok := nemesis.Find(name)
 	if !ok {
 		return f, fmt.Errorf("unknown fault %q: vipkv chaos faults lists them", name)
@@ -242,7 +242,7 @@ func (p *Plan) drivers() (out []Driver) {
 		out = append(out, d)
 	}
 	if d := p.Driver.SSH; d != nil {
-		if len(d.Over) == 0 {
+		if len(d.Wrapper) == 0 {
 			d = &Exec{d.Faults, []string{"ssh", "-oBatchMode=yes", "-oConnectTimeout=5", "{{.Host}}"}}
 		}
 		out = append(out, d)

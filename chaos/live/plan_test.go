@@ -40,7 +40,7 @@ func TestPlanRefuses(t *testing.T) {
 		"no faults":        {Plan{Driver: DriverPlan{SSH: &Exec{}}}, "no faults"},
 		"template":         {Plan{Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"kill": {Do: "{{.Color}}", Undo: "y"}}}}}, "Color"},
 		"variable":         {Plan{Driver: DriverPlan{Exec: &Exec{Faults: map[string]Template{"kill": {Do: "{{.Vars.x}}", Undo: "y"}}}}}, "x"},
-		"ssh words":        {Plan{Driver: DriverPlan{SSH: &Exec{Over: []string{"{{.Nope}}"}, Faults: kill}}}, "Nope"},
+		"ssh words":        {Plan{Driver: DriverPlan{SSH: &Exec{Wrapper: []string{"{{.Nope}}"}, Faults: kill}}}, "Nope"},
 	} {
 		if _, err := c.p.Complete(); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
@@ -67,7 +67,7 @@ func TestSchedule(t *testing.T) {
 				if s.At+s.Hold > p.Duration {
 					t.Errorf("%s: %v, and all is over after %v", suite, &s, p.Duration)
 				}
-				if s.fault.Loses || !s.by.Can(s.fault.Name) || !slices.Contains(s.fault.Targets, s.target.Kind) {
+				if s.fault.Loses || !s.driver.Can(s.fault.Name) || !slices.Contains(s.fault.Targets, s.target.Kind) {
 					t.Errorf("%s: %v", suite, &s)
 				}
 			}
@@ -114,7 +114,7 @@ func TestBudgets(t *testing.T) {
 	write := func(key string, invoke, end int64, how history.Type) history.Op {
 		return history.Op{Kind: history.Write, Key: key, Invoke: invoke * ms, Return: end * ms, Type: how}
 	}
-	m := &measured{recovery: 2 * time.Second, ok: 7,
+	m := &measurements{recovery: 2 * time.Second, ok: 7,
 		probes: []history.Op{
 			write("a", 0, 10, history.OK), write("b", 0, 10, history.OK), write("a", 20, 900, history.OK),
 			write("a", 950, 3000, history.Info), write("a", 3000, 3100, history.OK),
@@ -148,14 +148,14 @@ func TestBudgets(t *testing.T) {
 	m.probes = append(m.probes[:5], write("b", 5000, 20_000, history.Info))
 	m.faults = m.faults[:1]
 	m.faults[0].Start, m.faults[0].End = 50*ms, 60*ms
-	if got := m.longest(func(f history.Fault) bool { return f.Name == "kill" }); got != 19990*time.Millisecond {
+	if got := m.longestGap(func(f history.Fault) bool { return f.Name == "kill" }); got != 19990*time.Millisecond {
 		t.Errorf("the longest is %v", got)
 	}
 }
 
 func TestBuiltin(t *testing.T) {
 	for _, f := range nemesis.Faults() {
-		if by := Builtin(f.Name); (by == "processes") != (&Processes{}).Can(f.Name) {
+		if by := BuiltinDriver(f.Name); (by == "processes") != (&Processes{}).Can(f.Name) {
 			t.Errorf("%s: %q", f.Name, by)
 		}
 	}

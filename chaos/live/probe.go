@@ -30,10 +30,10 @@ func (p *probe) Clients() int         { return len(p.keys) }
 func (p *probe) Setup() []history.Op  { return nil }
 func (p *probe) Ended(op *history.Op) {}
 
-func (p *probe) Draw(_ *rand.Rand, place int) history.Op {
-	p.count[place]++
-	return history.Op{Workload: probeName, Kind: history.Write, Key: p.keys[place],
-		Arg: strconv.Itoa(p.count[place])}
+func (p *probe) Draw(_ *rand.Rand, slot int) history.Op {
+	p.count[slot]++
+	return history.Op{Workload: probeName, Kind: history.Write, Key: p.keys[slot],
+		Arg: strconv.Itoa(p.count[slot])}
 }
 
 func (p *probe) Final() (ops []history.Op) {

@@ -59,24 +59,24 @@ func (p *ProcessID) resume() error {
 	return nil
 }
 
-// listener returns the process on this host that listens at an address.
-func listener(addr string) (ProcessID, error) {
+// findListener returns the process on this host that listens at an address.
+func findListener(addr string) (ProcessID, error) {
 	if runtime.GOOS != "linux" {
 		return ProcessID{}, errors.New("the processes driver needs Linux; use the exec driver here")
 	}
 	at, err := netip.ParseAddrPort(strings.Replace(addr, "localhost:", "127.0.0.1:", 1))
-	if err != nil || !local(at.Addr()) {
+	if err != nil || !isLocal(at.Addr()) {
 		return ProcessID{}, fmt.Errorf("%s is not a local IP address: use the ssh or exec driver", addr)
 	}
 	inode := socketAt(at)
 	if inode == "" {
 		return ProcessID{}, fmt.Errorf("no process on this host listens at %s", addr)
 	}
-	return owner("socket:[" + inode + "]")
+	return findOwner("socket:[" + inode + "]")
 }
 
-// local reports whether an address certainly belongs to this host.
-func local(ip netip.Addr) bool {
+// isLocal reports whether an address certainly belongs to this host.
+func isLocal(ip netip.Addr) bool {
 	own, _ := net.InterfaceAddrs() // after an error, only loopback addresses count
 	return ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
 		p, err := netip.ParsePrefix(a.String())
@@ -112,8 +112,8 @@ func kernelIP(s string) net.IP {
 	return ip
 }
 
-// owner returns the process that has a file open, among the processes that this user may inspect.
-func owner(link string) (ProcessID, error) {
+// findOwner returns the process that has a file open, among the processes that this user may inspect.
+func findOwner(link string) (ProcessID, error) {
 	all, err := procfs.AllProcs()
 	for _, p := range all {
 		if files, err := p.FileDescriptorTargets(); err == nil && slices.Contains(files, link) {

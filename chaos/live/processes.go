@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	killWithin = 10 * time.Second
-	stopWithin = 30 * time.Second // for a graceful shutdown
+	killTimeout = 10 * time.Second
+	stopTimeout = 30 * time.Second // for a graceful shutdown
 )
 
 // Processes sends signals to node processes on this host. It finds a node's process by the node's client address, so
@@ -33,18 +33,18 @@ func (*Processes) Can(fault string) bool {
 
 // Prepare implements Driver. It finds the node's process.
 func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
-	p, err := listener(a.Node.ClientAddress)
+	p, err := findListener(a.Node.ClientAddress)
 	if err != nil {
 		return Injection{}, fmt.Errorf("%v: %w", a.Node, err)
 	}
 	if a.Fault == "pause" {
 		return d.pause(p), nil
 	}
-	signal, name, within := syscall.SIGKILL, "KILL", killWithin
+	signal, name, within := syscall.SIGKILL, "KILL", killTimeout
 	if a.Fault == "restart" {
-		signal, name, within = syscall.SIGTERM, "TERM", stopWithin
+		signal, name, within = syscall.SIGTERM, "TERM", stopTimeout
 	}
-	undo, err := d.start(a)
+	undo, err := d.restartUndo(a)
 	if err != nil {
 		return Injection{}, err
 	}
@@ -79,8 +79,8 @@ func (d *Processes) pause(p ProcessID) Injection {
 	}
 }
 
-// start returns the undo that brings the node back.
-func (d *Processes) start(a Aim) (Undo, error) {
+// restartUndo returns the undo that brings the node back.
+func (d *Processes) restartUndo(a Aim) (Undo, error) {
 	undo := Undo{Await: a.Node.ClientAddress,
 		Text: fmt.Sprintf("wait until %v is started again", a.Node)}
 	text, ok := d.Start[fmt.Sprint(a.Node.ID)]

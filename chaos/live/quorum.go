@@ -7,20 +7,20 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// losesQuorum names a range that would have no quorum without the nodes in away and those that are not live, or
-// returns "". A range without a known leader counts as lost.
-func (v *view) losesQuorum(away map[uint64]bool) string {
+// quorumLoss names a range that would have no quorum if the given nodes failed too, or returns "". A range without a
+// known leader counts as lost.
+func (v *view) quorumLoss(away map[uint64]bool) string {
 	for _, r := range v.ranges {
-		if reason := v.loses(r, away); reason != "" {
+		if reason := v.rangeQuorumLoss(r, away); reason != "" {
 			return fmt.Sprintf("range %d: %s", r.Id, reason)
 		}
 	}
 	return ""
 }
 
-// loses returns why range r would have no quorum without the nodes in away, or "". In a joint configuration the old and
-// the new voters each need a majority.
-func (v *view) loses(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
+// rangeQuorumLoss returns why range r would have no quorum if the given nodes failed, or "". In a joint configuration
+// the old and the new voters each need a majority.
+func (v *view) rangeQuorumLoss(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
 	if r.LeaderStore == 0 {
 		return "its leader is unknown"
 	}
@@ -48,9 +48,9 @@ func (v *view) loses(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
 	return ""
 }
 
-// spare returns how many arbitrary nodes may be down at once without any range losing its quorum. The range with the
-// fewest voters decides. The result is at least 1, even if that range tolerates no failure.
-func (v *view) spare() int {
+// toleratedFailures returns how many arbitrary nodes may be down at once without any range losing its quorum. The range
+// with the fewest voters decides. The result is at least 1, even if that range tolerates no failure.
+func (v *view) toleratedFailures() int {
 	fewest := 0
 	for _, r := range v.ranges {
 		n := 0

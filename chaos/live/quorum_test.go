@@ -69,13 +69,13 @@ func TestBlastRadius(t *testing.T) {
 		for _, id := range c.away {
 			away[id] = true
 		}
-		if got := c.v.losesQuorum(away); (got != "") != c.loses {
+		if got := c.v.quorumLoss(away); (got != "") != c.loses {
 			t.Errorf("%s: %q", name, got)
 		}
 	}
 	v := cluster(3, held("1", "2", "3"))
 	v.nodes[1].live = false
-	if v.losesQuorum(map[uint64]bool{3: true}) == "" {
+	if v.quorumLoss(map[uint64]bool{3: true}) == "" {
 		t.Error("one is down and another goes: no quorum is lost")
 	}
 }

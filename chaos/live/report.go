@@ -18,7 +18,7 @@ import (
 // opsMin is the number of acknowledged operations that a verdict needs.
 const opsMin = 100
 
-// describe puts the facts into the report that are known before the run.
+// describe adds to the report the facts known before the run.
 func (r *run) describe(v *view) {
 	rep := r.work.Report
 	rep.Name = "chaos run, suite " + r.p.Suite
@@ -40,10 +40,10 @@ func (r *run) describe(v *view) {
 func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err error) {
 	r.probes.Stop()
 	rep = r.work.Finish(ctx)
-	ctx, cancel := context.WithTimeout(ctx, finalWithin)
+	ctx, cancel := context.WithTimeout(ctx, finalTimeout)
 	defer cancel()
 	rep.AddProblem(r.probes.Final(ctx))
-	m := &measured{faults: rep.Faults, recovery: r.mu.recovery, ok: history.CountAll(rep.Ops).OK}
+	m := &measurements{faults: rep.Faults, recovery: r.mu.recovery, ok: history.CountAll(rep.Ops).OK}
 	probes, shift := r.probes.Ops(), r.probes.Began.Sub(r.work.Began).Nanoseconds()
 	for i := range probes {
 		probes[i].Invoke, probes[i].Return = probes[i].Invoke+shift, probes[i].Return+shift
@@ -71,13 +71,13 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 }
 
 // gapFacts reports for each fault the longest time without an acknowledged write, over all its injections.
-func (r *run) gapFacts(m *measured) {
+func (r *run) gapFacts(m *measurements) {
 	count := map[string]int{}
 	for _, f := range m.faults {
 		count[f.Name]++
 	}
 	for _, name := range slices.Sorted(maps.Keys(count)) {
-		gap := m.longest(func(f history.Fault) bool { return f.Name == name })
+		gap := m.longestGap(func(f history.Fault) bool { return f.Name == name })
 		r.work.Report.AddFact("gap: "+name, "at most %v without an acknowledged write; injections: %d",
 			gap.Round(time.Millisecond), count[name])
 	}

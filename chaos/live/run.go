@@ -19,10 +19,10 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// ErrNotUnderstood refuses a disruptive plan that the user has not confirmed.
-var ErrNotUnderstood = errors.New("this plan breaks things in the cluster")
+// ErrNotConfirmed means that the plan is disruptive and Options.Confirmed is not set.
+var ErrNotConfirmed = errors.New("this plan breaks things in the cluster")
 
-// UnhealthyError refuses a run because the cluster is not healthy at the start.
+// UnhealthyError means that the cluster is not healthy at the start.
 type UnhealthyError struct{ Err error }
 
 func (e *UnhealthyError) Error() string { return e.Err.Error() }
@@ -38,9 +38,9 @@ func (e *PlanError) Unwrap() error { return e.Err }
 type Options struct {
 	// Journal is the path of the file that records the pending undos. Required, except for a dry run.
 	Journal string
-	// Understood confirms that the user knows the effects of the plan. Without it, Run accepts only faults that an
+	// Confirmed says that the user accepts the effects of the plan. Without it, Run accepts only faults that an
 	// ordinary client could cause, such as a disconnect.
-	Understood bool
+	Confirmed bool
 	// DryRun prints the actions of the run to Progress without carrying them out.
 	DryRun bool
 	// Guard is the command line of the guard, a process that undoes the faults if the run dies or hangs. That process
@@ -48,26 +48,26 @@ type Options struct {
 	Guard []string
 	// Drivers take precedence over those of the plan.
 	Drivers []Driver
-	// Progress receives messages for people. Nil: they are discarded.
+	// Progress receives human-readable messages. Nil: they are discarded.
 	Progress io.Writer
 }
 
 // Timeouts and polling intervals.
 const (
-	callWithin   = 10 * time.Second       // one admin call, with its retries
-	patience     = 10 * time.Second       // for the cluster to become healthy before the run
-	startWithin  = 30 * time.Second       // to create the tenant, split its keys and start the load
-	healWithin   = 2 * time.Minute        // for the cluster to become healthy after the last fault
-	finalWithin  = time.Minute            // for the final reads
-	lookEvery    = 500 * time.Millisecond // between two reads of the cluster's state
-	safeWithin   = 20 * time.Second       // wait for a moment at which a fault loses no quorum
-	settleTime   = 3 * time.Second        // for the cluster's status to reflect an undo
-	effectWithin = 3 * time.Second        // for a fault to show its effect
-	stopInterval = time.Second            // between two checks of Plan.StopIf
+	callTimeout      = 10 * time.Second       // one admin call, with its retries
+	preflightTimeout = 10 * time.Second       // for the cluster to become healthy before the run
+	startTimeout     = 30 * time.Second       // to prepare the tenant, and again to start the load
+	healTimeout      = 2 * time.Minute        // for the cluster to become healthy after the last fault
+	finalTimeout     = time.Minute            // for the final reads
+	pollInterval     = 500 * time.Millisecond // between two reads of the cluster's state
+	reserveTimeout   = 20 * time.Second       // for a moment when a fault endangers no quorum
+	settleTime       = 3 * time.Second        // for the cluster's status to reflect an undo
+	effectTimeout    = 3 * time.Second        // for a fault to show its effect
+	stopIfInterval   = time.Second            // between two checks of Plan.StopIf
 )
 
-// run is the state of one run. Its methods run on one goroutine, except inject and release, which run on one for each
-// fault.
+// run is the state of one run. Its methods run on one goroutine, except watchStopIf and each call of inject and
+// release.
 type run struct {
 	c       Cluster
 	p       Plan
@@ -89,11 +89,11 @@ type run struct {
 
 	mu struct { // also guards work.Report while faults are injected
 		sync.Mutex
-		busy   map[uint64]bool // nodes with a fault, or not yet recovered from one
-		undone time.Time       // when the last fault was undone
+		busy     map[uint64]bool // nodes with a fault, or not yet recovered from one
+		lastUndo time.Time       // when the last fault was undone
 
-		recovery time.Duration // longest time from an undo until the cluster was healthy
-		waiting  bool          // true if the fault phase ended during a recovery
+		recovery   time.Duration // longest time from an undo until the cluster was healthy
+		recovering bool          // true if the fault phase ended during a recovery
 	}
 }
 
@@ -118,17 +118,17 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 	if r.steps, err = r.p.schedule(drivers); err != nil {
 		return nil, &PlanError{err}
 	}
-	cl, err := c.dial(ctx, c.AdminCredential, callWithin)
+	cl, err := c.dial(ctx, c.AdminCredential, callTimeout)
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
 	r.admin = cl.Admin()
-	v, err := look(ctx, r.admin, p.Nodes)
+	v, err := readView(ctx, r.admin, p.Nodes)
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range v.nodes { // so that clients survive the loss of the given nodes
+	for _, n := range v.nodes { // so that clients survive the loss of the configured endpoints
 		if !slices.Contains(r.c.Endpoints, n.ClientAddress) {
 			r.c.Endpoints = append(slices.Clip(r.c.Endpoints), n.ClientAddress)
 		}
@@ -137,66 +137,66 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 		return nil, r.dryRun(ctx, v)
 	}
 	disrupts := func(s planned) bool { return s.fault.Needs != nemesis.Client }
-	if !o.Understood && slices.ContainsFunc(r.steps, disrupts) {
-		return nil, ErrNotUnderstood
+	if !o.Confirmed && slices.ContainsFunc(r.steps, disrupts) {
+		return nil, ErrNotConfirmed
 	}
-	if v.unhealthy() != "" { // the problem may be brief, such as an election
-		if err := waitHealthy(ctx, r.admin, patience); err != nil {
+	if v.unhealthyReason() != "" { // the problem may be brief, such as an election
+		if err := waitHealthy(ctx, r.admin, preflightTimeout); err != nil {
 			return nil, &UnhealthyError{err}
 		}
 	}
-	return r.guarded(ctx, v)
+	return r.runWithGuard(ctx, v)
 }
 
-// event adds an entry to the report's timeline.
-func (r *run) event(format string, args ...any) {
+// addEvent adds an entry to the report's timeline.
+func (r *run) addEvent(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.work.Report.Events = append(r.work.Report.Events,
 		report.Event{At: r.work.Now(), Text: fmt.Sprintf(format, args...)})
 }
 
-func (r *run) say(format string, args ...any) {
+func (r *run) logf(format string, args ...any) {
 	fmt.Fprintf(r.o.Progress, format+"\n", args...)
 }
 
 // dryRun prints the schedule, and for each fault the actions that it would take now.
 func (r *run) dryRun(ctx context.Context, v *view) error {
-	r.say("cluster %s, version %s, %d nodes, %d ranges",
+	r.logf("cluster %s, version %s, %d nodes, %d ranges",
 		v.status.ClusterId, v.status.Version, len(v.nodes), len(v.ranges))
-	if reason := v.unhealthy(); reason != "" {
-		r.say("a run would be refused now: the cluster is not healthy: %s", reason)
+	if reason := v.unhealthyReason(); reason != "" {
+		r.logf("a run would be refused now: the cluster is not healthy: %s", reason)
 	}
-	r.say("suite %s, seed %d: %v of warm-up, then %v with %d faults", r.p.Suite, r.p.Seed, r.p.WarmUp,
+	r.logf("suite %s, seed %d: %v of warm-up, then %v with %d faults", r.p.Suite, r.p.Seed, r.p.WarmUp,
 		r.p.Duration.Round(time.Second), len(r.steps))
-	r.say("workloads %s at %v operations a second", strings.Join(r.p.Workloads, ", "), r.p.Rate)
+	r.logf("workloads %s at %v operations a second", strings.Join(r.p.Workloads, ", "), r.p.Rate)
 	for i := range r.steps {
 		s := &r.steps[i]
-		r.say("%v", s)
+		r.logf("%v", s)
 		rnd := rand.New(rand.NewPCG(s.seed, 2))
 		nodes, reason := r.tryReserve(v, s, rnd)
 		r.free(nodes)
 		if reason != "" {
-			r.say("         would be skipped now: %s", reason)
+			r.logf("         would be skipped now: %s", reason)
 		} else if len(nodes) == 0 {
-			r.say("         %s", s.fault.Text)
+			r.logf("         %s", s.fault.Text)
 		}
 		for _, n := range nodes {
-			j, err := s.by.Prepare(ctx, v.aim(s, n, rnd))
+			j, err := s.driver.Prepare(ctx, v.aim(s, n, rnd))
 			if err != nil {
-				r.say("         %v: would fail: %v", n, err)
+				r.logf("         %v: would fail: %v", n, err)
 				continue
 			}
-			r.say("         %v: %s", n, j.Text)
-			r.say("         undo:   %s", j.Undo.Text)
+			r.logf("         %v: %s", n, j.Text)
+			r.logf("         undo:   %s", j.Undo.Text)
 		}
 	}
-	r.say("nothing was done: this was a dry run")
+	r.logf("nothing was done: this was a dry run")
 	return nil
 }
 
-// guarded opens the journal and starts the guard, carries out the run, and then releases both.
-func (r *run) guarded(ctx context.Context, v *view) (rep *report.Run, err error) {
+// runWithGuard opens the journal and starts the guard, carries out the run, and then releases both.
+func (r *run) runWithGuard(ctx context.Context, v *view) (rep *report.Run, err error) {
 	if r.o.Journal == "" {
 		return nil, &PlanError{errors.New("a run needs a journal")}
 	}
@@ -232,7 +232,7 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 	r.describe(v)
 	injecting, stop := context.WithCancelCause(ctx)
 	watching := sync.WaitGroup{}
-	watching.Go(func() { r.watch(injecting, stop) })
+	watching.Go(func() { r.watchStopIf(injecting, stop) })
 	r.injectAll(injecting)
 	cause := context.Cause(injecting)
 	stop(nil)
@@ -241,14 +241,14 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 
 	// The remaining steps run even if ctx was cancelled: an interruption only ends the fault phase early.
 	ctx = context.WithoutCancel(ctx)
-	err := waitHealthy(ctx, r.admin, healWithin)
-	if r.mu.waiting { // no other goroutine is left
-		r.mu.recovery = max(r.mu.recovery, time.Since(r.mu.undone))
+	err := waitHealthy(ctx, r.admin, healTimeout)
+	if r.mu.recovering { // no other goroutine is left
+		r.mu.recovery = max(r.mu.recovery, time.Since(r.mu.lastUndo))
 	}
 	r.work.Report.AddProblem(err)
 	if err == nil {
-		r.say("all faults are undone, and the cluster is healthy")
-		r.event("all faults are undone, and the cluster is healthy")
+		r.logf("all faults are undone, and the cluster is healthy")
+		r.addEvent("all faults are undone, and the cluster is healthy")
 	}
 	return r.conclude(ctx, cause)
 }

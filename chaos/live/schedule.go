@@ -15,14 +15,14 @@ type planned struct {
 	Step
 	fault  nemesis.Fault
 	target nemesis.Target
-	by     Driver // the driver that injects the fault
+	driver Driver // the driver that injects the fault
 	seed   uint64 // seed of this fault's random choices, such as its nodes
 }
 
 func (s *planned) String() string {
 	return fmt.Sprintf("%7s  %-15s at %-12s for %-6v by %s",
 		s.At.Round(100*time.Millisecond), s.fault.Name, s.target, s.Hold.Round(100*time.Millisecond),
-		s.by.Name())
+		s.driver.Name())
 }
 
 const (
@@ -51,7 +51,7 @@ func (p *Plan) schedule(drivers []Driver) ([]planned, error) {
 		if err != nil {
 			return nil, err
 		}
-		if step.by = driverFor(s.Fault, drivers); step.by == nil {
+		if step.driver = driverFor(s.Fault, drivers); step.driver == nil {
 			return nil, fmt.Errorf("no driver of the plan injects %s", s.Fault)
 		}
 		out = append(out, step)
@@ -66,7 +66,7 @@ func (p *Plan) schedule(drivers []Driver) ([]planned, error) {
 
 // parse checks a step and fills in its defaults.
 func (s Step) parse() (p planned, err error) {
-	if p.fault, err = fault(s.Fault); err != nil {
+	if p.fault, err = findFault(s.Fault); err != nil {
 		return p, err
 	}
 	s.Target, s.Hold = cmp.Or(s.Target, string(p.fault.Targets[0])), cmp.Or(s.Hold, stepHold)

@@ -25,8 +25,8 @@ type SessionConfig struct {
 	Options   workload.Options
 	// Load sets the pace or the rate of the clients, and their seed. Start fills in the other fields.
 	Load load.Config
-	// Patience limits each call of Await, and the final reads. Required.
-	Patience time.Duration
+	// Timeout limits each call of Await, and the final reads. Required.
+	Timeout time.Duration
 	// MinOK is the number of operations that must succeed for a verdict.
 	MinOK int
 	// Audit makes Finish compare all stored versions with the history. The session must then be so short that the
@@ -34,11 +34,11 @@ type SessionConfig struct {
 	Audit bool
 }
 
-// Session runs workloads on a cluster of real nodes and judges their history. Its user injects faults between Start and
-// Finish. Run is built on it, and so are the scenarios of packages bubble, proc, machine and soak.
+// Session runs workloads on a cluster of real nodes and judges their history. The caller injects faults between Start
+// and Finish. Run is built on it, and so are the scenarios of packages bubble, proc, machine and soak.
 type Session struct {
 	*load.Load
-	// Report is completed by Finish. Until then the user may add faults, facts and problems.
+	// Report is completed by Finish. Until then the caller may add faults, facts and problems.
 	Report *report.Run
 
 	cfg SessionConfig
@@ -66,10 +66,10 @@ func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
 	return s, err
 }
 
-// Await waits until at least ok operations have succeeded since the time from, and at least the given number of writes.
+// Await waits for the given numbers of successful operations and writes, counted since the given time.
 func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
 	enough := func() bool { return s.Since(from).OK >= ok && s.Since(from).Writes >= writes }
-	if !observe.Poll(ctx, s.cfg.Patience, enough) {
+	if !observe.Poll(ctx, s.cfg.Timeout, enough) {
 		return fmt.Errorf("want %d successful operations and %d writes: %v", ok, writes, s.Since(from))
 	}
 	return nil
@@ -78,7 +78,7 @@ func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
 // Finish stops the clients, reads everything back, judges the history, and returns s.Report. All faults must be over.
 func (s *Session) Finish(ctx context.Context) *report.Run {
 	s.Stop()
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
 	err := s.Final(ctx)
 	r, o := s.Report, judge.Options{MinOK: s.cfg.MinOK}

@@ -30,10 +30,10 @@ func (r *run) openTenant(ctx context.Context, name string) (cl *client.Client, e
 		if _, credential, err = r.admin.CreateTenant(ctx, name); err != nil {
 			return nil, fmt.Errorf("make the tenant %s: %w", name, err)
 		}
-		r.say("created the tenant %s for this run; it is not deleted afterwards", name)
+		r.logf("created the tenant %s for this run; it is not deleted afterwards", name)
 	}
 	cl, err = client.Open(ctx, client.Options{Endpoints: r.c.Endpoints, Credential: credential,
-		Plaintext: r.c.Plaintext, Timeout: callWithin, Dial: r.conns.dial})
+		Plaintext: r.c.Plaintext, Timeout: callTimeout, Dial: r.conns.dial})
 	if err == nil {
 		r.clients[name] = cl
 	}
@@ -42,7 +42,7 @@ func (r *run) openTenant(ctx context.Context, name string) (cl *client.Client, e
 
 // prepare creates or checks the main tenant, and splits its keys so that each probe has a range of its own.
 func (r *run) prepare(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	cl, err := r.openTenant(ctx, r.tenantName)
 	if err != nil {
@@ -67,10 +67,10 @@ func (r *run) prepare(ctx context.Context) error {
 
 // startLoad starts the workloads and the probes.
 func (r *run) startLoad(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	r.work, err = Start(ctx, SessionConfig{
-		Name: "chaos-" + r.id, Tenant: r.openTenant, Patience: finalWithin, MinOK: opsMin,
+		Name: "chaos-" + r.id, Tenant: r.openTenant, Timeout: finalTimeout, MinOK: opsMin,
 		Workloads: r.p.Workloads, Options: workload.Options{Prefix: r.prefix},
 		Load: load.Config{Rate: r.p.Rate, Seed: r.p.Seed},
 	})

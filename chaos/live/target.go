@@ -13,10 +13,10 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// choose returns the nodes that a fault hits now. tenant is that of the run.
+// choose returns the nodes that a fault hits now. tenant is the run's main tenant.
 func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]Node, error) {
 	if len(v.nodes) == 0 {
-		return nil, errors.New("the cluster names no nodes")
+		return nil, errors.New("the cluster reports no nodes")
 	}
 	var match func(Node) bool
 	switch t.Kind {
@@ -25,7 +25,7 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 	case nemesis.Minority:
 		some := slices.Clone(v.nodes)
 		r.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
-		return some[:min(v.spare(), len(some))], nil
+		return some[:min(v.toleratedFailures(), len(some))], nil
 	case nemesis.All:
 		return v.nodes, nil
 	case nemesis.Numbered:
@@ -36,7 +36,7 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 		ranges := slices.DeleteFunc(v.rangesOf(tenant), func(r *vipkvpb.RangeInfo) bool {
 			return t.Key != "" && !keys.Within(keys.Plain(tenant, []byte(t.Key)), r.Start, r.End)
 		})
-		store := uint64(ranges.MostLeaders(0))
+		store := uint64(ranges.TopLeader(0))
 		match = func(n Node) bool { return n.Store == store && store != 0 }
 	default: // a range, or the clients
 		return nil, nil

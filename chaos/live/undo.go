@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	commandWithin = 30 * time.Second // timeout of one command of a driver
-	awaitWithin   = 60 * time.Second // for a node to accept connections, or the cluster to recover
-	outputMax     = 400              // bytes of a command's output in an error
+	commandTimeout  = 30 * time.Second // timeout of one command of a driver
+	recoveryTimeout = 60 * time.Second // for a node to accept connections, or the cluster to recover
+	outputMax       = 400              // bytes of a command's output in an error
 )
 
 // Undo ends one fault. It is plain data, so that the journal can store it and another process can carry it out. It is
 // idempotent.
 type Undo struct {
-	// Text describes the undo for people.
+	// Text is a human-readable description.
 	Text string `json:"text"`
 	// Continue is a stopped process to resume.
 	Continue *ProcessID `json:"continue,omitempty"`
@@ -44,9 +44,9 @@ func (u *Undo) Do(ctx context.Context) error {
 		}
 	}
 	if len(u.Run) > 0 && (u.Unless == "" || !observe.Listens(ctx, u.Unless)) {
-		start := command
+		start := runCommand
 		if u.Detach {
-			start = detached
+			start = startDetached
 		}
 		if _, err := start(ctx, u.Run); err != nil {
 			return fmt.Errorf("%s: %w", u.Text, err)
@@ -55,15 +55,15 @@ func (u *Undo) Do(ctx context.Context) error {
 	if u.Await == "" {
 		return nil
 	}
-	if !observe.Poll(ctx, awaitWithin, func() bool { return observe.Listens(ctx, u.Await) }) {
+	if !observe.Poll(ctx, recoveryTimeout, func() bool { return observe.Listens(ctx, u.Await) }) {
 		return fmt.Errorf("%s: nothing listens at %s", u.Text, u.Await)
 	}
 	return nil
 }
 
-// command runs argv to its end and returns its output, shortened to outputMax bytes.
-func command(ctx context.Context, argv []string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandWithin)
+// runCommand runs argv to its end and returns its output, shortened to outputMax bytes.
+func runCommand(ctx context.Context, argv []string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.WaitDelay = time.Second
@@ -82,8 +82,8 @@ func command(ctx context.Context, argv []string) (string, error) {
 	return text, err
 }
 
-// detached starts argv in a session of its own and returns without waiting for its end. The output is discarded.
-func detached(_ context.Context, argv []string) (string, error) {
+// startDetached starts argv in a session of its own and returns without waiting for its end. The output is discarded.
+func startDetached(_ context.Context, argv []string) (string, error) {
 	cmd := inOwnSession(argv)
 	if err := cmd.Start(); err != nil {
 		return "", err

@@ -105,7 +105,7 @@ func newChaosFaults(a *app) *cobra.Command {
 				if f.Away {
 					quorum = "can lose"
 				}
-				driver := live.Builtin(f.Name)
+				driver := live.BuiltinDriver(f.Name)
 				rows = append(rows, []string{
 					f.Name, cmp.Or(driver, "exec, ssh"), formatTargets(targets), quorum, f.Text})
 				out = append(out, object{

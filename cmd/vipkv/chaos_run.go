@@ -58,7 +58,7 @@ func newChaosRun(a *app) *cobra.Command {
 		"directory for the report (HTML, JSON, JUnit) and the history")
 	f.StringVar(&r.options.Journal, "journal", defaultJournal, "file that lists the faults to undo")
 	f.BoolVar(&r.options.DryRun, "dry-run", false, "print the planned faults, and do nothing")
-	f.BoolVar(&r.options.Understood, "i-understand", false,
+	f.BoolVar(&r.options.Confirmed, "i-understand", false,
 		"confirm that faults may be injected into this cluster")
 	f.BoolVar(&r.noGuard, "no-guard", false, "do not start the guard process")
 	return c
@@ -115,7 +115,7 @@ func (r *chaosRun) explainRefusal(err error) error {
 	switch {
 	case errors.As(err, &plan):
 		return usagef("vipkv chaos plan init writes an example", "%v", err)
-	case errors.Is(err, live.ErrNotUnderstood):
+	case errors.Is(err, live.ErrNotConfirmed):
 		return usagef("--dry-run shows what it would do; --i-understand does it", "%v", err)
 	case errors.As(err, &unhealthy):
 		return failf(exitUnavailable, "wait until vipkv status shows no problems", "%v", err)
