@@ -11,7 +11,7 @@ import (
 )
 
 // Audit stops all nodes gracefully, compares their replicas, and searches their disks and logs for secret, which must
-// not be stored in clear text. Then it starts the nodes again. It returns how much was compared.
+// not be stored in clear text. Then it starts the nodes again. It returns a summary of the comparison.
 func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, err error) {
 	if err := c.WaitCaughtUp(ctx); err != nil {
 		return "", err
@@ -28,10 +28,10 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, er
 	if err := errors.Join(err, c.searchAll(secret)); err != nil {
 		return compared, err
 	}
-	if err := c.startEnded(true); err != nil {
+	if err := c.restartExited(true); err != nil {
 		return compared, err
 	}
-	return compared, c.Healthy(ctx)
+	return compared, c.WaitReady(ctx)
 }
 
 // searchAll searches all disks and logs for secret.
@@ -49,9 +49,9 @@ func (c *Cluster) searchAll(secret []byte) error {
 	return errors.Join(errs...)
 }
 
-// Seen counts the packets that contained the pattern given to Net.Watch: those between nodes, and those from or to
-// clients.
-func (c *Cluster) Seen() (nodes, clients uint64) {
+// MatchedPackets counts the packets that contained the pattern given to Net.Watch: those between nodes, and those from
+// or to clients.
+func (c *Cluster) MatchedPackets() (nodes, clients uint64) {
 	nodes = c.Net.Total(func(from, to netns.Host) bool {
 		return from != netns.Clients && to != netns.Clients
 	}).Matched

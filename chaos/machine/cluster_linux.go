@@ -113,12 +113,12 @@ func (c *Cluster) Others(n int) []int {
 	return slices.DeleteFunc(c.Nodes(), func(o int) bool { return o == n })
 }
 
-// Healthy waits until all nodes that are not lost for good are live, and all ranges have a leader and all their
+// WaitReady waits until all nodes that are not lost for good are live, and all ranges have a leader and all their
 // replicas.
-func (c *Cluster) Healthy(ctx context.Context) error { return c.WaitHealthy(ctx, len(c.Nodes())) }
+func (c *Cluster) WaitReady(ctx context.Context) error { return c.WaitHealthy(ctx, len(c.Nodes())) }
 
-// startEnded starts the nodes that have ended. If no end is expected, it returns an error for such a node instead.
-func (c *Cluster) startEnded(expected bool) error {
+// restartExited restarts the nodes that have exited. If exits were not expected, it returns an error instead.
+func (c *Cluster) restartExited(expected bool) error {
 	for _, n := range slices.DeleteFunc(c.Nodes(), c.Running) {
 		if !expected {
 			return errors.Join(fmt.Errorf("node %d has ended", n), c.WaitEnded(0, n))

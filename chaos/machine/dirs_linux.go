@@ -13,8 +13,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
-// servesWithin is how long a started node may take until it serves.
-const servesWithin = 5 * time.Minute
+// readyTimeout is how long a started node may take until it serves.
+const readyTimeout = 5 * time.Minute
 
 // unmount restarts a node with --init while its disk is not mounted, so that it finds an empty directory. This happens
 // to an operator who has left --init in the command line since the cluster was created.
@@ -27,7 +27,7 @@ func unmount(_ context.Context, in *injection) error {
 	if err != nil {
 		return err
 	}
-	if err := d.Detach(); err != nil {
+	if err := d.Unmount(); err != nil {
 		return err
 	}
 	if err := in.c.Launch(n, "--init"); err != nil {
@@ -36,14 +36,14 @@ func unmount(_ context.Context, in *injection) error {
 	err = in.holdForEffect(func() error {
 		id, err := in.c.Identity(n).Member()
 		if id != nil {
-			in.saw(id.Member.Cluster != own.Member.Cluster, "without its disk, it ran as %v", id.Member)
+			in.setEffect(id.Member.Cluster != own.Member.Cluster, "without its disk: ran as %v", id.Member)
 			return err
 		}
 		recent, logErr := proc.Tail(in.c.Log(n), 64<<10)
-		in.saw(strings.Contains(recent, "has made a cluster before"), "it waited for its disk")
+		in.setEffect(strings.Contains(recent, "has made a cluster before"), "it waited for its disk")
 		return errors.Join(err, logErr)
 	})
-	return errors.Join(err, in.c.Kill(n), d.Attach())
+	return errors.Join(err, in.c.Kill(n), d.Remount())
 }
 
 // twin runs a second process on a copy of a node's directories. It starts the copy only after the original serves,
@@ -54,8 +54,8 @@ func twin(ctx context.Context, in *injection) error {
 		return err
 	}
 	what := fmt.Sprintf("node %d serves", n)
-	err := observe.WaitFor(ctx, servesWithin, what, func() (string, error) {
-		reason, err := proc.Waits(ctx, http.DefaultTransport, in.c.HTTP(n))
+	err := observe.WaitFor(ctx, readyTimeout, what, func() (string, error) {
+		reason, err := proc.NotReadyReason(ctx, http.DefaultTransport, in.c.HTTP(n))
 		if err != nil {
 			reason = err.Error()
 		}
@@ -69,10 +69,10 @@ func twin(ctx context.Context, in *injection) error {
 		return err
 	}
 	err = in.holdForEffect(func() error {
-		reason, err := proc.Waits(ctx, http.DefaultTransport, second.HTTP)
+		reason, err := proc.NotReadyReason(ctx, http.DefaultTransport, second.HTTP)
 		// Other reasons, such as "the node is starting", do not show that the cluster has refused the process.
 		refused := strings.Contains(reason, "another process")
-		in.saw(refused, "the second process waits: %s", cmp.Or(reason, fmt.Sprint(err)))
+		in.setEffect(refused, "the second process waits: %s", cmp.Or(reason, fmt.Sprint(err)))
 		return nil // after an error, it may not listen yet
 	})
 	return errors.Join(err, second.Close())

@@ -14,44 +14,44 @@ import (
 // Fault is one way to break machines.
 type Fault struct {
 	Name string
-	// Once is true if a long run injects the fault only in its last round, because it changes the cluster for good.
-	Once bool
+	// LastRoundOnly marks a fault that changes the cluster permanently, so a long run injects it only at the end.
+	LastRoundOnly bool
 
-	stalls bool // writes may stop while the fault lasts; otherwise they must go on
-	ends   bool // the fault may end a node's process; otherwise that is an error
+	mayStall bool // writes may stop while the fault lasts; otherwise they must go on
+	mayExit  bool // the fault may end a node's process; otherwise that is an error
 	// aim chooses the nodes to hit.
 	aim func(ctx context.Context, c *Cluster, r *rand.Rand) ([]int, error)
-	// run starts the fault, calls in.hold, records the evidence with in.saw, and ends the fault.
+	// run starts the fault, calls in.hold, records the evidence with in.setEffect, and ends the fault.
 	run func(ctx context.Context, in *injection) error
 }
 
 // Faults returns all faults of this package. The comments of their functions describe them.
 func Faults() []Fault {
 	return []Fault{
-		{Name: "kill", aim: leader, run: kill, ends: true},
-		{Name: "kill-all", aim: everyone, run: kill, ends: true, stalls: true},
+		{Name: "kill", aim: leader, run: kill, mayExit: true},
+		{Name: "kill-all", aim: allNodes, run: kill, mayExit: true, mayStall: true},
 		{Name: "pause", aim: leader, run: suspend},
-		{Name: "stop", aim: leader, run: terminate, ends: true},
-		{Name: "power-loss", aim: leader, run: losePower, ends: true},
-		{Name: "power-loss-all", aim: everyone, run: losePower, ends: true, stalls: true},
-		{Name: "rolling-restart", aim: everyone, run: restartEach, ends: true},
+		{Name: "stop", aim: leader, run: terminate, mayExit: true},
+		{Name: "power-loss", aim: leader, run: losePower, mayExit: true},
+		{Name: "power-loss-all", aim: allNodes, run: losePower, mayExit: true, mayStall: true},
+		{Name: "rolling-restart", aim: allNodes, run: restartEach, mayExit: true},
 		{Name: "isolate", aim: leader, run: isolate},
 		{Name: "cut-send", aim: leader, run: cutSend},
 		{Name: "cut-receive", aim: leader, run: cutReceive},
 		{Name: "cut-client", aim: leader, run: cutClient},
-		{Name: "swizzle", aim: everyone, run: swizzle, stalls: true},
-		{Name: "bad-network", aim: everyone, run: badNetwork},
+		{Name: "swizzle", aim: allNodes, run: swizzle, mayStall: true},
+		{Name: "bad-network", aim: allNodes, run: badNetwork},
 		{Name: "cut-pair", aim: leaderAndOracle, run: cutPair},
 		{Name: "cut", aim: leaderAndOracle, run: cutOneWay},
-		{Name: "disk-stall", aim: leader, run: stall, stalls: true}, // package failover measures the gap
-		{Name: "disk-slow", aim: leader, run: slow},
-		{Name: "disk-full", aim: filled, run: full, ends: true},
-		{Name: "cpu", aim: leader, run: starve},
-		{Name: "memory", aim: anyone, run: squeeze, ends: true},
-		{Name: "unmount", aim: leader, run: unmount, ends: true},
-		{Name: "twin", aim: leader, run: twin, ends: true},
-		{Name: "wipe", aim: anyone, run: wipe, ends: true, Once: true},
-		{Name: "add-node", aim: everyone, run: addNode, Once: true},
+		{Name: "disk-stall", aim: leader, run: stallDisk, mayStall: true}, // see package failover
+		{Name: "disk-slow", aim: leader, run: slowDisk},
+		{Name: "disk-full", aim: fillLeader, run: fillDisk, mayExit: true},
+		{Name: "cpu", aim: leader, run: starveCPU},
+		{Name: "memory", aim: anyNode, run: squeezeMemory, mayExit: true},
+		{Name: "unmount", aim: leader, run: unmount, mayExit: true},
+		{Name: "twin", aim: leader, run: twin, mayExit: true},
+		{Name: "wipe", aim: anyNode, run: wipe, mayExit: true, LastRoundOnly: true},
+		{Name: "add-node", aim: allNodes, run: addNode, LastRoundOnly: true},
 	}
 }
 
@@ -76,17 +76,17 @@ type injection struct {
 	record history.Fault
 }
 
-// saw records whether the fault has had its effect, and the evidence.
-func (in *injection) saw(effect bool, format string, args ...any) {
+// setEffect records whether the fault has had its effect, and the evidence.
+func (in *injection) setEffect(effect bool, format string, args ...any) {
 	in.record.Effective, in.record.Evidence = effect, fmt.Sprintf(format, args...)
 }
 
-// holdForEffect holds a fault whose effect may come late on a busy machine. After in.hold it calls look until that has
-// recorded the effect with saw, but at most for extensionMax.
-func (in *injection) holdForEffect(look func() error) (err error) {
+// holdForEffect holds a fault whose effect may come late on a busy machine. After in.hold it calls check repeatedly
+// until an effect is recorded, but at most for extensionMax.
+func (in *injection) holdForEffect(check func() error) (err error) {
 	in.hold()
-	extend(func() bool {
-		err = look()
+	extendUntil(func() bool {
+		err = check()
 		return in.record.Effective || err != nil
 	})
 	return err
@@ -108,9 +108,9 @@ func (c *Cluster) Inject(ctx context.Context, f Fault, nodes []int, r *rand.Rand
 	}
 	c.Net.ResetCounters()
 	err := f.run(ctx, in)
-	c.Net.Mend()
+	c.Net.HealAll()
 	if err == nil {
-		err = c.startEnded(f.ends)
+		err = c.restartExited(f.mayExit)
 	}
 	if err != nil {
 		err = fmt.Errorf("%s of %s: %w", f.Name, in.record.Target, err)
@@ -118,28 +118,28 @@ func (c *Cluster) Inject(ctx context.Context, f Fault, nodes []int, r *rand.Rand
 	return in.record, err
 }
 
-// anyone returns a random node.
-func anyone(_ context.Context, c *Cluster, r *rand.Rand) ([]int, error) {
+// anyNode returns a random node.
+func anyNode(_ context.Context, c *Cluster, r *rand.Rand) ([]int, error) {
 	nodes := c.Nodes()
 	return nodes[r.IntN(len(nodes)):][:1], nil
 }
 
-// everyone returns all nodes.
-func everyone(_ context.Context, c *Cluster, _ *rand.Rand) ([]int, error) { return c.Nodes(), nil }
+// allNodes returns all nodes.
+func allNodes(_ context.Context, c *Cluster, _ *rand.Rand) ([]int, error) { return c.Nodes(), nil }
 
 // leader returns the node that leads the most ranges.
 func leader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
-	ranges, err := c.LedRanges(ctx)
-	return []int{ranges.MostLeaders(0)}, err
+	ranges, err := c.WaitLeaders(ctx)
+	return []int{ranges.TopLeader(0)}, err
 }
 
 // leaderAndOracle returns two nodes. The second is the oracle: the leader of the system range, which hands out
 // timestamps. The first is the node that leads the most ranges among the others.
 func leaderAndOracle(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
-	ranges, err := c.LedRanges(ctx)
+	ranges, err := c.WaitLeaders(ctx)
 	if err != nil || len(c.Nodes()) < 2 {
 		return nil, cmp.Or(err, errors.New("there is only one node"))
 	}
 	oracle := int(ranges[0].LeaderStore)
-	return []int{cmp.Or(ranges.MostLeaders(oracle), c.Others(oracle)[0]), oracle}, nil
+	return []int{cmp.Or(ranges.TopLeader(oracle), c.Others(oracle)[0]), oracle}, nil
 }

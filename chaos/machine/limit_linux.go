@@ -17,23 +17,23 @@ const (
 	memorySlackMax = 64 << 20
 )
 
-// starve leaves a node little processor time.
-func starve(_ context.Context, in *injection) error {
+// starveCPU leaves a node little processor time.
+func starveCPU(_ context.Context, in *injection) error {
 	before, err := in.group.Throttled()
 	if err := cmp.Or(err, in.group.LimitCPU(starvedShare)); err != nil {
 		return err
 	}
 	err = in.holdForEffect(func() error {
 		after, err := in.group.Throttled()
-		in.saw(after > before, "the node's CPU was throttled %d times", after-before)
+		in.setEffect(after > before, "the node's CPU was throttled %d times", after-before)
 		return err
 	})
 	return errors.Join(err, in.group.LimitCPU(0))
 }
 
-// squeeze leaves a node hardly more memory than it uses, so that the kernel may kill it.
-func squeeze(_ context.Context, in *injection) error {
-	before, err := in.group.MemoryRefused()
+// squeezeMemory leaves a node hardly more memory than it uses, so that the kernel may kill it.
+func squeezeMemory(_ context.Context, in *injection) error {
+	before, err := in.group.MemoryLimitHits()
 	if err != nil {
 		return err
 	}
@@ -42,8 +42,8 @@ func squeeze(_ context.Context, in *injection) error {
 		return err
 	}
 	err = in.holdForEffect(func() error {
-		after, err := in.group.MemoryRefused()
-		in.saw(after > before, "the node hit its limit of %d MiB %d times; killed for it: %v",
+		after, err := in.group.MemoryLimitHits()
+		in.setEffect(after > before, "the node hit its limit of %d MiB %d times; killed for it: %v",
 			limit>>20, after-before, !in.c.Running(in.node))
 		return err
 	})
@@ -55,7 +55,7 @@ func squeeze(_ context.Context, in *injection) error {
 // slack.
 func limitMemory(g *limits.Group) (limit uint64, err error) {
 	for slack := uint64(memorySlack); slack <= memorySlackMax; slack *= 2 {
-		used, err := g.Anonymous()
+		used, err := g.AnonymousBytes()
 		if err != nil {
 			return 0, err
 		}

@@ -27,7 +27,7 @@ func TestPowerLossFindsWhatWasNotSynced(t *testing.T) {
 	f, err := machine.FaultNamed("power-loss-all")
 	must(t, err)
 	r, err := c.Run(t.Context(), machine.Scenario{
-		Fault: f, Seed: *set.seed, Warm: 3 * time.Second, Hold: time.Second, Rest: time.Second,
+		Fault: f, Seed: *set.seed, WarmUp: 3 * time.Second, Hold: time.Second, CoolDown: time.Second,
 		Workloads: []string{"register", "set", "streams"}, Name: "mutant", Canary: tenant,
 	})
 	must(t, err)

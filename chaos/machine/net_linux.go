@@ -19,64 +19,64 @@ const (
 	badDuplicate = 0.05
 	badDelay     = 20 * time.Millisecond
 	badJitter    = 30 * time.Millisecond
-	swizzleWays  = 8           // maximum number of links that swizzle cuts
+	swizzleLinks = 8           // maximum number of links that swizzle cuts
 	swizzleStep  = time.Second // between two cuts or two repairs
 )
 
-// way is one direction of a link.
-type way struct{ from, to netns.Host }
+// direction is one direction of a link.
+type direction struct{ from, to netns.Host }
 
-// ways returns the directions from each of some hosts to each of others.
-func ways(from, to []int) (out []way) {
+// pairs returns every pair of a sender in the first list and a different receiver in the second.
+func pairs(from, to []int) (out []direction) {
 	for _, a := range from {
 		for _, b := range to {
 			if a != b {
-				out = append(out, way{netns.Host(a), netns.Host(b)})
+				out = append(out, direction{netns.Host(a), netns.Host(b)})
 			}
 		}
 	}
 	return out
 }
 
-// cut cuts the given directions. The fault counts as effective if at least need of them have dropped packets.
-func (in *injection) cut(ways []way, need int) error {
-	for _, w := range ways {
+// cut cuts links. need is how many of them must drop packets for the fault to count as effective.
+func (in *injection) cut(links []direction, need int) error {
+	for _, w := range links {
 		in.c.Net.Cut(w.from, w.to)
 	}
 	return in.holdForEffect(func() error {
-		used := slices.DeleteFunc(slices.Clone(ways), func(w way) bool {
+		used := slices.DeleteFunc(slices.Clone(links), func(w direction) bool {
 			return in.c.Net.Counters(w.from, w.to).Cut == 0
 		})
-		in.saw(len(used) >= need, "%d packets dropped on %d of %d links",
-			in.c.Net.Total(nil).Cut, len(used), len(ways))
+		in.setEffect(len(used) >= need, "%d packets dropped on %d of %d links",
+			in.c.Net.Total(nil).Cut, len(used), len(links))
 		return nil
 	})
 }
 
-// isolate cuts a node off from all other hosts. A direction without traffic drops nothing.
+// isolate cuts a node off from all other hosts. Some links are idle, so drops on one link prove the effect.
 func isolate(_ context.Context, in *injection) error {
 	all := append(in.c.Nodes(), int(netns.Clients))
-	return in.cut(append(ways(in.nodes, all), ways(all, in.nodes)...), 1)
+	return in.cut(append(pairs(in.nodes, all), pairs(all, in.nodes)...), 1)
 }
 
 // cutSend drops all packets from a node to other nodes.
 func cutSend(_ context.Context, in *injection) error {
-	all := ways(in.nodes, in.c.Nodes())
+	all := pairs(in.nodes, in.c.Nodes())
 	return in.cut(all, len(all))
 }
 
 // cutReceive drops all packets from other nodes to a node.
 func cutReceive(_ context.Context, in *injection) error {
-	all := ways(in.c.Nodes(), in.nodes)
+	all := pairs(in.c.Nodes(), in.nodes)
 	return in.cut(all, len(all))
 }
 
 // cutPair cuts the link between two nodes in both directions.
-func cutPair(_ context.Context, in *injection) error { return in.cut(ways(in.nodes, in.nodes), 2) }
+func cutPair(_ context.Context, in *injection) error { return in.cut(pairs(in.nodes, in.nodes), 2) }
 
 // cutOneWay drops all packets from the first node to the second.
 func cutOneWay(_ context.Context, in *injection) error {
-	return in.cut(ways(in.nodes[:1], in.nodes[1:]), 1)
+	return in.cut(pairs(in.nodes[:1], in.nodes[1:]), 1)
 }
 
 // cutClient cuts the links between a node and the clients. It then tries to connect once, so that packets are dropped
@@ -85,20 +85,20 @@ func cutClient(_ context.Context, in *injection) error {
 	node := netns.Host(in.node)
 	in.c.Net.Cut(netns.Clients, node)
 	in.c.Net.Cut(node, netns.Clients)
-	if conn, err := net.DialTimeout("tcp", in.c.Endpoint(in.node), connectWithin); err == nil {
+	if conn, err := net.DialTimeout("tcp", in.c.Endpoint(in.node), connectTimeout); err == nil {
 		return errors.Join(errors.New("a client reached the node that was cut off"), conn.Close())
 	}
-	return in.cut([]way{{node, netns.Clients}, {netns.Clients, node}}, 1)
+	return in.cut([]direction{{node, netns.Clients}, {netns.Clients, node}}, 1)
 }
 
-// connectWithin is the timeout of cutClient's attempt to connect.
-const connectWithin = 300 * time.Millisecond
+// connectTimeout is the timeout of cutClient's attempt to connect.
+const connectTimeout = 300 * time.Millisecond
 
 // swizzle cuts links between nodes one by one while the fault lasts. Then it restores them in another order.
 func swizzle(ctx context.Context, in *injection) error {
-	all := ways(in.nodes, in.nodes)
+	all := pairs(in.nodes, in.nodes)
 	in.r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	all = all[:min(len(all), swizzleWays)]
+	all = all[:min(len(all), swizzleLinks)]
 	held, stop := context.WithCancel(ctx)
 	var cutting sync.WaitGroup
 	cutting.Go(func() {
@@ -117,7 +117,7 @@ func swizzle(ctx context.Context, in *injection) error {
 		time.Sleep(swizzleStep)
 	}
 	dropped := in.c.Net.Total(nil).Cut
-	in.saw(dropped > 0, "%d packets dropped, on %d links in turn", dropped, len(all))
+	in.setEffect(dropped > 0, "%d packets dropped, on %d links in turn", dropped, len(all))
 	return nil
 }
 
@@ -126,7 +126,7 @@ func badNetwork(_ context.Context, in *injection) error {
 	in.c.Net.SetAll(badLink(in.r))
 	in.hold()
 	n := in.c.Net.Total(nil)
-	in.saw(n.Lost > 0 && n.Duplicated > 0 && n.Delayed > 0,
+	in.setEffect(n.Lost > 0 && n.Duplicated > 0 && n.Delayed > 0,
 		"%d packets lost, %d doubled, %d late", n.Lost, n.Duplicated, n.Delayed)
 	return nil
 }

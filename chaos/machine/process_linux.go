@@ -13,23 +13,23 @@ import (
 	"github.com/vipkv/vipkv/chaos/observe"
 )
 
-// killed is the exit code of a process that a signal has ended.
-const killed = -1
+// signaled is the exit code of a process that a signal has ended.
+const signaled = -1
 
 // kill ends the processes by SIGKILL.
-func kill(_ context.Context, in *injection) error { return in.end(syscall.SIGKILL, killed) }
+func kill(_ context.Context, in *injection) error { return in.endWith(syscall.SIGKILL, signaled) }
 
 // terminate shuts the processes down by SIGTERM.
-func terminate(_ context.Context, in *injection) error { return in.end(syscall.SIGTERM, 0) }
+func terminate(_ context.Context, in *injection) error { return in.endWith(syscall.SIGTERM, 0) }
 
-// end sends a signal that must end the processes with the given exit code.
-func (in *injection) end(s syscall.Signal, code int) error {
+// endWith sends a signal that must end the processes with the given exit code.
+func (in *injection) endWith(s syscall.Signal, code int) error {
 	if err := in.c.Signal(s, in.nodes...); err != nil {
 		return err
 	}
 	in.hold()
 	err := in.c.WaitEnded(code, in.nodes...)
-	in.saw(err == nil, "%d processes were %v, and ended with code %d", len(in.nodes), s, code)
+	in.setEffect(err == nil, "%d processes were %v, and ended with code %d", len(in.nodes), s, code)
 	return err
 }
 
@@ -39,14 +39,14 @@ func suspend(_ context.Context, in *injection) error {
 		return err
 	}
 	err := in.holdForEffect(func() error {
-		stopped, all := in.threads("T")
-		in.saw(stopped > 0 && stopped == all, "%d of %d threads were stopped", stopped, all)
+		stopped, all := in.countThreads("T")
+		in.setEffect(stopped > 0 && stopped == all, "%d of %d threads were stopped", stopped, all)
 		return nil
 	})
 	return errors.Join(err, in.c.Resume(in.node))
 }
 
-// losePower first stops all processes, so that none notices the disk failure of another, then cuts the disks' power,
+// losePower first pauses all processes, so that none reacts to a failing disk, then cuts the disks' power,
 // and then kills the processes.
 func losePower(ctx context.Context, in *injection) error {
 	if err := in.c.Signal(syscall.SIGSTOP, in.nodes...); err != nil {
@@ -65,7 +65,7 @@ func losePower(ctx context.Context, in *injection) error {
 		if err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
-		in.saw(true, "%s", evidence)
+		in.setEffect(true, "%s", evidence)
 	}
 	return nil
 }
@@ -76,18 +76,18 @@ func restartEach(ctx context.Context, in *injection) error {
 		if err := cmp.Or(in.c.Stop(n), in.c.Start(n)); err != nil {
 			return err
 		}
-		time.Sleep(observe.ReportsWithin)
-		if err := in.c.Healthy(ctx); err != nil {
+		time.Sleep(observe.ReportAgeMax)
+		if err := in.c.WaitReady(ctx); err != nil {
 			return err
 		}
 	}
 	in.hold()
-	in.saw(true, "%d processes stopped with code 0 and were started", len(in.nodes))
+	in.setEffect(true, "%d processes stopped with code 0 and were started", len(in.nodes))
 	return nil
 }
 
-// threads counts the node's threads in a state (D: waiting for a disk, T: stopped), and all its threads.
-func (in *injection) threads(state string) (inState, all int) {
+// countThreads counts the node's threads in a state (D: waiting for a disk, T: stopped), and all its threads.
+func (in *injection) countThreads(state string) (inState, all int) {
 	threads, _ := procfs.AllThreads(in.c.Process(in.node).PID()) // none if the process has ended
 	for _, t := range threads {
 		if stat, err := t.Stat(); err == nil && stat.State == state {

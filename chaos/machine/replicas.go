@@ -12,8 +12,8 @@ import (
 const readCacheBytes = 16 << 20
 
 // CompareReplicas compares the replicas in the stores below dirs: all keys and values of each range, and its state. No
-// process may have the stores open. Replicas with different applied indexes cannot be compared; it is an error if this
-// concerns more than half of the ranges.
+// process may have the stores open. Replicas with different applied indexes cannot be compared; it is an error if that
+// applies to more than half of the ranges.
 func CompareReplicas(dirs []string) (summary string, err error) {
 	ledger := &raftstoretest.Ledger{}
 	for _, dir := range dirs {

@@ -22,7 +22,7 @@ const (
 )
 
 const (
-	patience = 5 * time.Minute // for the final reads
+	finalTimeout = 5 * time.Minute // for the final reads
 	// extensionMax is the longest extension of a fault. A slow machine may need that time to show the fault's effect,
 	// or to acknowledge enough writes.
 	extensionMax = time.Minute
@@ -32,8 +32,8 @@ const (
 type Scenario struct {
 	Fault Fault
 	Seed  uint64
-	// Warm, Hold and Rest are the durations of the load before, during and after the fault.
-	Warm, Hold, Rest time.Duration
+	// WarmUp, Hold and CoolDown are the durations of the load before, during and after the fault.
+	WarmUp, Hold, CoolDown time.Duration
 	// Workloads to run, by name. Empty: all.
 	Workloads []string
 	// Pace is the mean pause of a client between two operations. Default: that of package load.
@@ -51,16 +51,16 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (*report.Run, error) {
 	ctx, closeClients := context.WithCancel(ctx)
 	defer closeClients()
 	work, err := live.Start(ctx, live.SessionConfig{
-		Name: s.Name, Workloads: s.Workloads, Patience: patience, MinOK: okAtLeast, Audit: true,
+		Name: s.Name, Workloads: s.Workloads, Timeout: finalTimeout, MinOK: okAtLeast, Audit: true,
 		Options: workload.Options{Prefix: s.Name + "/", Tenant: s.Canary, Tenants: []string{"a", "b"}},
 		Load:    load.Config{Seed: s.Seed, Pace: s.Pace},
 		Tenant: func(ctx context.Context, name string) (*client.Client, error) {
-			cl, err := c.DefaultClient(ctx, name)
+			cl, err := c.NewTenantClient(ctx, name)
 			if err == nil {
 				context.AfterFunc(ctx, func() { cl.Close() })
 			}
 			if err == nil && name == s.Name+"-"+s.Canary {
-				_, err = c.Split(ctx, name, workload.Borders(s.Name+"/")...)
+				_, err = c.Split(ctx, name, workload.SplitKeys(s.Name+"/")...)
 			}
 			return cl, err
 		},
@@ -69,14 +69,14 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (*report.Run, error) {
 		return &report.Run{Name: s.Name}, err
 	}
 	work.Report.Name += " " + s.Fault.Name
-	time.Sleep(s.Warm)
+	time.Sleep(s.WarmUp)
 	if err := c.injectUnderLoad(ctx, s, work); err != nil {
 		work.Stop()
 		work.Report.Ops, work.Report.Ended = work.Ops(), time.Now().UTC()
 		return work.Report, err
 	}
-	time.Sleep(s.Rest)
-	extend(func() bool { return work.Since(0).OK >= okAtLeast })
+	time.Sleep(s.CoolDown)
+	extendUntil(func() bool { return work.Since(0).OK >= okAtLeast })
 	return work.Finish(ctx), nil
 }
 
@@ -91,8 +91,8 @@ func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Se
 	start := work.Now()
 	f, err := c.Inject(ctx, s.Fault, nodes, random, func() {
 		time.Sleep(s.Hold)
-		enough := func() bool { return s.Fault.stalls || work.Since(start).Writes >= writesAtLeast }
-		if extend(enough); !enough() {
+		enough := func() bool { return s.Fault.mayStall || work.Since(start).Writes >= writesAtLeast }
+		if extendUntil(enough); !enough() {
 			r.AddProblem(fmt.Errorf("too few writes despite a majority: %v", work.Since(start)))
 		}
 		r.AddFact("during the fault", "%v", work.Since(start))
@@ -102,12 +102,12 @@ func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Se
 	}
 	f.Start, f.End = start, work.Now()
 	r.Faults = []history.Fault{f}
-	time.Sleep(observe.ReportsWithin)
+	time.Sleep(observe.ReportAgeMax)
 	reported := time.Now()
-	err = c.Healthy(ctx)
+	err = c.WaitReady(ctx)
 	r.AddFact("healthy after", "%v", time.Since(reported).Round(time.Second))
 	return err
 }
 
-// extend waits until done returns true, but at most for extensionMax. The caller judges the result.
-func extend(done func() bool) { observe.Poll(context.Background(), extensionMax, done) }
+// extendUntil waits until done returns true, but at most for extensionMax. The caller judges the result.
+func extendUntil(done func() bool) { observe.Poll(context.Background(), extensionMax, done) }

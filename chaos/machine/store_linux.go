@@ -24,31 +24,31 @@ const (
 	slowWrites     = 5                      // writes per second of a slow disk
 	slowAtLeast    = 100 * time.Millisecond // write latency that proves a disk slow
 	exitDiskFull   = 10                     // exit code of vipkv when its disk is full
-	fullWithin     = time.Minute            // how long to wait for that exit
+	exitTimeout    = time.Minute            // how long to wait for that exit
 	fillWriters    = 4
 	fillBytes      = 512 << 10 // size of a value
 	fillTenant     = "filler"
-	saysFull       = "the disk is nearly full" // in the log of a node that takes no new data
-	latencyName    = "vkchaos-latency"         // file that the method latency writes
+	diskFullLog    = "the disk is nearly full" // in the log of a node that takes no new data
+	latencyName    = "vkchaos-latency"         // file that writeLatency writes
 	latencySamples = 3
 )
 
-// stall blocks all writes to a node's disk.
-func stall(_ context.Context, in *injection) error {
+// stallDisk blocks all writes to a node's disk.
+func stallDisk(_ context.Context, in *injection) error {
 	if err := in.disk.Freeze(stallMax); err != nil {
 		return err
 	}
 	err := in.holdForEffect(func() error {
-		blocked, all := in.threads("D")
-		in.saw(blocked > 0 || !in.c.Running(in.node), "%d of %d threads were blocked", blocked, all)
+		blocked, all := in.countThreads("D")
+		in.setEffect(blocked > 0 || !in.c.Running(in.node), "%d of %d threads blocked", blocked, all)
 		return nil
 	})
 	return errors.Join(err, in.disk.Thaw())
 }
 
-// latency returns the duration of one synced write on a node's disk, within the node's limits. It is the shortest of
-// a few.
-func (in *injection) latency() (shortest time.Duration, err error) {
+// writeLatency returns the duration of one synced write on a node's disk, within the node's limits. It takes the
+// shortest of several samples.
+func (in *injection) writeLatency() (shortest time.Duration, err error) {
 	err = sandbox.InThread(func() error {
 		if err := in.group.Enter(); err != nil {
 			return err
@@ -73,37 +73,37 @@ func (in *injection) latency() (shortest time.Duration, err error) {
 	return shortest, err
 }
 
-// slow limits a node to a few disk writes a second.
-func slow(_ context.Context, in *injection) error {
+// slowDisk limits a node to a few disk writes a second.
+func slowDisk(_ context.Context, in *injection) error {
 	device, err := in.disk.Device()
 	if err != nil {
 		return err
 	}
 	var before time.Duration
-	extend(func() bool { // other programs may use the disk just now
-		before, err = in.latency()
+	extendUntil(func() bool { // other programs may use the disk just now
+		before, err = in.writeLatency()
 		return err != nil || before <= slowAtLeast
 	})
 	if err != nil {
 		return err
 	}
-	if err := in.group.SlowWrites(device, slowWrites); err != nil {
+	if err := in.group.LimitWrites(device, slowWrites); err != nil {
 		return err
 	}
 	err = in.holdForEffect(func() error {
-		during, err := in.latency()
-		in.saw(during > slowAtLeast && during > 2*before, "a synced write took %v, %v before",
+		during, err := in.writeLatency()
+		in.setEffect(during > slowAtLeast && during > 2*before, "a synced write took %v, %v before",
 			during.Round(time.Millisecond), before.Round(time.Millisecond))
 		return err
 	})
-	return errors.Join(err, in.group.SlowWrites(device, 0))
+	return errors.Join(err, in.group.LimitWrites(device, 0))
 }
 
 // fillKey returns the key that one writer overwrites to fill the disk.
 func fillKey(writer int) []byte { return fmt.Appendf(nil, "filler-%d", writer) }
 
-// filled returns the node that leads the range of the keys that fill the disk.
-func filled(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
+// fillLeader returns the node that leads the range of the keys that fill the disk.
+func fillLeader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	if _, err := c.Tenant(ctx, fillTenant); err != nil {
 		return nil, err
 	}
@@ -111,9 +111,9 @@ func filled(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	return []int{n}, err
 }
 
-// full fills the disk with a file. Then it writes values to use up the space that the store has preallocated in its own
-// files. The values are random, because the store compresses.
-func full(ctx context.Context, in *injection) error {
+// fillDisk fills the disk with a file. Then it writes values to use up the space that the store has preallocated in its
+// own files. The values are random, because the store compresses.
+func fillDisk(ctx context.Context, in *injection) error {
 	d, p := in.disk, in.c.Process(in.node)
 	cl, err := in.c.Tenant(ctx, fillTenant)
 	if err != nil {
@@ -146,19 +146,19 @@ func full(ctx context.Context, in *injection) error {
 		})
 	}
 	in.hold()
-	code, err := p.Wait(fullWithin)
+	code, err := p.Wait(exitTimeout)
 	stop()
 	writers.Wait()
-	said := fmt.Sprintf("%d values of %d bytes written, %d refused",
+	summary := fmt.Sprintf("%d values of %d bytes written, %d refused",
 		written.Load(), fillBytes, refused.Load())
 	if err == nil {
-		in.saw(code == exitDiskFull, "it ended with code %d, %s", code, said)
-		return d.Empty()
+		in.setEffect(code == exitDiskFull, "it ended with code %d, %s", code, summary)
+		return d.RemoveFiller()
 	}
 	// A node that still runs has given its ranges away or refused new data. Its log must show that it noticed the full
 	// disk.
 	log, err := os.ReadFile(in.c.Log(in.node))
-	noticed := err == nil && strings.Contains(string(log[before.Size():]), saysFull)
-	in.saw(noticed, "the node still runs; noticed the full disk: %v, %s", noticed, said)
-	return d.Empty()
+	noticed := err == nil && strings.Contains(string(log[before.Size():]), diskFullLog)
+	in.setEffect(noticed, "the node still runs; noticed the full disk: %v, %s", noticed, summary)
+	return d.RemoveFiller()
 }

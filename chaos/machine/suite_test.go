@@ -110,7 +110,7 @@ func TestChaos(t *testing.T) {
 	began, n := time.Now(), 0
 	for round := range *set.rounds {
 		for _, f := range chosen(t) {
-			if f.Once && round < *set.rounds-1 {
+			if f.LastRoundOnly && round < *set.rounds-1 {
 				continue
 			}
 			n++
@@ -121,7 +121,7 @@ func TestChaos(t *testing.T) {
 		}
 	}
 	audit(t, c, secret)
-	nodes, clients := c.Seen()
+	nodes, clients := c.MatchedPackets()
 	// A node forwards a misdirected request unchanged, and connections between nodes are not encrypted yet.
 	t.Logf("%d scenarios in %v; the secret was in %d packets between nodes", n,
 		time.Since(began).Round(time.Second), nodes)
@@ -129,7 +129,7 @@ func TestChaos(t *testing.T) {
 		t.Errorf("%d packets to and from clients show the secret", clients)
 	}
 	sendInClear(t, c, secret)
-	if _, clients := c.Seen(); clients == 0 {
+	if _, clients := c.MatchedPackets(); clients == 0 {
 		t.Error("void: the search does not even find a secret that was sent in clear text")
 	}
 }
@@ -159,7 +159,7 @@ const (
 func scenario(t *testing.T, c *machine.Cluster, f machine.Fault, n int) {
 	t.Helper()
 	s := machine.Scenario{
-		Fault: f, Seed: *set.seed + uint64(n), Warm: 2 * time.Second, Hold: *set.hold, Rest: 2 * time.Second,
+		Fault: f, Seed: *set.seed + uint64(n), WarmUp: 2 * time.Second, Hold: *set.hold, CoolDown: 2 * time.Second,
 		Pace: pace, Name: fmt.Sprintf("s%02d", n), Canary: tenant,
 	}
 	r, err := c.Run(t.Context(), s)
