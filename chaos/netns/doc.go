@@ -2,10 +2,10 @@
 // this program.
 //
 // Each host is a namespace with one TUN device, and the router reads the device's other end. So all packets between
-// two hosts pass through the router. It drops, loses, delays or duplicates them by the rules of their pair and
-// direction, and counts them; the counters are the evidence that a fault had an effect. This needs no firewall, no
-// queueing discipline and no other program. The caller must be root and in a sandbox (package sandbox). The network
-// namespace of the sandbox is the host Clients.
+// two hosts pass through the router. It drops, delays or duplicates them by the rule (Link) for their direction, and
+// counts them; the counters are the evidence that a fault had an effect. This needs no firewall, no queueing discipline
+// and no other program. The caller must be root and in a sandbox (package sandbox). The network namespace of the
+// sandbox is the host Clients.
 //
 // Limits: packets are never corrupted, they are reordered only by jitter, bandwidth is unlimited, and there is no IPv6.
 //

@@ -19,11 +19,11 @@ const packetMax = 1 << 16
 
 // Network connects hosts through a router. Rules may be changed from any goroutine; only one may add hosts.
 type Network struct {
-	router *router
-	wait   sync.WaitGroup
-	hosts  []Host
-	spaces map[Host]*os.File // a network namespace exists while its file or a process uses it
-	tuns   []*os.File
+	router     *router
+	readers    sync.WaitGroup
+	hosts      []Host
+	namespaces map[Host]*os.File // a network namespace exists while its file or a process uses it
+	tuns       []*os.File
 }
 
 // New creates a network with the host Clients, which uses the network namespace of the calling program's sandbox.
@@ -32,7 +32,7 @@ func New(seed uint64) (*Network, error) {
 	if err := sandbox.Missing(); err != nil {
 		return nil, err
 	}
-	n := &Network{router: newRouter(seed), spaces: map[Host]*os.File{}}
+	n := &Network{router: newRouter(seed), namespaces: map[Host]*os.File{}}
 	return n, n.attach(Clients)
 }
 
@@ -52,8 +52,8 @@ func (n *Network) AddHost(h Host) error {
 		if err != nil {
 			return err
 		}
-		n.spaces[h] = ns
-		return cmp.Or(up("lo"), n.attach(h))
+		n.namespaces[h] = ns
+		return cmp.Or(bringUp("lo"), n.attach(h))
 	})
 }
 
@@ -65,7 +65,7 @@ func (n *Network) attach(h Host) error {
 	}
 	n.hosts, n.tuns = append(n.hosts, h), append(n.tuns, tun)
 	n.router.addPort(h, tun)
-	n.wait.Go(func() {
+	n.readers.Go(func() {
 		packet := make([]byte, packetMax)
 		for {
 			size, err := tun.Read(packet)
@@ -81,7 +81,7 @@ func (n *Network) attach(h Host) error {
 // Enter moves the calling thread to a host. Processes that it starts then run there. Call it only in
 // sandbox.InThread.
 func (n *Network) Enter(h Host) error {
-	ns := n.spaces[h]
+	ns := n.namespaces[h]
 	if ns == nil {
 		return fmt.Errorf("host %d has no namespace of its own", h)
 	}
@@ -107,8 +107,8 @@ func (n *Network) Close() error {
 	for _, t := range n.tuns {
 		errs = append(errs, t.Close())
 	}
-	n.wait.Wait()
-	for _, ns := range n.spaces {
+	n.readers.Wait()
+	for _, ns := range n.namespaces {
 		errs = append(errs, ns.Close())
 	}
 	return errors.Join(errs...)

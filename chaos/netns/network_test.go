@@ -126,7 +126,7 @@ func TestCutIsOneWayAndSilent(t *testing.T) {
 	if got, _ := ask(t, n, 3, 2, 1); got != 1 {
 		t.Errorf("a third host got %d answers", got)
 	}
-	n.Mend()
+	n.HealAll()
 	if got, _ := ask(t, n, 1, 2, 1); got != 1 {
 		t.Errorf("%d answers after mending", got)
 	}

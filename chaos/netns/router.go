@@ -14,22 +14,22 @@ const (
 	ipv4Header = 20 // bytes in the header, without options
 	hostByte   = 19 // offset of the last byte of the destination address
 	// Limit for delayed packets. Further ones are dropped, as by a real router with a full queue.
-	delayedBytes = 64 << 20
+	delayedBytesMax = 64 << 20
 )
 
-// router forwards packets between ports by the rules of their direction. It does not depend on devices.
+// router forwards packets between hosts by each direction's rule. A port is the writer that delivers to a host.
 type router struct {
 	sending sync.Mutex // held by sendDue, so that delayed packets leave in order
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		rand     *rand.Rand
-		ports    map[Host]io.Writer // the device that delivers packets to each host
-		links    map[pair]Link
-		counters map[pair]*Counters
-		watch    []byte    // the pattern of Network.Watch
-		delayed  []delayed // in the order in which they are due
-		waiting  int       // total size of the delayed packets, in bytes
+		rand         *rand.Rand
+		ports        map[Host]io.Writer // the device that delivers packets to each host
+		links        map[pair]Link
+		counters     map[pair]*Counters
+		pattern      []byte    // the pattern of Network.Watch
+		delayed      []delayed // in the order in which they are due
+		delayedBytes int       // total size of the delayed packets, in bytes
 	}
 }
 
@@ -72,7 +72,7 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 		return nil, 0
 	}
 	link, c := r.mu.links[p], r.countersLocked(p)
-	if len(r.mu.watch) > 0 && bytes.Contains(packet, r.mu.watch) {
+	if len(r.mu.pattern) > 0 && bytes.Contains(packet, r.mu.pattern) {
 		c.Matched++
 	}
 	switch {
@@ -88,19 +88,19 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 		copies, c.Duplicated = 2, c.Duplicated+1
 	}
 	for range copies {
-		late := link.Delay
+		delay := link.Delay
 		if link.Jitter > 0 {
-			late += time.Duration(r.mu.rand.Int64N(int64(link.Jitter)))
+			delay += time.Duration(r.mu.rand.Int64N(int64(link.Jitter)))
 		}
 		switch {
-		case late == 0:
+		case delay == 0:
 			now++
-		case r.mu.waiting+len(packet) > delayedBytes:
+		case r.mu.delayedBytes+len(packet) > delayedBytesMax:
 			c.Overflow++
 			continue
 		default:
 			c.Delayed++
-			r.delayLocked(to, packet, late)
+			r.delayLocked(to, packet, delay)
 		}
 		c.Passed++
 	}
@@ -116,11 +116,11 @@ func (r *router) countersLocked(p pair) *Counters {
 	return c
 }
 
-func (r *router) delayLocked(to io.Writer, packet []byte, late time.Duration) {
-	at := time.Now().Add(late)
-	r.mu.waiting += len(packet)
+func (r *router) delayLocked(to io.Writer, packet []byte, delay time.Duration) {
+	at := time.Now().Add(delay)
+	r.mu.delayedBytes += len(packet)
 	r.mu.delayed = slices.Insert(r.mu.delayed, r.dueLocked(at), delayed{at, to, bytes.Clone(packet)})
-	time.AfterFunc(late, func() { r.sendDue(at) })
+	time.AfterFunc(delay, func() { r.sendDue(at) })
 }
 
 // dueLocked returns the number of delayed packets that are due at a time.
@@ -136,7 +136,7 @@ func (r *router) sendDue(now time.Time) {
 	due := r.mu.delayed[:r.dueLocked(now)]
 	r.mu.delayed = r.mu.delayed[len(due):]
 	for _, d := range due {
-		r.mu.waiting -= len(d.packet)
+		r.mu.delayedBytes -= len(d.packet)
 	}
 	r.mu.Unlock()
 	for _, d := range due {

@@ -41,7 +41,7 @@ func twoPorts() (r *router, one, two *port) {
 
 func TestRouterPassesByAddress(t *testing.T) {
 	r, one, two := twoPorts()
-	r.mu.watch = []byte("canary")
+	r.mu.pattern = []byte("canary")
 	r.route(1, packetTo(2, "a canary sings"))
 	r.route(2, packetTo(1, "x"))
 	r.route(1, packetTo(3, "nobody"))
@@ -100,8 +100,8 @@ func TestRouterDelaysInOrder(t *testing.T) {
 	if two.count() != 2 || !bytes.HasSuffix(two.sent[0], []byte("first")) {
 		t.Fatalf("arrived: %q", two.sent)
 	}
-	if r.mu.waiting != 0 {
-		t.Fatalf("%d bytes wait", r.mu.waiting)
+	if r.mu.delayedBytes != 0 {
+		t.Fatalf("%d bytes wait", r.mu.delayedBytes)
 	}
 }
 
@@ -109,11 +109,11 @@ func TestRouterBoundsWhatIsDelayed(t *testing.T) {
 	r, _, _ := twoPorts()
 	r.mu.links[pair{1, 2}] = Link{Delay: time.Hour}
 	big := packetTo(2, string(make([]byte, 60_000)))
-	for range delayedBytes/len(big) + 10 {
+	for range delayedBytesMax/len(big) + 10 {
 		r.route(1, big)
 	}
 	c := *r.mu.counters[pair{1, 2}]
-	if c.Overflow != 10 || r.mu.waiting > delayedBytes {
-		t.Fatalf("counted %+v, %d bytes wait", c, r.mu.waiting)
+	if c.Overflow != 10 || r.mu.delayedBytes > delayedBytesMax {
+		t.Fatalf("counted %+v, %d bytes wait", c, r.mu.delayedBytes)
 	}
 }

@@ -18,8 +18,8 @@ func (n *Network) SetAll(l Link) {
 	}
 }
 
-// Mend removes all rules. Packets that are already delayed still arrive late.
-func (n *Network) Mend() { n.SetAll(Link{}) }
+// HealAll removes all rules. Packets that are already delayed still arrive late.
+func (n *Network) HealAll() { n.SetAll(Link{}) }
 
 // Cut drops all packets from one host to another, but not those in the other direction.
 func (n *Network) Cut(from, to Host) { n.Set(from, to, Link{Cut: true}) }
@@ -55,5 +55,5 @@ func (n *Network) Total(match func(from, to Host) bool) (sum Counters) {
 func (n *Network) Watch(pattern []byte) {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
-	n.router.mu.watch = pattern
+	n.router.mu.pattern = pattern
 }

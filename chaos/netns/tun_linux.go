@@ -54,11 +54,11 @@ func setUpTun(fd int, addr netip.Addr) error {
 		configure(device, unix.SIOCSIFNETMASK, address(255, 255, 255, 0)),
 		configure(device, unix.SIOCSIFMTU, number(mtu)),
 		configure(device, unix.SIOCSIFTXQLEN, number(queueLength)),
-		up(device))
+		bringUp(device))
 }
 
-// up activates a network device.
-func up(name string) error {
+// bringUp activates a network device.
+func bringUp(name string) error {
 	return configure(name, unix.SIOCSIFFLAGS, func(r *unix.Ifreq) error {
 		r.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
 		return nil
