@@ -12,7 +12,7 @@ import (
 
 // Open returns a client that uses credential and knows the addresses of all nodes. CloseClients closes it.
 func (v *View) Open(credential string) (*client.Client, error) {
-	o := v.starter.ClientOptions()
+	o := v.cluster.ClientOptions()
 	o.Credential = credential
 	cl, err := client.Open(context.Background(), o)
 	if err == nil {
@@ -33,12 +33,12 @@ func (v *View) CloseClients() (err error) {
 
 // AdminCredential returns the cluster's admin credential. It waits until node 1 has written it.
 func (v *View) AdminCredential() (secret string, err error) {
-	err = WaitFor(context.Background(), v.limit, "read the admin credential", func() (string, error) {
+	err = WaitFor(context.Background(), v.timeout, "read admin credential", func() (string, error) {
 		b, err := os.ReadFile(v.AdminFile)
 		if secret = strings.TrimSpace(string(b)); secret != "" {
 			return "", nil
 		}
-		if !v.starter.Running(1) {
+		if !v.cluster.Running(1) {
 			return "", errors.Join(errors.New("node 1 has ended"), err)
 		}
 		return "there is none yet", nil
@@ -56,7 +56,7 @@ func (v *View) Admin(context.Context) (*client.Admin, error) {
 	return v.admin.Admin(), nil
 }
 
-// OpenAdmin replaces the client of Admin by one that knows all current nodes.
+// OpenAdmin replaces the client that Admin returns with one that knows all current nodes.
 func (v *View) OpenAdmin() error {
 	secret, err := v.AdminCredential()
 	if err == nil {

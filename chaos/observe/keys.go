@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// Split splits at each of a tenant's keys, so that each key begins a range. It returns the first keys of these ranges.
+// Split makes each given key of a tenant the start of a range. It returns these keys with the tenant's prefix.
 func (v *View) Split(ctx context.Context, tenant string, at ...[]byte) ([][]byte, error) {
 	a, err := v.Admin(ctx)
 	if err != nil {
@@ -34,8 +34,8 @@ func (v *View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([
 	if err != nil {
 		return nil, err
 	}
-	return starts, v.WaitRanges(ctx, v.limit, "each key begins a range", func(ranges Ranges) string {
-		if have := len(ranges.Beginning(starts)); have < len(starts) {
+	return starts, v.WaitRanges(ctx, v.timeout, "each key begins a range", func(ranges Ranges) string {
+		if have := len(ranges.StartingAt(starts)); have < len(starts) {
 			return fmt.Sprintf("%d of %d keys do", have, len(starts))
 		}
 		return ""
@@ -62,7 +62,7 @@ func (v *View) LeaderOf(ctx context.Context, tenant string, key []byte) (node in
 		return 0, err
 	}
 	what := fmt.Sprintf("the range of key %q has a leader", key)
-	err = v.WaitRanges(ctx, v.limit, what, func(ranges Ranges) string {
+	err = v.WaitRanges(ctx, v.timeout, what, func(ranges Ranges) string {
 		for _, r := range ranges {
 			if keys.Within(full, r.Start, r.End) && r.LeaderStore != 0 {
 				node = int(r.LeaderStore)

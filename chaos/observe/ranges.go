@@ -46,9 +46,9 @@ func (rs Ranges) Leaders() map[int]int {
 	return out
 }
 
-// MostLeaders returns the node that leads the most ranges, ignoring the node with the number except. In a tie it
+// TopLeader returns the node that leads the most ranges, other than the given node. In a tie it
 // returns the lowest number. It returns 0 if no such node leads a range.
-func (rs Ranges) MostLeaders(except int) (best int) {
+func (rs Ranges) TopLeader(except int) (best int) {
 	leads := rs.Leaders()
 	delete(leads, except)
 	for _, n := range slices.Sorted(maps.Keys(leads)) {
@@ -59,16 +59,16 @@ func (rs Ranges) MostLeaders(except int) (best int) {
 	return best
 }
 
-// Terms returns the sum of the terms of all ranges. It grows with each election.
-func (rs Ranges) Terms() (sum uint64) {
+// TermSum returns the sum of the terms of all ranges. It grows with each election.
+func (rs Ranges) TermSum() (sum uint64) {
 	for _, r := range rs {
 		sum += r.Term
 	}
 	return sum
 }
 
-// Beginning returns the ranges that begin with one of these keys.
-func (rs Ranges) Beginning(starts [][]byte) (out Ranges) {
+// StartingAt returns the ranges that begin with one of these keys.
+func (rs Ranges) StartingAt(starts [][]byte) (out Ranges) {
 	for _, r := range rs {
 		if slices.ContainsFunc(starts, func(s []byte) bool { return bytes.Equal(s, r.Start) }) {
 			out = append(out, r)
@@ -99,7 +99,7 @@ func (v *View) Ranges(ctx context.Context) (Ranges, error) {
 
 // WaitRanges is like WaitFor, for a condition on all ranges. It retries failed requests.
 func (v *View) WaitRanges(ctx context.Context, limit time.Duration, what string,
-	missing func(Ranges) string) error {
+	check func(Ranges) string) error {
 	return WaitFor(ctx, limit, what, func() (string, error) {
 		ranges, err := v.Ranges(ctx)
 		switch {
@@ -108,15 +108,15 @@ func (v *View) WaitRanges(ctx context.Context, limit time.Duration, what string,
 		case len(ranges) == 0:
 			return "no range is reported", nil
 		}
-		return missing(ranges), nil
+		return check(ranges), nil
 	})
 }
 
-// LedRanges waits until every range has a leader that runs, and lists all ranges.
-func (v *View) LedRanges(ctx context.Context) (led Ranges, err error) {
-	err = v.WaitRanges(ctx, v.limit, "all ranges have leaders", func(ranges Ranges) string {
+// WaitLeaders waits until every range has a leader that runs, and lists all ranges.
+func (v *View) WaitLeaders(ctx context.Context) (led Ranges, err error) {
+	err = v.WaitRanges(ctx, v.timeout, "all ranges have leaders", func(ranges Ranges) string {
 		for _, r := range ranges {
-			if r.LeaderStore == 0 || !v.starter.Running(int(r.LeaderStore)) {
+			if r.LeaderStore == 0 || !v.cluster.Running(int(r.LeaderStore)) {
 				return fmt.Sprintf("range %d has none", r.Id)
 			}
 		}
@@ -131,14 +131,14 @@ func (v *View) WaitCaughtUp(ctx context.Context) error {
 	return v.WaitCaughtUpWhile(ctx, func() error { return nil })
 }
 
-// WaitCaughtUpWhile is like WaitCaughtUp, but calls ok before each poll, and fails at once if ok returns an error.
-func (v *View) WaitCaughtUpWhile(ctx context.Context, ok func() error) error {
-	if err := pause(ctx, ReportsWithin); err != nil {
+// WaitCaughtUpWhile is like WaitCaughtUp, but calls guard before each poll, and fails at once if it returns an error.
+func (v *View) WaitCaughtUpWhile(ctx context.Context, guard func() error) error {
+	if err := pause(ctx, ReportAgeMax); err != nil {
 		return err
 	}
 	goal := map[uint64]uint64{}
-	return WaitFor(ctx, v.limit, "all replicas catch up", func() (string, error) {
-		if err := ok(); err != nil {
+	return WaitFor(ctx, v.timeout, "all replicas catch up", func() (string, error) {
+		if err := guard(); err != nil {
 			return "", err
 		}
 		ranges, err := v.Ranges(ctx)
@@ -146,7 +146,7 @@ func (v *View) WaitCaughtUpWhile(ctx context.Context, ok func() error) error {
 			return err.Error(), nil
 		}
 		for _, r := range ranges {
-			if m := behind(r, goal); m != "" {
+			if m := describeLag(r, goal); m != "" {
 				return m, nil
 			}
 		}
@@ -154,9 +154,9 @@ func (v *View) WaitCaughtUpWhile(ctx context.Context, ok func() error) error {
 	})
 }
 
-// behind describes a replica of r that is not live or has not reached the log index goal[r.Id], or returns "". The
+// describeLag describes a replica of r that is not live or has not reached the log index goal[r.Id], or returns "". The
 // first call for a range sets that goal to the highest match index of its replicas.
-func behind(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
+func describeLag(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
 	if _, seen := goal[r.Id]; !seen {
 		for _, p := range r.Replicas {
 			goal[r.Id] = max(goal[r.Id], p.Match)

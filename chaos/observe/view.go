@@ -13,36 +13,36 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// ReportsWithin is the maximum age of the information that a cluster reports about itself.
-const ReportsWithin = 2 * time.Second
+// ReportAgeMax is the maximum age of the information that a cluster reports about itself.
+const ReportAgeMax = 2 * time.Second
 
 const (
-	pollEvery    = 100 * time.Millisecond
-	statusWithin = 10 * time.Second // for one poll of the status
+	pollEvery     = 100 * time.Millisecond
+	statusTimeout = 10 * time.Second // for one poll of the status
 )
 
-// Starter starts and stops the nodes of a cluster. Nodes count from 1, and node n has the store n.
-type Starter interface {
+// Cluster tells a View how to connect and which nodes are running. Nodes count from 1, and node n has the store n.
+type Cluster interface {
 	// ClientOptions returns the options of a client that knows all nodes, without a credential.
 	ClientOptions() client.Options
 	// Running reports whether node n runs.
 	Running(n int) bool
 }
 
-// View observes the cluster of a Starter, and holds its clients. Only one goroutine may use it.
+// View observes a Cluster and holds its clients. Only one goroutine may use it.
 type View struct {
 	AdminFile string // the file to which node 1 must write the admin credential
 
-	starter Starter
-	limit   time.Duration
+	cluster Cluster
+	timeout time.Duration
 	opened  []*client.Client          // for CloseClients
 	admin   *client.Client            // nil until it is needed
 	tenants map[string]*client.Client // by name
 }
 
-// New returns a view of the cluster with the directory dir. limit is the timeout of waits without a parameter for it.
-func New(s Starter, dir string, limit time.Duration) *View {
-	return &View{AdminFile: filepath.Join(dir, "admin.credential"), starter: s, limit: limit,
+// New returns a view of a cluster whose files are in dir. limit is the timeout for methods that take none.
+func New(s Cluster, dir string, limit time.Duration) *View {
+	return &View{AdminFile: filepath.Join(dir, "admin.credential"), cluster: s, timeout: limit,
 		tenants: map[string]*client.Client{}}
 }
 
@@ -57,20 +57,20 @@ func (v *View) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
 
 // WaitStatus is like WaitFor, for a condition on the cluster's status. It retries failed requests.
 func (v *View) WaitStatus(ctx context.Context, limit time.Duration, what string,
-	missing func(*vipkvpb.StatusResponse) string) error {
+	check func(*vipkvpb.StatusResponse) string) error {
 	return WaitFor(ctx, limit, what, func() (string, error) {
-		ctx, cancel := context.WithTimeout(ctx, statusWithin)
+		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
 		s, err := v.Status(ctx)
 		if err != nil {
 			return "no answer: " + err.Error(), nil
 		}
-		return missing(s), nil
+		return check(s), nil
 	})
 }
 
-// Live returns the ids of the nodes that the cluster counts as live.
-func Live(s *vipkvpb.StatusResponse) (ids []int) {
+// LiveNodes returns the ids of the nodes that the cluster counts as live.
+func LiveNodes(s *vipkvpb.StatusResponse) (ids []int) {
 	for _, n := range s.Nodes {
 		if n.State == vipkvpb.NodeState_NODE_STATE_LIVE {
 			ids = append(ids, int(n.Id))
@@ -79,10 +79,10 @@ func Live(s *vipkvpb.StatusResponse) (ids []int) {
 	return ids
 }
 
-// Unhealthy returns the first reason why a cluster is not healthy, or "". A healthy cluster has at least the given
-// number of live nodes, and each of its ranges has a leader and all its replicas.
-func Unhealthy(s *vipkvpb.StatusResponse, live int) string {
-	switch have := len(Live(s)); {
+// UnhealthyReason returns the first reason why a cluster is not healthy, or "". A healthy cluster has at least the
+// given number of live nodes, and each of its ranges has a leader and all its replicas.
+func UnhealthyReason(s *vipkvpb.StatusResponse, live int) string {
+	switch have := len(LiveNodes(s)); {
 	case have < live:
 		return fmt.Sprintf("%d of %d nodes are live", have, live)
 	case s.Ranges == 0:
@@ -102,16 +102,16 @@ func Listens(ctx context.Context, addr string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// WaitFor polls the function missing until that returns "", for at most limit. Any other string says why the wait is
-// not over. If missing returns an error, WaitFor fails at once. what names the awaited event in errors.
+// WaitFor calls check until it returns an empty string or the time limit has passed. Any other string says why the wait
+// continues. An error from check ends the wait at once. The parameter what describes the wait in errors.
 func WaitFor(ctx context.Context, limit time.Duration, what string,
-	missing func() (string, error)) (err error) {
+	check func() (string, error)) (err error) {
 	var why string
-	over := Poll(ctx, limit, func() bool {
-		why, err = missing()
+	done := Poll(ctx, limit, func() bool {
+		why, err = check()
 		return why == "" || err != nil
 	})
-	if !over {
+	if !done {
 		err = fmt.Errorf("%w: %s", cmp.Or(ctx.Err(), fmt.Errorf("gave up after %v", limit)), why)
 	}
 	if err != nil {
