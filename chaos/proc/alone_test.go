@@ -66,7 +66,7 @@ func TestJoinWaitsForThePeer(t *testing.T) {
 	log := filepath.Join(p.scratch, "joiner.log")
 	args := p.args(t, map[string]string{"data": filepath.Join(p.scratch, "joiner"), "join": p.c.Peer(1),
 		"join-token": token})
-	joiner, err := proc.Start{Binary: bin.release, Args: args, Log: log}.Process()
+	joiner, err := proc.Spec{Binary: bin.release, Args: args, Log: log}.Start()
 	must(t, err)
 	t.Cleanup(func() { must(t, joiner.Kill()) })
 	must(t, observe.WaitFor(t.Context(), smokePatience, "the node says that it cannot join", func() (string, error) {
@@ -83,7 +83,7 @@ func TestJoinWaitsForThePeer(t *testing.T) {
 	}
 	must(t, p.c.Start(1))
 	must(t, p.c.WaitStatus(t.Context(), smokePatience, "the node joins", func(s *vipkvpb.StatusResponse) string {
-		if len(s.Nodes) < 2 || !slices.Contains(observe.Live(s), 2) {
+		if len(s.Nodes) < 2 || !slices.Contains(observe.LiveNodes(s), 2) {
 			return "it is not live"
 		}
 		return ""
@@ -102,7 +102,7 @@ func TestStopWhileJoining(t *testing.T) {
 		"--listen-peer", addrs[1], "--listen-http", addrs[2], "--join", addrs[3]}
 	for _, name := range []string{"first.log", "second.log"} {
 		log := filepath.Join(scratch, name)
-		p, err := proc.Start{Binary: bin.release, Args: args, Log: log}.Process()
+		p, err := proc.Spec{Binary: bin.release, Args: args, Log: log}.Start()
 		must(t, err)
 		must(t, observe.WaitFor(t.Context(), smokePatience, "it tries to join", func() (string, error) {
 			says, err := proc.Tail(log, 64<<10)

@@ -18,7 +18,7 @@ const year = 365 * 24 * time.Hour
 // oracle waits until the system range has a running leader and returns that node, which hands out timestamps.
 func oracle(t *testing.T, c *proc.Cluster) int {
 	t.Helper()
-	ranges, err := c.LedRanges(t.Context())
+	ranges, err := c.WaitLeaders(t.Context())
 	must(t, err)
 	return int(ranges[0].LeaderStore)
 }
@@ -35,7 +35,7 @@ func TestWrongClocks(t *testing.T) {
 	_, err = store.Put(ctx, []byte("long"), []byte("v"), client.PutOptions{TTL: 15 * time.Minute})
 	must(t, err)
 	run, err := live.Start(ctx, live.SessionConfig{
-		Name: "clocks", Tenant: c.Tenant, Patience: smokePatience, Load: load.Config{Pace: smokePace},
+		Name: "clocks", Tenant: c.Tenant, Timeout: smokePatience, Load: load.Config{Pace: smokePace},
 		Workloads: []string{"register", "streams", "set", "counter"},
 	})
 	must(t, err)

@@ -25,10 +25,10 @@ import (
 )
 
 const (
-	// startWithin is the timeout for a node to join, or for a cluster to become healthy.
-	startWithin = 5 * time.Minute // a very slow machine needs minutes
-	stopWithin  = 2 * time.Minute // for a graceful shutdown
-	callWithin  = 2 * time.Minute // for a call of Admin or Tenant, with its retries
+	// waitTimeout is the timeout for a node to join, or for a cluster to become healthy.
+	waitTimeout = 5 * time.Minute // a very slow machine needs minutes
+	stopTimeout = 2 * time.Minute // for a graceful shutdown
+	callTimeout = 2 * time.Minute // for a call of Admin or Tenant, with its retries
 	// Ports are below the range that the kernel uses for outgoing connections, so that the port of a stopped node stays
 	// free.
 	portsFrom, portsTo = 12000, 30000
@@ -62,7 +62,7 @@ type Site struct {
 	Enter func() error
 }
 
-// addresses returns the three addresses of a process. A site with an IP of its own uses the ports from port on.
+// addresses returns the three addresses of a process. With its own IP, a site uses port, port+1 and port+2.
 func (s Site) addresses(port int) ([]string, error) {
 	if s.IP == "" {
 		return FreeAddresses(3)
@@ -92,7 +92,7 @@ type Cluster struct {
 func New(ctx context.Context, o Options) (c *Cluster, err error) {
 	o.Nodes = cmp.Or(o.Nodes, 3)
 	c = &Cluster{opts: o}
-	c.View = observe.New(c, o.Dir, startWithin)
+	c.View = observe.New(c, o.Dir, waitTimeout)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -142,13 +142,13 @@ func (c *Cluster) Endpoints() (out []string) {
 	return out
 }
 
-// ClientOptions implements observe.Starter. The timeout is long, so that calls do not fail on a slow machine.
+// ClientOptions implements observe.Cluster. The timeout is long, so that calls do not fail on a slow machine.
 func (c *Cluster) ClientOptions() client.Options {
-	return client.Options{Endpoints: c.Endpoints(), Timeout: callWithin}
+	return client.Options{Endpoints: c.Endpoints(), Timeout: callTimeout}
 }
 
-// DefaultClient creates a tenant and returns a client of it with the default timeout. The caller must close it.
-func (c *Cluster) DefaultClient(ctx context.Context, tenant string) (*client.Client, error) {
+// NewTenantClient creates a tenant and returns a client of it with the default timeout. The caller must close it.
+func (c *Cluster) NewTenantClient(ctx context.Context, tenant string) (*client.Client, error) {
 	credential, err := c.NewTenant(ctx, tenant)
 	if err != nil {
 		return nil, err
@@ -187,16 +187,16 @@ func (c *Cluster) Identity(n int) identity.Dir { return identity.DirFor(c.DataDi
 
 // JoinToken creates a token that lets a node join. It is valid for an hour.
 func (c *Cluster) JoinToken() (string, error) {
-	member, err := c.member()
+	member, err := c.memberIdentity()
 	if err != nil {
 		return "", err
 	}
 	return vnode.JoinToken(c.Keyfile(), member, peering.Token{Expires: time.Now().Add(time.Hour)})
 }
 
-// member returns the identity directory of a node that belongs to the cluster. That is node 1, unless its disk was
-// replaced.
-func (c *Cluster) member() (identity.Dir, error) {
+// memberIdentity returns the identity directory of a node that belongs to the cluster. That is node 1, unless its disk
+// was replaced.
+func (c *Cluster) memberIdentity() (identity.Dir, error) {
 	for n := range c.nodes {
 		dir := c.Identity(n + 1)
 		if id, err := dir.Member(); id != nil || err != nil {
@@ -215,7 +215,7 @@ func (c *Cluster) invite(n int) error {
 	for _, other := range c.nodes[:n-1] {
 		join = append(join, other.peer)
 	}
-	member, err := c.member()
+	member, err := c.memberIdentity()
 	if err != nil {
 		return err
 	}
@@ -231,11 +231,11 @@ func (c *Cluster) Start(n int) error {
 }
 
 // Launch starts a node that is not running, with additional arguments and without an invitation.
-func (c *Cluster) Launch(n int, more ...string) error {
+func (c *Cluster) Launch(n int, extraArgs ...string) error {
 	if c.Running(n) {
-		return fmt.Errorf("node %d runs already", n)
+		return fmt.Errorf("node %d is already running", n)
 	}
-	p, err := c.launch(n, more)
+	p, err := c.launch(n, extraArgs)
 	if err != nil {
 		return fmt.Errorf("node %d: %w", n, err)
 	}
@@ -244,7 +244,7 @@ func (c *Cluster) Launch(n int, more ...string) error {
 }
 
 // launch starts a process as node n. If an argument occurs twice, the later one wins.
-func (c *Cluster) launch(n int, more []string) (*Process, error) {
+func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	var env []string
 	if c.opts.Env != nil {
 		env = c.opts.Env(n)
@@ -252,8 +252,8 @@ func (c *Cluster) launch(n int, more []string) (*Process, error) {
 	if c.opts.Clocks {
 		env = append(env, "VIPKV_FAULT_CLOCK="+c.clockFile(n))
 	}
-	return Start{Binary: c.opts.Binary, Args: append(c.Args(n), more...), Env: env, Log: c.Log(n),
-		Enter: c.nodes[n-1].site.Enter}.Process()
+	return Spec{Binary: c.opts.Binary, Args: append(c.Args(n), extraArgs...), Env: env, Log: c.Log(n),
+		Enter: c.nodes[n-1].site.Enter}.Start()
 }
 
 // AddNode starts one more node, waits until the cluster reports it as live, and returns its number, which is also its
@@ -278,11 +278,11 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 		return n, err
 	}
 	what := fmt.Sprintf("node %d joins", n)
-	return n, c.WaitStatus(ctx, startWithin, what, func(s *vipkvpb.StatusResponse) string {
+	return n, c.WaitStatus(ctx, waitTimeout, what, func(s *vipkvpb.StatusResponse) string {
 		if !c.Running(n) {
 			return fmt.Sprintf("node %d has ended", n)
 		}
-		if !slices.Contains(observe.Live(s), n) {
+		if !slices.Contains(observe.LiveNodes(s), n) {
 			return "it is not live"
 		}
 		return ""
@@ -293,8 +293,8 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 // leader and all their replicas. The cluster's report may be as old as the nodes' last heartbeats, so it may miss a
 // short outage.
 func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
-	return c.WaitStatus(ctx, startWithin, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
-		if m := observe.Unhealthy(s, live); m != "" {
+	return c.WaitStatus(ctx, waitTimeout, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
+		if m := observe.UnhealthyReason(s, live); m != "" {
 			return m
 		}
 		for n := range c.nodes {
@@ -313,7 +313,7 @@ func (c *Cluster) clockFile(n int) string {
 // SetClock makes a node's wall clock wrong by d. 0 corrects it.
 func (c *Cluster) SetClock(n int, d time.Duration) error {
 	if !c.opts.Clocks {
-		return errors.New("clocks can be set in a cluster with Options.Clocks only")
+		return errors.New("SetClock requires Options.Clocks")
 	}
 	next := c.clockFile(n) + ".next"
 	if err := os.WriteFile(next, []byte(d.String()), 0o600); err != nil {
@@ -348,10 +348,10 @@ func (c *Cluster) Signal(s syscall.Signal, nodes ...int) error {
 	return nil
 }
 
-// WaitEnded waits for the end of nodes. Each must have the exit code want; -1 stands for the end by a signal.
+// WaitEnded waits for nodes to exit. Each must have the given exit code; -1 means killed by a signal.
 func (c *Cluster) WaitEnded(want int, nodes ...int) error {
 	for _, n := range nodes {
-		if code, err := c.Process(n).Wait(stopWithin); err != nil || code != want {
+		if code, err := c.Process(n).Wait(stopTimeout); err != nil || code != want {
 			return cmp.Or(err, fmt.Errorf("node %d ended with code %d instead of %d", n, code, want))
 		}
 	}
@@ -376,7 +376,7 @@ func (c *Cluster) Pause(n int) error { return c.Signal(syscall.SIGSTOP, n) }
 // Resume continues a paused node.
 func (c *Cluster) Resume(n int) error { return c.Signal(syscall.SIGCONT, n) }
 
-// WipeData removes the data and the identity of a node that is not running, so that it can join as a new node.
+// WipeData removes the data and the identity of a stopped node. Start then joins it as a new node, except node 1.
 func (c *Cluster) WipeData(n int) error {
 	if c.Running(n) {
 		return fmt.Errorf("cannot remove the data of node %d while it is running", n)

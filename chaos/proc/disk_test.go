@@ -134,7 +134,7 @@ func TestDiskFails(t *testing.T) {
 // leadingLargest returns the leader of the largest range, which holds the ledger.
 func leadingLargest(t *testing.T, c *proc.Cluster) int {
 	t.Helper()
-	ranges, err := c.LedRanges(t.Context())
+	ranges, err := c.WaitLeaders(t.Context())
 	must(t, err)
 	largest := slices.MaxFunc(ranges, func(a, b *vipkvpb.RangeInfo) int { return cmp.Compare(a.Bytes, b.Bytes) })
 	return int(largest.LeaderStore)

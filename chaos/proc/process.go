@@ -11,8 +11,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/sandbox"
 )
 
-// killWithin is how long a process may take to end after SIGKILL.
-const killWithin = time.Minute
+// killTimeout is how long a process may take to end after SIGKILL.
+const killTimeout = time.Minute
 
 // Process is one process of the product. It ends with the program that started it, however that program ends.
 type Process struct {
@@ -20,8 +20,8 @@ type Process struct {
 	done chan struct{} // closed when the process has ended
 }
 
-// Start describes a process to start.
-type Start struct {
+// Spec describes a process to start.
+type Spec struct {
 	Binary string
 	Args   []string
 	Env    []string // added to this program's environment
@@ -30,8 +30,8 @@ type Start struct {
 	Enter func() error
 }
 
-// Process starts the process.
-func (s Start) Process() (*Process, error) {
+// Start starts the process.
+func (s Spec) Start() (*Process, error) {
 	out, err := os.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("log of a process: %w", err)
@@ -52,7 +52,7 @@ func (s Start) Process() (*Process, error) {
 		return err
 	}
 	// The kernel kills the child when the thread that started it ends, so this thread waits for the child.
-	go func() { _ = sandbox.InThread(run) }() // run sends its error to the channel started
+	go func() { _ = sandbox.InThread(run) }() // run sends its error on the channel
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Binary, err)
 	}
@@ -81,8 +81,8 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Wait waits at most limit for the end of the process and returns its exit code, or -1 if a signal ended it. If the
-// process is still running, Wait returns an error.
+// Wait waits, up to the time limit, for the process to exit and returns its exit code, or -1 if a signal ended it. If
+// the process is still running, Wait returns an error.
 func (p *Process) Wait(limit time.Duration) (code int, err error) {
 	select {
 	case <-p.done:
@@ -105,6 +105,6 @@ func (p *Process) Kill() error {
 	if err := p.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
-	_, err := p.Wait(killWithin)
+	_, err := p.Wait(killTimeout)
 	return err
 }

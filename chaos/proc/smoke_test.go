@@ -32,12 +32,12 @@ func TestSmoke(t *testing.T) {
 	c := newCluster(t, proc.Options{Set: []string{"split-bytes=65536"}})
 	_, err := c.Tenant(ctx, "smoke")
 	must(t, err)
-	_, err = c.SplitAndWait(ctx, "smoke", workload.Borders("smoke/")...)
+	_, err = c.SplitAndWait(ctx, "smoke", workload.SplitKeys("smoke/")...)
 	must(t, err)
 	before, err := c.Ranges(ctx)
 	must(t, err)
 	run, err := live.Start(ctx, live.SessionConfig{
-		Name: "smoke", Tenant: c.Tenant, Patience: smokePatience, Audit: true, Load: load.Config{Pace: smokePace},
+		Name: "smoke", Tenant: c.Tenant, Timeout: smokePatience, Audit: true, Load: load.Config{Pace: smokePace},
 		Options: workload.Options{Prefix: "smoke/", Tenants: []string{"a", "b"}},
 	})
 	must(t, err)
@@ -84,7 +84,7 @@ func TestSmoke(t *testing.T) {
 	ops := run.Ops()
 	after, err := c.Ranges(ctx)
 	must(t, err)
-	all, elections := history.CountAll(ops), after.Terms()-before.Terms()
+	all, elections := history.CountAll(ops), after.TermSum()-before.TermSum()
 	t.Logf("in all: %v; %d elections, %d ranges at the end", all, elections, len(after))
 	if elections < 2 {
 		t.Errorf("too little happened for a verdict: %v, %d elections", all, elections)
@@ -100,7 +100,7 @@ func leading(t *testing.T, c *proc.Cluster) (n int) {
 	t.Helper()
 	must(t, observe.WaitFor(t.Context(), smokePatience, "a range has a leader", func() (string, error) {
 		ranges, err := c.Ranges(t.Context())
-		if n = ranges.MostLeaders(0); n == 0 {
+		if n = ranges.TopLeader(0); n == 0 {
 			return "none has", err
 		}
 		return "", nil

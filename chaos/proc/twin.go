@@ -14,8 +14,8 @@ import (
 	"github.com/vipkv/vipkv/kv/identity"
 )
 
-// waitsWithin is the timeout of Waits.
-const waitsWithin = 5 * time.Second
+// readyzTimeout is the timeout of NotReadyReason.
+const readyzTimeout = 5 * time.Second
 
 // Twin is a second process on copies of a node's directories, on the same machine.
 type Twin struct {
@@ -65,17 +65,17 @@ func (t *Twin) Close() error {
 	return errors.Join(t.Kill(), os.RemoveAll(t.data), os.RemoveAll(string(identity.DirFor(t.data))))
 }
 
-// Waits returns the node's reason for not serving, or "" if it serves. It requests /readyz from the node's HTTP address
-// addr, using the transport t.
-func Waits(ctx context.Context, t http.RoundTripper, addr string) (reason string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, waitsWithin)
+// NotReadyReason returns the node's reason for not serving, or "" if it serves. It requests /readyz from the node's
+// HTTP address addr, using the transport t.
+func NotReadyReason(ctx context.Context, t http.RoundTripper, addr string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, readyzTimeout)
 	defer cancel()
-	var said struct{ Reason string }
+	var status struct{ Reason string }
 	body, err := Get(ctx, t, addr, "/readyz")
 	if err == nil {
-		err = json.Unmarshal(body, &said)
+		err = json.Unmarshal(body, &status)
 	}
-	return said.Reason, err
+	return status.Reason, err
 }
 
 // Get returns the body of a page at a node's HTTP address. It ignores the status code.

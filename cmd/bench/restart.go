@@ -76,7 +76,7 @@ func (b *bench) restartOnce(ctx context.Context, value []byte) (ready time.Durat
 		return 0, err
 	}
 	err = observe.WaitFor(ctx, startWithin, "the node is ready", func() (string, error) {
-		reason, err := proc.Waits(ctx, http.DefaultTransport, b.nodes.HTTP(1))
+		reason, err := proc.NotReadyReason(ctx, http.DefaultTransport, b.nodes.HTTP(1))
 		if err != nil {
 			return err.Error(), nil
 		}

@@ -75,7 +75,7 @@ func (c *cluster) startNodes(binary, dir string, args func(i int, data string) [
 		if err := os.Mkdir(data, 0o700); err != nil {
 			return err
 		}
-		p, err := proc.Start{Binary: binary, Args: args(i, data), Log: data + ".log"}.Process()
+		p, err := proc.Spec{Binary: binary, Args: args(i, data), Log: data + ".log"}.Start()
 		if err != nil {
 			return err
 		}
