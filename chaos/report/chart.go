@@ -26,7 +26,7 @@ type chart struct {
 	Bands  []band
 	X, Y   []tick
 	Paths  []path
-	Legend []key
+	Legend []legendItem
 }
 
 type frame struct{ Left, Top, Width, Height, Right, Bottom int }
@@ -44,8 +44,8 @@ type tick struct {
 // path is an SVG path of one CSS class. D contains only numbers made in this package.
 type path struct{ Class, D string }
 
-// key is a legend entry for one class of paths.
-type key struct{ Class, Text string }
+// legendItem is a legend entry for one class of paths.
+type legendItem struct{ Class, Text string }
 
 // band shows the duration of one fault.
 type band struct {
@@ -62,8 +62,8 @@ type band struct {
 	Text      string
 }
 
-// num formats a coordinate with one decimal.
-func num(f float64) string { return strconv.FormatFloat(math.Round(f*10)/10, 'f', -1, 64) }
+// coord formats a coordinate with one decimal.
+func coord(f float64) string { return strconv.FormatFloat(math.Round(f*10)/10, 'f', -1, 64) }
 
 // axis is the time axis of a run, in ns of the history's clock.
 type axis struct{ from, to int64 }
@@ -81,15 +81,15 @@ func (a axis) zero() int64 {
 	return a.from
 }
 
-// clock formats a time relative to zero.
-func (a axis) clock(at int64) string { return span(at - a.zero()) }
+// clock formats a time relative to a.zero().
+func (a axis) clock(at int64) string { return fmtNs(at - a.zero()) }
 
 // ticks returns ticks at round numbers.
 func (a axis) ticks() []tick {
 	step := roundTime(max(1, float64(a.to-a.from)/10))
 	var out []tick
 	for t := math.Ceil(float64(a.from-a.zero())/step) * step; t <= float64(a.to-a.zero()); t += step {
-		out = append(out, tick{num(a.x(int64(t) + a.zero())), span(int64(t))})
+		out = append(out, tick{coord(a.x(int64(t) + a.zero())), fmtNs(int64(t))})
 	}
 	return out
 }
@@ -123,8 +123,8 @@ func roundUp(f float64) float64 {
 	return 10 * power
 }
 
-// span formats a duration with up to three digits.
-func span(ns int64) string {
+// fmtNs formats a duration with up to three digits.
+func fmtNs(ns int64) string {
 	sign := ""
 	if ns < 0 {
 		sign, ns = "-", -ns
@@ -157,7 +157,7 @@ func digits(f float64) string {
 	return strconv.FormatFloat(f, 'g', 3, 64)
 }
 
-// logScale gives c a logarithmic vertical axis that covers the durations from least to most. It returns the function
+// logScale gives c a logarithmic vertical axis that covers the durations [least, most]. It returns the function
 // that converts a duration to its coordinate.
 func (c *chart) logScale(least, most int64) (y func(ns int64) float64) {
 	exponent := func(ns int64) float64 { return math.Log10(float64(max(ns, 1000))) }
@@ -166,18 +166,18 @@ func (c *chart) logScale(least, most int64) (y func(ns int64) float64) {
 	y = func(ns int64) float64 { return c.y((exponent(ns) - low) / (high - low)) }
 	for e := low; e <= high; e++ {
 		ns := int64(math.Round(math.Pow(10, e)))
-		c.Y = append(c.Y, tick{num(y(ns)), span(ns)})
+		c.Y = append(c.Y, tick{coord(y(ns)), fmtNs(ns)})
 	}
 	return y
 }
 
-// linearScale is like logScale, for a linear axis from 0 to most.
+// linearScale is like logScale, for a linear axis that covers [0, most].
 func (c *chart) linearScale(most float64) (y func(float64) float64) {
 	step := roundUp(max(most, 1) / 4)
 	most = math.Ceil(max(most, 1)/step) * step
 	y = func(v float64) float64 { return c.y(v / most) }
 	for v := 0.0; v <= most*(1+1e-9); v += step {
-		c.Y = append(c.Y, tick{num(y(v)), strconv.FormatFloat(v, 'f', -1, 64)})
+		c.Y = append(c.Y, tick{coord(y(v)), strconv.FormatFloat(v, 'f', -1, 64)})
 	}
 	return y
 }

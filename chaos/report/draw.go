@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	pointsMax  = 20_000 // dots of the scatter plot, besides the slowest of each column
-	notOKMax   = 8_000  // dots reserved for operations that failed or have an unknown outcome
-	laneHeight = 18
-	rowsMax    = 40
-	rowHeight  = 14
-	nameMax    = 20 // maximum length of a row name, in characters
-	colors     = 8
-	crowd      = 40  // number of faults above which bands are faint and have no labels
-	points     = 140 // points of a line
+	dotsMax          = 20_000 // dots of the scatter plot, besides the slowest of each column
+	notOKMax         = 8_000  // dots reserved for operations that failed or have an unknown outcome
+	laneHeight       = 18
+	rowsMax          = 40
+	rowHeight        = 14
+	nameMax          = 20 // maximum length of a row name, in characters
+	colors           = 8
+	labeledFaultsMax = 40  // number of faults above which bands are faint and have no labels
+	linePoints       = 140 // points of a line
 )
 
 // drawing makes the charts of one run.
@@ -60,25 +60,25 @@ func (d *drawing) arrange() {
 		}
 		end := cmp.Or(f.End, d.a.to)
 		x0, x1 := d.a.x(f.Start), d.a.x(max(end, f.Start))
-		b := band{X: num(x0), Width: num(max(x1-x0, 1.5)), Y: d.lanes[n].Y, Color: d.lanes[n].Color,
-			Effective: f.Effective, Open: f.End == 0, Text: d.about(f, end)}
-		b.Faint = len(d.r.Faults) > crowd || !f.Effective
+		b := band{X: coord(x0), Width: coord(max(x1-x0, 1.5)), Y: d.lanes[n].Y, Color: d.lanes[n].Color,
+			Effective: f.Effective, Open: f.End == 0, Text: d.tooltip(f, end)}
+		b.Faint = len(d.r.Faults) > labeledFaultsMax || !f.Effective
 		room := 6 * float64(utf8.RuneCountInString(f.Target))
 		b.LabelY = b.Y + laneHeight - 6
 		switch {
 		case room < x1-x0-6:
-			b.Label, b.LabelX = f.Target, num(x0+4)
-		case x1+room+8 < d.free(f):
-			b.Label, b.LabelX, b.Beside = f.Target, num(x1+5), true
+			b.Label, b.LabelX = f.Target, coord(x0+4)
+		case x1+room+8 < d.freeUntil(f):
+			b.Label, b.LabelX, b.Beside = f.Target, coord(x1+5), true
 		}
 		d.bands = append(d.bands, b)
 	}
 }
 
-// free returns where the free space after a fault ends in its lane.
-func (d *drawing) free(f *history.Fault) float64 {
+// freeUntil returns the x coordinate up to which a fault's label may extend in its lane.
+func (d *drawing) freeUntil(f *history.Fault) float64 {
 	x := float64(left + plotWidth)
-	if len(d.r.Faults) > crowd {
+	if len(d.r.Faults) > labeledFaultsMax {
 		return 0
 	}
 	for i := range d.r.Faults {
@@ -90,8 +90,8 @@ func (d *drawing) free(f *history.Fault) float64 {
 	return x
 }
 
-// about returns the tooltip of a band.
-func (d *drawing) about(f *history.Fault, end int64) string {
+// tooltip returns the tooltip of a band.
+func (d *drawing) tooltip(f *history.Fault, end int64) string {
 	seen := "visible effect"
 	if !f.Effective {
 		seen = "no visible effect"
@@ -122,7 +122,7 @@ func (d *drawing) latency() chart {
 			continue
 		}
 		n++
-		x, v := num(d.a.x(op.Invoke)), num(y(op.Return-op.Invoke))
+		x, v := coord(d.a.x(op.Invoke)), coord(y(op.Return-op.Invoke))
 		switch op.Type {
 		case history.OK:
 			fmt.Fprintf(&ok, "M%s %sh0", x, v)
@@ -135,7 +135,7 @@ func (d *drawing) latency() chart {
 	c.Paths = []path{
 		{"dot ok", ok.String()}, {"mark fail", fail.String()}, {"mark info", info.String()},
 	}
-	c.Legend = []key{
+	c.Legend = []legendItem{
 		{"ok", fmt.Sprintf("ok (%d)", d.s.counts.OK)},
 		{"fail", fmt.Sprintf("× failed without effect (%d)", d.s.counts.Failed)},
 		{"info", fmt.Sprintf("+ outcome unknown (%d)", d.s.counts.Unknown)},
@@ -147,16 +147,16 @@ func (d *drawing) latency() chart {
 	return c
 }
 
-// sample chooses the operations that latency draws: all of them, or an even sample of each outcome and the slowest
+// sample chooses the operations for the latency chart: all of them, or an even sample of each outcome and the slowest
 // of each column.
 func (d *drawing) sample() []bool {
 	ops := d.s.byReturn
 	drawn := make([]bool, len(ops))
 	ok, notOK := d.s.counts.OK, d.s.counts.Failed+d.s.counts.Unknown
 	wantOK, wantNotOK := ok, notOK
-	if len(ops) > pointsMax {
-		wantNotOK = min(notOK, max(notOKMax, pointsMax-ok))
-		wantOK = min(ok, pointsMax-wantNotOK)
+	if len(ops) > dotsMax {
+		wantNotOK = min(notOK, max(notOKMax, dotsMax-ok))
+		wantOK = min(ok, dotsMax-wantNotOK)
 	}
 	slowest := map[int]int{}
 	nOK, nNotOK := 0, 0
@@ -181,18 +181,18 @@ func (d *drawing) sample() []bool {
 
 // windows divides the run into windows of at least 100 ms, one for each point of a line.
 func (d *drawing) windows() (size int64, n int) {
-	size = int64(roundTime(max(float64(d.a.to-d.a.from)/points, float64(100*time.Millisecond))))
+	size = int64(roundTime(max(float64(d.a.to-d.a.from)/linePoints, float64(100*time.Millisecond))))
 	return size, int((d.a.to-d.a.from)/size) + 1
 }
 
 // line adds a line to c, with a point for each of n windows. It has a gap where y returns false.
-func (d *drawing) line(c *chart, k key, n int, y func(window int) (float64, bool)) {
+func (d *drawing) line(c *chart, k legendItem, n int, y func(window int) (float64, bool)) {
 	size, _ := d.windows()
 	points, pen := "", "M"
 	for i := range n {
 		if at, ok := y(i); ok {
 			middle := d.a.x(min(d.a.to, d.a.from+int64(i)*size+size/2))
-			points, pen = points+pen+num(middle)+" "+num(at), "L"
+			points, pen = points+pen+coord(middle)+" "+coord(at), "L"
 		} else {
 			pen = "M"
 		}
@@ -206,7 +206,7 @@ func (d *drawing) rate() chart {
 	c := newChart("Operations that ended, per second", 130, d.a, d.bands)
 	n = max(1, n-1) // the last window is incomplete
 	rates, most := map[history.Type][]float64{}, 0.0
-	legend := []key{{"ok", "ok"}, {"fail", "failed"}, {"info", "unknown"}}
+	legend := []legendItem{{"ok", "ok"}, {"fail", "failed"}, {"info", "unknown"}}
 	for _, k := range legend {
 		rates[history.Type(k.Class)] = make([]float64, n)
 	}
@@ -220,7 +220,7 @@ func (d *drawing) rate() chart {
 	for _, k := range legend {
 		d.line(&c, k, n, func(i int) (float64, bool) { return y(rates[history.Type(k.Class)][i]), true })
 	}
-	c.Note = "Each point is the average over " + span(size) + "."
+	c.Note = "Each point is the average over " + fmtNs(size) + "."
 	return c
 }
 
@@ -245,12 +245,12 @@ func (d *drawing) quantiles() chart {
 	}
 	y := c.logScale(least, most)
 	line := func(class, format string, of func(quantiles) int64) {
-		k := key{class, fmt.Sprintf(format, span(of(d.s.latency)))}
+		k := legendItem{class, fmt.Sprintf(format, fmtNs(of(d.s.latency)))}
 		d.line(&c, k, n, func(i int) (float64, bool) { return y(of(all[i])), len(times[i]) > 0 })
 	}
 	line("half", "median (%s over the run)", func(q quantiles) int64 { return q.P50 })
 	line("high", "99 %% (%s)", func(q quantiles) int64 { return q.P99 })
 	line("most", "slowest (%s)", func(q quantiles) int64 { return q.Max })
-	c.Note = "Each point covers " + span(size) + ". In a gap, no operation was acknowledged."
+	c.Note = "Each point covers " + fmtNs(size) + ". In a gap, no operation was acknowledged."
 	return c
 }

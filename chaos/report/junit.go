@@ -58,7 +58,7 @@ func JUnit(w io.Writer, r *Run) error {
 	return err
 }
 
-// add adds a case. It has the result unless it has passed.
+// add adds a case. The result is attached only if the case did not pass.
 func (s *junitSuite) add(class, name string, outcome Outcome, result junitResult) {
 	c := junitCase{Class: class, Name: name}
 	if outcome == Fail {

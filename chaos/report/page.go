@@ -22,7 +22,7 @@ const (
 	faultsMax    = 300
 	eventsMax    = 500
 	groupsMax    = 25
-	opMax        = 600 // characters of an operation
+	opCharsMax   = 600 // characters of an operation
 )
 
 // page is the data of the template.
@@ -44,7 +44,7 @@ type page struct {
 	MoreFaults    int
 	EventRows     []Event
 	MoreEvents    int
-	Groups        []groupFact
+	Groups        []groupStats
 	MoreGroups    int
 	Style         template.CSS
 }
@@ -60,8 +60,8 @@ type anomaly struct {
 func HTML(w io.Writer, r *Run) error {
 	d := newDrawing(r, summarize(r))
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"span": span, "clock": d.a.clock, "title": title, "share": share,
-		"lasted": func(f history.Fault) string { return span(f.End - f.Start) },
+		"span": fmtNs, "clock": d.a.clock, "title": title, "share": share,
+		"lasted": func(f history.Fault) string { return fmtNs(f.End - f.Start) },
 	}).Parse(pageText)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func newPage(d *drawing) *page {
 	p.Outcome, p.Reasons = r.Conclude()
 	p.Headline = headline(p.Outcome, r, s)
 	if took := r.Ended.Sub(r.Began); took > 0 {
-		p.Took = span(int64(took))
+		p.Took = fmtNs(int64(took))
 	}
 	p.figures(s)
 	if len(r.Faults) > 0 {
@@ -99,10 +99,10 @@ func headline(o Outcome, r *Run, s *summary) string {
 		faults := "without faults"
 		if n := len(r.Faults); n > 0 {
 			faults = fmt.Sprintf("during %s, of which %d had a visible effect",
-				number(n, "fault"), r.effective())
+				plural(n, "fault"), r.effective())
 		}
 		return fmt.Sprintf("No promise was broken: %s passed on %s, %s.",
-			number(len(r.Verdicts), "checker"), number(s.counts.All(), "operation"), faults)
+			plural(len(r.Verdicts), "checker"), plural(s.counts.All(), "operation"), faults)
 	case Fail:
 		return "A promise or a budget was broken."
 	case Aborted:
@@ -111,16 +111,16 @@ func headline(o Outcome, r *Run, s *summary) string {
 	return "The run had too few operations or effects of faults for a verdict: this is not a pass."
 }
 
-// clip shortens a text to opMax characters.
+// clip shortens a text to opCharsMax characters.
 func clip(s string) string {
-	if r := []rune(s); len(r) > opMax {
-		return string(r[:opMax]) + fmt.Sprintf(" … (%d more characters)", len(r)-opMax)
+	if r := []rune(s); len(r) > opCharsMax {
+		return string(r[:opCharsMax]) + fmt.Sprintf(" … (%d more characters)", len(r)-opCharsMax)
 	}
 	return s
 }
 
-// number formats a count with its noun.
-func number(n int, noun string) string {
+// plural formats a count with its noun.
+func plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
@@ -134,10 +134,11 @@ func (p *page) figures(s *summary) {
 	c := s.counts
 	p.Figures = []Fact{{"operations", fmt.Sprint(c.All())}}
 	if c.All() > 0 {
-		p.Figures = append(p.Figures, Fact{"acknowledged", share(c)}, Fact{"median", span(s.latency.P50)},
-			Fact{"99 %", span(s.latency.P99)}, Fact{"slowest", span(s.latency.Max)})
+		p.Figures = append(p.Figures, Fact{"acknowledged", share(c)},
+			Fact{"median", fmtNs(s.latency.P50)}, Fact{"99 %", fmtNs(s.latency.P99)},
+			Fact{"slowest", fmtNs(s.latency.Max)})
 		if len(s.groups) > 0 {
-			p.Figures = append(p.Figures, Fact{"longest gap", span(s.groups[0].Gap)})
+			p.Figures = append(p.Figures, Fact{"longest gap", fmtNs(s.groups[0].Gap)})
 		}
 	}
 	if n := len(p.Faults); n > 0 {
@@ -162,7 +163,7 @@ func (p *page) anomalies() {
 	}
 }
 
-// firstOf returns the first n items at most, and sets more to the number of the others.
+// firstOf returns up to n leading items, and sets *more to the number omitted.
 func firstOf[T any](items []T, n int, more *int) []T {
 	*more = max(0, len(items)-n)
 	return items[:len(items)-*more]

@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/judge"
 )
 
-// Run is everything known about one run. Times of operations, faults and events are of one clock.
+// Run is everything known about one run. Times of operations, faults and events come from the same clock.
 type Run struct {
 	Name  string    `json:"name"` // short description of the run
 	Began time.Time `json:"began"`

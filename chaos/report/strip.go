@@ -14,7 +14,7 @@ import (
 type strip struct {
 	chart
 	Rows   []row
-	Levels []key
+	Levels []legendItem
 }
 
 // row is the row of one group.
@@ -27,8 +27,8 @@ type row struct {
 
 // levels returns the legend for the share of operations that succeeded in a window, the best first. Empty windows
 // are not drawn.
-func levels() []key {
-	return []key{
+func levels() []legendItem {
+	return []legendItem{
 		{"a0", "all"}, {"a1", "95 % and more"}, {"a2", "80 %"}, {"a3", "50 %"}, {"a4", "some"},
 		{"a5", "none"},
 	}
@@ -47,7 +47,7 @@ func (d *drawing) strip() strip {
 	c := newChart("Availability", max(1, len(groups))*rowHeight, d.a, nil)
 	s := strip{chart: c, Levels: levels()}
 	s.Note = fmt.Sprintf("Each cell shows which share of the operations that ended in %s succeeded. "+
-		"It is \"none\" also if operations waited all that time.", span(size))
+		"It is \"none\" also if operations waited all that time.", fmtNs(size))
 	if len(groups) < len(d.s.groups) {
 		s.Note += fmt.Sprintf(" Shown are the %d groups with the longest gaps, of %d.",
 			len(groups), len(d.s.groups))
@@ -55,16 +55,16 @@ func (d *drawing) strip() strip {
 	for i := range groups {
 		g := &groups[i]
 		y := top + i*rowHeight
-		full := fmt.Sprintf("%s: %d operations, longest gap %s at %s", g.Name, g.All(), span(g.Gap),
+		full := fmt.Sprintf("%s: %d operations, longest gap %s at %s", g.Name, g.All(), fmtNs(g.Gap),
 			d.a.clock(g.GapAt))
-		r := row{short(g.Name), full, y, y + rowHeight - 4, d.cells(g, size, y)}
+		r := row{shorten(g.Name), full, y, y + rowHeight - 4, d.cells(g, size, y)}
 		s.Rows = append(s.Rows, r)
 	}
 	return s
 }
 
 // cells draws the cells of one row. Adjacent cells of one level become one rectangle.
-func (d *drawing) cells(g *groupFact, size int64, y int) []path {
+func (d *drawing) cells(g *groupStats, size int64, y int) []path {
 	n := int((d.a.to-d.a.from)/size) + 1
 	share := shares(g.ops, d.a.from, size, n)
 	at := func(i int) float64 { return d.a.x(min(d.a.to, d.a.from+int64(i)*size)) }
@@ -74,8 +74,8 @@ func (d *drawing) cells(g *groupFact, size int64, y int) []path {
 		for j < n && level(share[j]) == l {
 			j++
 		}
-		if w := num(max(at(j)-at(i), .8)); l >= 0 {
-			rectangle := fmt.Sprintf("M%s %dh%sv%dh-%sz", num(at(i)), y+1, w, rowHeight-2, w)
+		if w := coord(max(at(j)-at(i), .8)); l >= 0 {
+			rectangle := fmt.Sprintf("M%s %dh%sv%dh-%sz", coord(at(i)), y+1, w, rowHeight-2, w)
 			out = append(out, path{levels()[l].Class, rectangle})
 		}
 	}
@@ -111,8 +111,8 @@ func shares(ops []*history.Op, from, size int64, n int) []float64 {
 	return out
 }
 
-// short shortens a name to fit in the margin left of the plot.
-func short(name string) string {
+// shorten shortens a name to fit in the margin left of the plot.
+func shorten(name string) string {
 	if utf8.RuneCountInString(name) <= nameMax {
 		return name
 	}

@@ -31,7 +31,7 @@ func TestSpan(t *testing.T) {
 		int64(time.Second): "1 s", 119_949_000_000: "120 s", int64(125 * time.Second): "2:05",
 		int64(3*time.Hour + 61*time.Second): "3:01:01", -5_000_000: "-5 ms", 100_000_000: "100 ms",
 	} {
-		if got := span(ns); got != want {
+		if got := fmtNs(ns); got != want {
 			t.Errorf("%d: %q, not %q", ns, got, want)
 		}
 	}
@@ -44,7 +44,7 @@ func TestTicks(t *testing.T) {
 			a := axis{from, from + length}
 			ticks := a.ticks()
 			if len(ticks) < 2 || len(ticks) > 12 {
-				t.Errorf("%d ticks over %s", len(ticks), span(length))
+				t.Errorf("%d ticks over %s", len(ticks), fmtNs(length))
 			}
 		}
 	}

@@ -28,8 +28,8 @@ func quantilesOf(times []int64) quantiles {
 	return quantiles{at(.5), at(.95), at(.99), at(.999), times[len(times)-1]}
 }
 
-// groupFact has the counts and the longest gap of one group of keys.
-type groupFact struct {
+// groupStats has the counts and the longest gap of one group of keys.
+type groupStats struct {
 	Name string `json:"group"`
 	history.Counts
 	// Gap is the longest time without an acknowledged operation, between the first call and the last return of the
@@ -42,10 +42,10 @@ type groupFact struct {
 
 // summary has the numbers that the report shows.
 type summary struct {
-	from, to int64 // first and last time in the run; to is greater
+	from, to int64 // first and last time in the run; from < to
 	counts   history.Counts
 	latency  quantiles
-	groups   []groupFact // by longest gap, descending
+	groups   []groupStats // by longest gap, descending
 	byReturn []*history.Op
 }
 
@@ -89,7 +89,7 @@ func (s *summary) findGroups(r *Run) {
 	for _, gap := range check.Measure(r.Ops, group) { // the longest first
 		if _, seen := by[gap.Group]; !seen {
 			by[gap.Group] = len(s.groups)
-			g := groupFact{Name: gap.Group, Gap: gap.To - gap.From, GapAt: gap.From}
+			g := groupStats{Name: gap.Group, Gap: gap.To - gap.From, GapAt: gap.From}
 			s.groups = append(s.groups, g)
 		}
 	}

@@ -59,7 +59,7 @@ func JSON(w io.Writer, r *Run) error {
 		Reasons      []string       `json:"reasons,omitempty"`
 		Counts       history.Counts `json:"operations"`
 		Latency      quantiles      `json:"latency"`
-		Availability []groupFact    `json:"availability,omitempty"`
+		Availability []groupStats   `json:"availability,omitempty"`
 		*Run
 	}{outcome, reasons, s.counts, s.latency, s.groups, r})
 }
