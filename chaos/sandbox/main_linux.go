@@ -15,7 +15,7 @@ import (
 )
 
 // Main runs a program in a sandbox and returns its exit code. It starts the program a second time, and that process
-// calls run. Without a sandbox, Main calls run itself. Call it first in main or TestMain.
+// calls run(). Without a sandbox, Main calls run() directly. Call Main first in main or TestMain.
 func Main(run func() int) int {
 	if Inside() {
 		return run()
@@ -32,8 +32,8 @@ func Main(run func() int) int {
 	}
 	code, err := runInside(dir)
 	// The inner program and its mounts are gone now.
-	if left := errors.Join(os.RemoveAll(dir), limits.Sweep()); left != nil {
-		fmt.Fprintln(os.Stderr, "sandbox: clean up:", left)
+	if cleanupErr := errors.Join(os.RemoveAll(dir), limits.Sweep()); cleanupErr != nil {
+		fmt.Fprintln(os.Stderr, "sandbox: clean up:", cleanupErr)
 		return max(code, 1)
 	}
 	if err != nil {
