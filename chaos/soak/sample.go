@@ -20,8 +20,8 @@ type Sample struct {
 	Files          float64 // open file descriptors
 }
 
-// Take reads the metrics of the node with this HTTP address. If the node hangs, Take returns an error when ctx ends.
-func Take(ctx context.Context, address string) (s Sample, err error) {
+// TakeSample reads the metrics of the node with this HTTP address. It gives up when ctx ends.
+func TakeSample(ctx context.Context, address string) (s Sample, err error) {
 	s.At = time.Now()
 	metrics, err := proc.Get(ctx, http.DefaultTransport, address, "/metrics")
 	if err != nil {

@@ -95,7 +95,7 @@ func start(t *testing.T) *run {
 func (s *run) window(n int) {
 	t := s.t
 	l, err := live.Start(t.Context(), live.SessionConfig{
-		Name: "soak", Tenant: s.c.Tenant, Patience: patience, Load: load.Config{Pace: pace},
+		Name: "soak", Tenant: s.c.Tenant, Timeout: patience, Load: load.Config{Pace: pace},
 		Options: workload.Options{Prefix: fmt.Sprintf("window%06d/", n), Tenants: []string{"a", "b"}},
 	})
 	must(t, err)
@@ -174,7 +174,7 @@ func (s *run) sample() {
 		}
 		pid := s.c.Process(n).PID()
 		ctx, cancel := context.WithTimeout(s.t.Context(), sampleEvery)
-		got, err := soak.Take(ctx, s.c.HTTP(n))
+		got, err := soak.TakeSample(ctx, s.c.HTTP(n))
 		cancel()
 		if err != nil {
 			continue // the process is starting or ending

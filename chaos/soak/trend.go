@@ -63,9 +63,9 @@ func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
 		}
 	}
 	if len(slopes) == 0 {
-		return 0, middle(values)
+		return 0, medianOf(values)
 	}
-	return middle(slopes) * (at[len(at)-1] - at[0]), middle(values)
+	return medianOf(slopes) * (at[len(at)-1] - at[0]), medianOf(values)
 }
 
 // points returns the times in seconds and the values. Neighbouring samples are combined by their median.
@@ -77,13 +77,13 @@ func points(samples []Sample, of func(Sample) float64) (at, values []float64) {
 			v[i] = of(g[i])
 		}
 		at = append(at, g[len(g)/2].At.Sub(samples[0].At).Seconds())
-		values = append(values, middle(v))
+		values = append(values, medianOf(v))
 	}
 	return at, values
 }
 
-// middle returns the median of v, which must not be empty.
-func middle(v []float64) float64 {
+// medianOf returns the median of v, which must not be empty.
+func medianOf(v []float64) float64 {
 	v = slices.Sorted(slices.Values(v))
 	return v[len(v)/2]
 }

@@ -57,7 +57,7 @@ func TestTakeNeedsMetrics(t *testing.T) {
 	const some = "#\ngo_goroutines 7\ngo_memstats_heap_inuse_bytes 1e+06\nprocess_open_fds 9\n"
 	for text, complete := range map[string]bool{some: false, some + "process_resident_memory_bytes 2e+06\n": true} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) }))
-		s, err := soak.Take(t.Context(), node.Listener.Addr().String())
+		s, err := soak.TakeSample(t.Context(), node.Listener.Addr().String())
 		node.Close()
 		want := soak.Sample{At: s.At, Resident: 2e6, Heap: 1e6, Goroutines: 7, Files: 9}
 		if complete != (err == nil) || complete && s != want {
