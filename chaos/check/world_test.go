@@ -50,12 +50,12 @@ func live(t *testing.T, seed uint64, infos int, names ...string) (w world) {
 		l, err := load.Start(t.Context(), cfg)
 		must(err)
 		if share := 1 / float64(infos); infos > 0 {
-			c.Break(workloadtest.Faults{Refused: share, LostAnswer: share / 2, Late: share / 2})
+			c.SetFaults(workloadtest.Faults{Refused: share, LostAnswer: share / 2, Late: share / 2})
 		}
 		time.Sleep(200 * time.Millisecond)
 		l.Stop()
 		c.Settle()
-		c.Break(workloadtest.Faults{})
+		c.SetFaults(workloadtest.Faults{})
 		time.Sleep(time.Millisecond) // so that the final reads do not begin at the moment at which a write ended
 		must(l.Final(t.Context()))
 		w.ops = l.Ops()

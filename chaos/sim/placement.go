@@ -88,11 +88,11 @@ func (h *operator) split(l leaderStatus) bool {
 // accountRangesMax is the number of ranges above which splitAccounts leaves the streams alone.
 const accountRangesMax = 6
 
-// splitAccounts splits a range at one of workload.Borders or, once those are done, among the streams.
+// splitAccounts splits a range at one of workload.SplitKeys or, once those are done, among the streams.
 func (h *operator) splitAccounts() {
 	leaders := slices.DeleteFunc(h.c.leaders(),
 		func(l leaderStatus) bool { return !l.store.front.joined })
-	for _, border := range workload.Borders("") {
+	for _, border := range workload.SplitKeys("") {
 		key := keys.Plain(simTenant+1, border)
 		for _, l := range leaders {
 			if d := l.Descriptor; keys.Within(key, d.Start, d.End) && !bytes.Equal(key, d.Start) {

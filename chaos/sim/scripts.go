@@ -15,7 +15,7 @@ import (
 
 // script is a client that checks its own answers. Scripts use the commands that remove data or write unread values,
 // which the checkers of histories do not model. The first letters of their keys lie on different sides of
-// workload.Borders.
+// workload.SplitKeys.
 type script struct {
 	*client.Client
 	c    *cluster

@@ -8,21 +8,21 @@ import (
 )
 
 const (
-	bankAccounts = 6
-	bankOpening  = 100 // initial balance of each account
-	bankTransfer = 20  // largest amount
-	bankReads    = 3   // one in so many operations reads all accounts
-	bankPast     = 4   // one in so many of these reads at the time of an earlier read
-	bankMoments  = 256 // timestamps of earlier reads that are kept
+	bankAccounts  = 6
+	bankBalance   = 100 // initial balance of each account
+	bankAmountMax = 20  // largest amount
+	bankReadOneIn = 3   // one in so many operations reads all accounts
+	bankPastOneIn = 4   // one in so many of those reads reuses an earlier read's timestamp
+	bankReadTimes = 256 // number of earlier read timestamps to keep
 )
 
 // bank: clients transfer money between accounts and read all accounts at one timestamp, sometimes that of an earlier
 // read.
 type bank struct {
 	*base
-	accounts []string
-	moments  []uint64 // timestamps of the latest reads, a ring buffer
-	added    int      // how many timestamps were ever added
+	accounts  []string
+	readTimes []uint64 // timestamps of the latest reads, a ring buffer
+	added     int      // how many timestamps were ever added
 }
 
 func newBank(o Options) Workload {
@@ -38,7 +38,7 @@ func newBank(o Options) Workload {
 func (w *bank) Setup() []history.Op {
 	op := w.op(history.Txn, "")
 	for _, a := range w.accounts {
-		m := history.Mop{Part: history.PartWrite, Key: a, Value: strconv.Itoa(bankOpening)}
+		m := history.Mop{Part: history.PartWrite, Key: a, Value: strconv.Itoa(bankBalance)}
 		op.Txn = append(op.Txn, m)
 	}
 	return []history.Op{op}
@@ -46,17 +46,17 @@ func (w *bank) Setup() []history.Op {
 
 // Draw implements Workload.
 func (w *bank) Draw(r *rand.Rand, _ int) history.Op {
-	if r.IntN(bankReads) == 0 {
-		op := w.statement()
-		if len(w.moments) > 0 && r.IntN(bankPast) == 0 {
-			op.Past, op.At = true, w.moments[r.IntN(len(w.moments))]
+	if r.IntN(bankReadOneIn) == 0 {
+		op := w.readAccounts()
+		if len(w.readTimes) > 0 && r.IntN(bankPastOneIn) == 0 {
+			op.Past, op.At = true, w.readTimes[r.IntN(len(w.readTimes))]
 		}
 		return op
 	}
 	op := w.op(history.Txn, "")
 	from := r.IntN(bankAccounts)
 	to := (from + 1 + r.IntN(bankAccounts-1)) % bankAccounts
-	amount := strconv.Itoa(1 + r.IntN(bankTransfer))
+	amount := strconv.Itoa(1 + r.IntN(bankAmountMax))
 	op.Txn = []history.Mop{
 		{Part: history.PartIncr, Key: w.accounts[from], Value: "-" + amount},
 		{Part: history.PartIncr, Key: w.accounts[to], Value: amount},
@@ -69,16 +69,16 @@ func (w *bank) Ended(op *history.Op) {
 	if op.Type != history.OK || op.At == 0 || op.Past || op.Writes() {
 		return
 	}
-	if len(w.moments) < bankMoments {
-		w.moments = append(w.moments, op.At)
+	if len(w.readTimes) < bankReadTimes {
+		w.readTimes = append(w.readTimes, op.At)
 	} else {
-		w.moments[w.added%bankMoments] = op.At
+		w.readTimes[w.added%bankReadTimes] = op.At
 	}
 	w.added++
 }
 
-// statement returns a transaction that reads all accounts.
-func (w *bank) statement() history.Op { return w.readTxn(w.accounts) }
+// readAccounts returns a transaction that reads all accounts.
+func (w *bank) readAccounts() history.Op { return w.readTxn(w.accounts) }
 
 // readTxn returns a transaction that reads keys at one timestamp.
 func (b *base) readTxn(keys []string) history.Op {
@@ -90,4 +90,4 @@ func (b *base) readTxn(keys []string) history.Op {
 }
 
 // Final implements Workload.
-func (w *bank) Final() []history.Op { return []history.Op{w.statement()} }
+func (w *bank) Final() []history.Op { return []history.Op{w.readAccounts()} }

@@ -7,7 +7,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// edgeItems is the number of keys that a scan of the workload canary asks for.
+// edgeItems is the number of keys that a scan of the "canary" workload asks for.
 const edgeItems = 20
 
 // newCanary makes a workload in which several tenants use the same names, and must never see each other's data. Each
@@ -26,21 +26,21 @@ func newCanary(o Options) Workload {
 		sets = append(sets, w.newKey(name, w.prefix+"s", history.Set))
 		streams = append(streams, w.newKey(name, w.prefix+"t", history.Stream))
 	}
-	w.draw = func(r *rand.Rand, place int) history.Op {
-		t := place % tenants
-		switch register := registers[t][place/(tenants*groupSize)]; r.IntN(12) {
+	w.draw = func(r *rand.Rand, slot int) history.Op {
+		t := slot % tenants
+		switch register := registers[t][slot/(tenants*groupSize)]; r.IntN(12) {
 		case 0, 1:
 			return w.op(history.Read, register.keyForRead())
 		case 2:
-			return w.write(history.CAS, register.keyForWrite(), place)
+			return w.write(history.CAS, register.keyForWrite(), slot)
 		case 3:
-			return w.write(history.Write, register.keyForWrite(), place)
+			return w.write(history.Write, register.keyForWrite(), slot)
 		case 4, 5, 6:
-			return w.write(history.Add, sets[t].keyForWrite(), place)
+			return w.write(history.Add, sets[t].keyForWrite(), slot)
 		case 7:
 			return w.op(history.Set, sets[t].pick(r))
 		case 8, 9:
-			return w.write(history.Append, streams[t].keyForWrite(), place)
+			return w.write(history.Append, streams[t].keyForWrite(), slot)
 		case 10:
 			return w.op(history.Stream, streams[t].pick(r))
 		}

@@ -5,13 +5,13 @@
 //	monotonic    one client writes increasing values, the others read them
 //	set          elements under keys of their own, all read at one timestamp
 //	counter      additions on condition that the counter is unchanged
-//	streams      records with dense numbers, resent under the same id while the outcome is unknown
+//	streams      records numbered without gaps, resent under the same id while the outcome is unknown
 //	bank         transfers between accounts, reads of all accounts
 //	list-append  transactions of several steps on lists, which show the order of the appends
 //	write-skew   the same, but each transaction reads all lists and appends to one
 //	snapshot     list-append under snapshot isolation
 //	fork         single writes of keys that are far apart, reads of all of them at one timestamp
-//	canary       several tenants run register, set and streams on the same names, and read at their borders
+//	canary       several tenants run register, set and streams on the same names, and scan the ends of their keys
 //	messenger    the mix of a messenger's back end: sends, resends, read cursors of several devices,
 //	             pulls, the latest page, inboxes, membership, edits of two keys, presence that expires
 //

@@ -23,8 +23,8 @@ const appendAttempts = 3
 const listSeparator = " "
 
 // Exec carries op out on s and fills in the result, the outcome and the error, but not the client and the times. If
-// op names a tenant, written values carry the canary of that tenant. Reads remove it; a value with the canary of
-// another tenant is returned unchanged.
+// op names a tenant, written values carry its canary, a prefix that names it. Reads remove the canary; a value with the
+// canary of another tenant is returned unchanged.
 //
 //	read, write    Get, Put
 //	cas            Get, and a Put on condition that the value (Expect) is unchanged. Values are unique, so the
@@ -95,7 +95,7 @@ func get(ctx context.Context, s Store, op *history.Op) (value string, version ui
 	if errors.Is(err, client.ErrNotFound) {
 		err = nil
 	}
-	return open(op, item.Value), item.Version, err
+	return stripCanary(op, item.Value), item.Version, err
 }
 
 // put writes a value to the key of op, and records its version.
@@ -104,13 +104,13 @@ func put(ctx context.Context, s Store, op *history.Op, value string, o client.Pu
 	if op.Kind == history.Add {
 		key += "/" + op.Arg
 	}
-	done, err := s.Put(ctx, []byte(key), mark(op, value), o)
+	done, err := s.Put(ctx, []byte(key), addCanary(op, value), o)
 	op.Version = done.Version
 	return err
 }
 
-// unchanged returns the condition that the key still has the version op.Base.
-func unchanged(op *history.Op) client.PutOptions {
+// ifUnchanged returns the condition that the key still has the version op.Base.
+func ifUnchanged(op *history.Op) client.PutOptions {
 	return client.PutOptions{IfVersion: op.Base, IfAbsent: op.Base == 0}
 }
 
@@ -118,7 +118,7 @@ func execCAS(ctx context.Context, s Store, op *history.Op) (err error) {
 	if op.Expect, op.Base, err = get(ctx, s, op); err != nil {
 		return err
 	}
-	op.Result, err = "true", put(ctx, s, op, op.Arg, unchanged(op))
+	op.Result, err = "true", put(ctx, s, op, op.Arg, ifUnchanged(op))
 	if _, refused := errors.AsType[*rpcerr.ConditionFailedError](err); refused {
 		op.Result, err = "false", nil
 	}
@@ -126,7 +126,7 @@ func execCAS(ctx context.Context, s Store, op *history.Op) (err error) {
 }
 
 func execAppend(ctx context.Context, s Store, op *history.Op) {
-	records := []client.Record{{ClientID: op.Arg, Body: mark(op, body(op.Arg))}}
+	records := []client.Record{{ClientID: op.Arg, Body: addCanary(op, body(op.Arg))}}
 	unknown := false
 	for range appendAttempts {
 		done, err := appendOnce(ctx, s, op, records)
@@ -144,9 +144,9 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 }
 
 // appendOnce makes one attempt to append the records, in the way that op.With selects. A transaction also involves the
-// plain key that has the stream's name: it either requires that this key does not exist, or deletes it. So either the
-// stream or the key records the transaction's outcome, and neither variant leaves a value that the history would have
-// to explain.
+// plain key that has the stream's name: it either requires that this key does not exist, or deletes it. The
+// transaction's outcome is recorded with the stream in the first case, and with the key in the second. Neither case
+// leaves a value that checkers would see.
 func appendOnce(
 	ctx context.Context, s Store, op *history.Op, records []client.Record,
 ) (client.Appended, error) {
@@ -165,9 +165,9 @@ func appendOnce(
 		return s.Append(ctx, op.Key, records, client.AppendOptions{})
 	}
 	done, err := s.Commit(ctx, t)
-	var known *rpcerr.StreamConflictError
-	if errors.As(err, &known) && known.DuplicateSeq != 0 {
-		return client.Appended{FirstSeq: known.DuplicateSeq}, nil
+	var conflict *rpcerr.StreamConflictError
+	if errors.As(err, &conflict) && conflict.DuplicateSeq != 0 {
+		return client.Appended{FirstSeq: conflict.DuplicateSeq}, nil
 	}
 	if err != nil {
 		return client.Appended{}, err
@@ -234,7 +234,7 @@ func execIncr(ctx context.Context, s Store, op *history.Op) error {
 	if op.Result, err = add(had, op.Arg); err != nil {
 		return err
 	}
-	return put(ctx, s, op, op.Result, unchanged(op))
+	return put(ctx, s, op, op.Result, ifUnchanged(op))
 }
 
 // add adds two decimal numbers. An empty value counts as 0.
@@ -266,7 +266,7 @@ func execTxn(ctx context.Context, s Store, op *history.Op) error {
 	for _, i := range found {
 		items[string(i.Key)] = i
 	}
-	values, err := play(op, items)
+	values, err := applySteps(op, items)
 	if err != nil || len(values) == 0 {
 		return err
 	}
@@ -274,7 +274,7 @@ func execTxn(ctx context.Context, s Store, op *history.Op) error {
 	for _, k := range keys {
 		t.Conditions = append(t.Conditions, client.Condition{Key: k, Version: items[string(k)].Version})
 		if v, ok := values[string(k)]; ok {
-			t.Mutations = append(t.Mutations, client.Mutation{Key: k, Value: mark(op, v)})
+			t.Mutations = append(t.Mutations, client.Mutation{Key: k, Value: addCanary(op, v)})
 		}
 	}
 	done, err := s.Commit(ctx, t)
@@ -282,26 +282,26 @@ func execTxn(ctx context.Context, s Store, op *history.Op) error {
 	return err
 }
 
-// play executes the steps of a transaction on the items that were read. Each step sees the writes of the steps before
-// it. play stores the results in the steps and returns the values to write, by key.
-func play(op *history.Op, items map[string]client.Item) (map[string]string, error) {
+// applySteps executes the steps of a transaction on the items that were read. Each step sees the writes of the steps
+// before it. play stores the results in the steps and returns the values to write, by key.
+func applySteps(op *history.Op, items map[string]client.Item) (map[string]string, error) {
 	written := map[string]string{}
 	for i := range op.Txn {
 		m := &op.Txn[i]
-		now, own := written[m.Key]
+		value, own := written[m.Key]
 		if !own {
-			now = open(op, items[m.Key].Value)
+			value = stripCanary(op, items[m.Key].Value)
 		}
 		m.Version = items[m.Key].Version
 		switch m.Part {
 		case history.PartRead:
-			m.Result, m.List = now, strings.Fields(now)
+			m.Result, m.List = value, strings.Fields(value)
 		case history.PartWrite:
 			written[m.Key] = m.Value
 		case history.PartAppend:
-			written[m.Key] = strings.TrimPrefix(now+listSeparator+m.Value, listSeparator)
+			written[m.Key] = strings.TrimPrefix(value+listSeparator+m.Value, listSeparator)
 		case history.PartIncr:
-			sum, err := add(now, m.Value)
+			sum, err := add(value, m.Value)
 			if err != nil {
 				return nil, err
 			}

@@ -12,8 +12,8 @@ import (
 // txnAttempts is how often an interactive transaction runs before it gives up.
 const txnAttempts = 3
 
-// execInteractive carries out the reads and appends of op one by one. Unlike play, it leaves it to the client to show a
-// transaction its own writes. op gets the results of the last attempt.
+// execInteractive carries out the reads and appends of op one by one. Unlike applySteps, it relies on the SDK for
+// read-your-writes. op gets the results of the last attempt.
 func execInteractive(ctx context.Context, c *client.Client, op *history.Op) error {
 	attempts, o := 0, client.TxnOptions{Snapshot: op.Way == history.Snapshot}
 	done, err := c.TxnWith(ctx, o, func(tx *client.Tx) error {
@@ -27,13 +27,13 @@ func execInteractive(ctx context.Context, c *client.Client, op *history.Op) erro
 			if err != nil && !errors.Is(err, client.ErrNotFound) {
 				return err
 			}
-			versions[m.Key] = max(versions[m.Key], item.Version) // an own write has no version
+			versions[m.Key] = max(versions[m.Key], item.Version) // uncommitted writes have no version
 			m.Version = versions[m.Key]
-			if now := open(op, item.Value); m.Part == history.PartRead {
-				m.Result, m.List = now, strings.Fields(now)
+			if value := stripCanary(op, item.Value); m.Part == history.PartRead {
+				m.Result, m.List = value, strings.Fields(value)
 			} else {
-				now = strings.TrimPrefix(now+listSeparator+m.Value, listSeparator)
-				tx.Put([]byte(m.Key), mark(op, now))
+				value = strings.TrimPrefix(value+listSeparator+m.Value, listSeparator)
+				tx.Put([]byte(m.Key), addCanary(op, value))
 			}
 		}
 		return nil

@@ -19,8 +19,8 @@ const advanceAttempts = 4
 func execAdvance(ctx context.Context, s Store, op *history.Op) error {
 	for range advanceAttempts {
 		value, version, getErr := get(ctx, s, op)
-		has, valueErr := number(value)
-		want, err := number(op.Arg)
+		has, valueErr := parseSeq(value)
+		want, err := parseSeq(op.Arg)
 		if err := cmp.Or(getErr, valueErr, err); err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func execAdvance(ctx context.Context, s Store, op *history.Op) error {
 		if has >= want {
 			return nil
 		}
-		err = put(ctx, s, op, op.Arg, unchanged(op))
+		err = put(ctx, s, op, op.Arg, ifUnchanged(op))
 		if _, refused := errors.AsType[*rpcerr.ConditionFailedError](err); !refused {
 			return err
 		}
@@ -36,12 +36,12 @@ func execAdvance(ctx context.Context, s Store, op *history.Op) error {
 	return fmt.Errorf("another client changed the cursor %d times", advanceAttempts)
 }
 
-// number parses the number of a record. "" means 0.
-func number(s string) (uint64, error) { return strconv.ParseUint(cmp.Or(s, "0"), 10, 64) }
+// parseSeq parses the number of a record. "" means 0.
+func parseSeq(s string) (uint64, error) { return strconv.ParseUint(cmp.Or(s, "0"), 10, 64) }
 
 func execPull(ctx context.Context, s Store, op *history.Op) (err error) {
 	o := client.ReadOptions{Limit: op.Limit, Reverse: op.Backward}
-	if o.After, err = number(op.Arg); err != nil {
+	if o.After, err = parseSeq(op.Arg); err != nil {
 		return err
 	}
 	page, err := s.Read(ctx, op.Key, o)
@@ -59,7 +59,7 @@ func execInbox(ctx context.Context, s Store, op *history.Op) error {
 	}
 	for _, i := range cursors.Items {
 		name := strings.TrimPrefix(string(i.Key), op.Key+"/")
-		at, valueErr := number(open(op, i.Value))
+		at, valueErr := parseSeq(stripCanary(op, i.Value))
 		end, err := s.Read(ctx, op.Arg+name, client.ReadOptions{Limit: 1, Reverse: true})
 		if err := cmp.Or(valueErr, err); err != nil {
 			return err

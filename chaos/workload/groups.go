@@ -12,25 +12,25 @@ import (
 // conflicts, and the check of a register would be slow.
 const groupSize = 3
 
-// inGroups divides the clients into groups of the given size, each with a rotating key for which draw makes operations.
+// inGroups divides the clients into groups of the given size, each with one rotating key, which is passed to draw.
 func (b *base) inGroups(size int, name string, read history.Kind,
-	draw func(r *rand.Rand, place int, k *rotating) history.Op) Workload {
+	draw func(r *rand.Rand, slot int, k *rotating) history.Op) Workload {
 	for i := range (b.Clients() + size - 1) / size {
 		b.newKey(b.Tenant, fmt.Sprint(b.prefix, name, i), read)
 	}
-	b.draw = func(r *rand.Rand, place int) history.Op { return draw(r, place, b.keys[place/size]) }
+	b.draw = func(r *rand.Rand, slot int) history.Op { return draw(r, slot, b.keys[slot/size]) }
 	return b
 }
 
 // newRegister makes a workload in which groups of clients read, write and compare-and-set one key at a time.
 func newRegister(o Options) Workload {
 	w := newBase("register", o, 4*groupSize)
-	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
+	draw := func(r *rand.Rand, slot int, k *rotating) history.Op {
 		kind := []history.Kind{history.Read, history.Read, history.Write, history.CAS}[r.IntN(4)]
-		if kind == history.Read || onlyReads(r, place, groupSize) {
+		if kind == history.Read || mustRead(r, slot, groupSize) {
 			return w.op(history.Read, k.keyForRead())
 		}
-		return w.write(kind, k.keyForWrite(), place)
+		return w.write(kind, k.keyForWrite(), slot)
 	}
 	return w.inGroups(groupSize, "r", history.Read, draw)
 }
@@ -39,12 +39,12 @@ func newRegister(o Options) Workload {
 func newMonotonic(o Options) Workload {
 	const size = 4
 	w := newBase("monotonic", o, size)
-	return w.inGroups(size, "r", history.Read, func(_ *rand.Rand, place int, k *rotating) history.Op {
-		if place%size > 0 {
+	return w.inGroups(size, "r", history.Read, func(_ *rand.Rand, slot int, k *rotating) history.Op {
+		if slot%size > 0 {
 			return w.op(history.Read, k.keyForRead())
 		}
-		op := w.write(history.Write, k.keyForWrite(), place)
-		op.Arg = fmt.Sprintf("%s%09d", w.prefix, w.values)
+		op := w.write(history.Write, k.keyForWrite(), slot)
+		op.Arg = fmt.Sprintf("%s%09d", w.prefix, w.valueCount)
 		return op
 	})
 }
@@ -53,8 +53,8 @@ func newMonotonic(o Options) Workload {
 func newCounter(o Options) Workload {
 	const readOneIn, addendMax = 5, 9
 	w := newBase("counter", o, 2*groupSize)
-	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
-		if r.IntN(readOneIn) == 0 || onlyReads(r, place, groupSize) {
+	draw := func(r *rand.Rand, slot int, k *rotating) history.Op {
+		if r.IntN(readOneIn) == 0 || mustRead(r, slot, groupSize) {
 			return w.op(history.Count, k.pick(r))
 		}
 		op := w.op(history.Incr, k.keyForWrite())
@@ -68,11 +68,11 @@ func newCounter(o Options) Workload {
 func newSet(o Options) Workload {
 	const readOneIn = 15
 	w := newBase("set", o, groupSize)
-	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
-		if r.IntN(readOneIn) == 0 || onlyReads(r, place, w.Clients()) {
+	draw := func(r *rand.Rand, slot int, k *rotating) history.Op {
+		if r.IntN(readOneIn) == 0 || mustRead(r, slot, w.Clients()) {
 			return w.op(history.Set, k.pick(r))
 		}
-		return w.write(history.Add, k.keyForWrite(), place)
+		return w.write(history.Add, k.keyForWrite(), slot)
 	}
 	return w.inGroups(w.Clients(), "", history.Set, draw)
 }
@@ -82,17 +82,17 @@ func newSet(o Options) Workload {
 func newStreams(o Options) Workload {
 	const readOneIn = 20
 	w := newBase("streams", o, 3*groupSize)
-	draw := func(r *rand.Rand, place int, k *rotating) history.Op {
-		if r.IntN(readOneIn) == 0 || onlyReads(r, place, groupSize) {
+	draw := func(r *rand.Rand, slot int, k *rotating) history.Op {
+		if r.IntN(readOneIn) == 0 || mustRead(r, slot, groupSize) {
 			return w.op(history.Stream, k.pick(r))
 		}
-		return drawWith(r, w.write(history.Append, k.keyForWrite(), place))
+		return drawSendMode(r, w.write(history.Append, k.keyForWrite(), slot))
 	}
 	return w.inGroups(groupSize, "", history.Stream, draw)
 }
 
-// drawWith draws how an append is sent: a third are in transactions, and a sixth in batches.
-func drawWith(r *rand.Rand, op history.Op) history.Op {
+// drawSendMode draws how an append is sent: a third are in transactions, and a sixth in batches.
+func drawSendMode(r *rand.Rand, op history.Op) history.Op {
 	op.With = [6]history.Part{history.PartRead, history.PartWrite, history.PartAppend}[r.IntN(6)]
 	return op
 }

@@ -14,10 +14,10 @@ type base struct {
 	Options // with the number of clients and the tenants filled in
 	name    string
 	// prefix begins all keys. It is the run's prefix followed by the workload's name.
-	prefix string
-	values int // how many unique values were made
-	keys   []*rotating
-	draw   func(r *rand.Rand, place int) history.Op
+	prefix     string
+	valueCount int // how many unique values were made
+	keys       []*rotating
+	draw       func(r *rand.Rand, slot int) history.Op
 }
 
 // newBase returns a workload with the given number of clients for each tenant. Without tenants it uses o.Tenant.
@@ -36,9 +36,9 @@ func (b *base) Name() string { return b.name }
 func (b *base) Clients() int { return b.Options.Clients }
 
 // Draw implements Workload. Clients are assigned to the tenants round robin.
-func (b *base) Draw(r *rand.Rand, place int) history.Op {
-	op := b.draw(r, place)
-	op.Tenant = b.Tenants[place%len(b.Tenants)]
+func (b *base) Draw(r *rand.Rand, slot int) history.Op {
+	op := b.draw(r, slot)
+	op.Tenant = b.Tenants[slot%len(b.Tenants)]
 	return op
 }
 
@@ -49,7 +49,7 @@ func (b *base) Setup() []history.Op { return nil }
 func (b *base) Ended(op *history.Op) {
 	for _, k := range b.keys {
 		if op.Type == history.Info && op.Writes() && op.Tenant == k.tenant && op.Key == k.current() {
-			k.infos++
+			k.unknowns++
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (b *base) Final() []history.Op { return b.readAll(b.keys) }
 func (b *base) readAll(keys []*rotating) (ops []history.Op) {
 	for _, k := range keys {
 		for _, key := range k.keys() {
-			ops = append(ops, history.Op{Workload: b.name, Tenant: k.tenant, Kind: k.read, Key: key})
+			ops = append(ops, history.Op{Workload: b.name, Tenant: k.tenant, Kind: k.readKind, Key: key})
 		}
 	}
 	return ops
@@ -73,44 +73,44 @@ func (b *base) op(kind history.Kind, key string) history.Op {
 }
 
 // write returns an operation that writes a value that is unique in this run.
-func (b *base) write(kind history.Kind, key string, place int) history.Op {
+func (b *base) write(kind history.Kind, key string, slot int) history.Op {
 	op := b.op(kind, key)
-	b.values++
-	op.Arg = fmt.Sprintf("%s%d.%d", b.prefix, place, b.values)
+	b.valueCount++
+	op.Arg = fmt.Sprintf("%s%d.%d", b.prefix, slot, b.valueCount)
 	return op
 }
 
-// readerWrites is how often a reader writes: once in so many operations.
-const readerWrites = 16
+// readerWriteOneIn is how often a reader writes: once in so many operations.
+const readerWriteOneIn = 16
 
-// onlyReads reports whether the client at place must read this time. In each group of clients that share a key, the
-// last one is a reader. A writer soon notices that a leader can no longer commit, and tries another node; a reader
+// mustRead reports whether the client with index slot must read this time. In each group of clients that share a key,
+// the last one is a reader. A writer soon notices that a leader can no longer commit, and tries another node; a reader
 // stays with the old leader as long as it answers, and so detects stale reads.
-func onlyReads(r *rand.Rand, place, group int) bool {
-	return group > 2 && place%group == group-1 && r.IntN(readerWrites) > 0
+func mustRead(r *rand.Rand, slot, group int) bool {
+	return group > 2 && slot%group == group-1 && r.IntN(readerWriteOneIn) > 0
 }
 
 // rotating is a key that is replaced by a new one after a number of operations. This bounds the work of checkers and
 // the size of reads, which grow with the operations on one key.
 type rotating struct {
 	tenant, name string
-	read         history.Kind
+	readKind     history.Kind
 	opsMax       int // operations until the key is replaced
-	infosMax     int // writes of unknown outcome until the key is replaced
+	unknownsMax  int // writes of unknown outcome until the key is replaced
 
-	// generation is the number of the current key. ops and infos count the operations and the writes of unknown outcome
-	// on that key.
-	generation, ops, infos int
+	// generation is the number of the current key. ops and unknowns count the operations and the writes of unknown
+	// outcome on that key.
+	generation, ops, unknowns int
 }
 
-// newKey adds a rotating key. read is the kind of operation that reads the key completely, and determines its limits.
+// newKey adds a rotating key. The kind of operation that reads the whole key determines when the key is replaced.
 func (b *base) newKey(tenant, name string, read history.Kind) *rotating {
-	k := &rotating{tenant: tenant, name: name, read: read, infosMax: math.MaxInt}
+	k := &rotating{tenant: tenant, name: name, readKind: read, unknownsMax: math.MaxInt}
 	switch read {
 	case history.Read: // the check of a register is exponential in the number of unknown outcomes
-		k.opsMax, k.infosMax = 300, 3
+		k.opsMax, k.unknownsMax = 300, 3
 	case history.Count: // each unknown outcome widens the range of valid sums
-		k.opsMax, k.infosMax = 1000, 8
+		k.opsMax, k.unknownsMax = 1000, 8
 	case history.Set:
 		k.opsMax = 500
 	case history.Stream:
@@ -125,8 +125,8 @@ func (b *base) newKey(tenant, name string, read history.Kind) *rotating {
 
 // keyForWrite counts a write and returns its key. It replaces the key if a limit is reached.
 func (r *rotating) keyForWrite() string {
-	if r.ops >= r.opsMax || r.infos >= r.infosMax {
-		r.generation, r.ops, r.infos = r.generation+1, 0, 0
+	if r.ops >= r.opsMax || r.unknowns >= r.unknownsMax {
+		r.generation, r.ops, r.unknowns = r.generation+1, 0, 0
 	}
 	r.ops++
 	return r.current()
@@ -139,12 +139,12 @@ func (r *rotating) keyForRead() string {
 	return r.current()
 }
 
-// oldReads is how rarely pick draws among all generations: once in so many calls.
-const oldReads = 5
+// oldReadOneIn is how rarely pick draws among all generations: once in so many calls.
+const oldReadOneIn = 5
 
 // pick returns the current key, or sometimes an earlier one.
 func (r *rotating) pick(random *rand.Rand) string {
-	if random.IntN(oldReads) == 0 {
+	if random.IntN(oldReadOneIn) == 0 {
 		return r.key(random.IntN(r.generation + 1))
 	}
 	return r.current()
@@ -163,11 +163,11 @@ func (r *rotating) keys() []string {
 	return keys
 }
 
-// Borders returns the keys at which to split a tenant's ranges, so that the transactions of workloads with this
-// Options.Prefix involve several ranges.
-func Borders(prefix string) [][]byte { return [][]byte{[]byte(prefix + "f"), []byte(prefix + "t")} }
+// SplitKeys returns the keys at which to split a tenant's ranges, so that the transactions of workloads whose
+// Options.Prefix is p involve several ranges.
+func SplitKeys(p string) [][]byte { return [][]byte{[]byte(p + "f"), []byte(p + "t")} }
 
-// spread returns key number i of a group. Consecutive keys lie on different sides of Borders.
+// spread returns key number i of a group. Consecutive keys lie on different sides of SplitKeys.
 func spread(prefix, group string, i int) string {
 	return fmt.Sprintf("%s%c/%s/%d", prefix, "amz"[i%3], group, i)
 }

@@ -37,8 +37,8 @@ func (w *list) Draw(r *rand.Rand, _ int) history.Op {
 	step := func(i int, appends bool) {
 		m := history.Mop{Part: history.PartRead, Key: spread(w.Prefix, lists, i)}
 		if appends {
-			w.values++
-			m.Part, m.Value = history.PartAppend, strconv.Itoa(w.values)
+			w.valueCount++
+			m.Part, m.Value = history.PartAppend, strconv.Itoa(w.valueCount)
 		}
 		op.Txn = append(op.Txn, m)
 	}

@@ -19,7 +19,7 @@ const (
 	// A resend comes at most this many operations after the send, because a store forgets old ids.
 	resendWithin  = 50
 	presenceTTLMs = 500
-	// Some values have this longer TTL, so that they would outlive the values that replace them.
+	// Some values have this longer TTL, so that they are overwritten by values that expire earlier.
 	presenceLongMs = 20_000
 	editKeys       = 4 // editable messages of a conversation
 )
@@ -29,18 +29,18 @@ const (
 // membership, edits messages, and refreshes presence.
 type messenger struct {
 	*base
-	users int               // of each tenant
-	of    []messengerTenant // the state of each tenant
-	drawn int               // operations drawn so far
+	users  int               // of each tenant
+	states []messengerTenant // the state of each tenant
+	drawn  int               // operations drawn so far
 }
 
 // messengerTenant is one tenant's conversations and users.
 type messengerTenant struct {
-	members []*rotating           // a register for each conversation and user
-	edits   []*rotating           // a log for each conversation
-	last    [conversations]uint64 // highest known record number of each conversation
-	sent    history.Op            // last append that did not fail
-	at      int                   // value of messenger.drawn when sent ended
+	members    []*rotating           // a register for each conversation and user
+	edits      []*rotating           // a log for each conversation
+	lastSeq    [conversations]uint64 // highest known record number of each conversation
+	lastSend   history.Op            // last append that did not fail
+	lastSendAt int                   // value of messenger.drawn when lastSend ended
 }
 
 func newMessenger(o Options) Workload {
@@ -55,41 +55,41 @@ func newMessenger(o Options) Workload {
 				t.members = append(t.members, w.newKey(name, key, history.Read))
 			}
 		}
-		w.of = append(w.of, t)
+		w.states = append(w.states, t)
 	}
 	return w
 }
 
-func (w *messenger) user(place int) int { return place / len(w.Tenants) / devices }
+func (w *messenger) user(slot int) int { return slot / len(w.Tenants) / devices }
 
 // mix draws an operation.
-func (w *messenger) mix(r *rand.Rand, place int) history.Op {
+func (w *messenger) mix(r *rand.Rand, slot int) history.Op {
 	w.drawn++
-	t, user := &w.of[place%len(w.of)], w.user(place)
+	t, user := &w.states[slot%len(w.states)], w.user(slot)
 	c := min(r.IntN(conversations), r.IntN(conversations))
 	op, membership := w.op(history.Pull, w.stream(c)), t.members[c*w.users+user]
 	switch percent := r.IntN(200) / 2; {
 	case percent < 20:
-		op = drawWith(r, w.send(r, t, place, c))
+		op = drawSendMode(r, w.send(r, t, slot, c))
 	case percent < 40: // mark messages as read
 		op = w.op(history.Advance, w.inbox(user).Key+"/"+conversation(c))
-		op.Arg = t.back(r, c, pullRecords)
+		op.Arg = t.recentSeq(r, c, pullRecords)
 	case percent < 65: // pull new messages
-		op.Arg, op.Limit = t.back(r, c, pullRecords), pullRecords
+		op.Arg, op.Limit = t.recentSeq(r, c, pullRecords), pullRecords
 	case percent < 77: // open a conversation
 		op.Limit, op.Backward = latestRecords, true
 	case percent < 82:
 		op = w.inbox(user)
 	case percent < 86: // scroll back
-		op.Arg, op.Limit = t.back(r, c, t.last[c]), pullRecords
+		op.Arg, op.Limit = t.recentSeq(r, c, t.lastSeq[c]), pullRecords
 	case percent < 94:
 		op = w.op(history.Read, membership.keyForRead())
 	case percent < 97:
 		op = w.edit(r, t.edits[c].keyForWrite())
 	case percent < 99:
-		op = w.presence(r, place, c)
+		op = w.presence(r, slot, c)
 	default:
-		op = w.write(history.Write, membership.keyForWrite(), place)
+		op = w.write(history.Write, membership.keyForWrite(), slot)
 	}
 	return op
 }
@@ -98,18 +98,18 @@ func conversation(c int) string { return fmt.Sprintf("c%d", c) }
 
 func (w *messenger) stream(c int) string { return w.prefix + "c/" + conversation(c) }
 
-func (w *messenger) send(r *rand.Rand, t *messengerTenant, place, c int) history.Op {
-	if t.sent.Key != "" && w.drawn-t.at <= resendWithin && r.IntN(resendOneIn) == 0 {
-		op := w.op(history.Append, t.sent.Key)
-		op.Arg = t.sent.Arg
+func (w *messenger) send(r *rand.Rand, t *messengerTenant, slot, c int) history.Op {
+	if t.lastSend.Key != "" && w.drawn-t.lastSendAt <= resendWithin && r.IntN(resendOneIn) == 0 {
+		op := w.op(history.Append, t.lastSend.Key)
+		op.Arg = t.lastSend.Arg
 		return op
 	}
-	return w.write(history.Append, w.stream(c), place)
+	return w.write(history.Append, w.stream(c), slot)
 }
 
-// back returns a random record number of conversation c, between t.last[c]-most and t.last[c].
-func (t *messengerTenant) back(r *rand.Rand, c int, most uint64) string {
-	return strconv.FormatUint(t.last[c]-min(t.last[c], r.Uint64N(most+1)), 10)
+// recentSeq returns a random record number of conversation c, in [t.lastSeq[c]-distance, t.lastSeq[c]].
+func (t *messengerTenant) recentSeq(r *rand.Rand, c int, distance uint64) string {
+	return strconv.FormatUint(t.lastSeq[c]-min(t.lastSeq[c], r.Uint64N(distance+1)), 10)
 }
 
 // inbox reads the cursors of a user. Its key is their common prefix.
@@ -126,18 +126,18 @@ func (w *messenger) edit(r *rand.Rand, log string) history.Op {
 		return w.readTxn(keys)
 	}
 	op := w.op(history.Txn, "")
-	w.values++
+	w.valueCount++
 	for _, k := range keys {
-		m := history.Mop{Part: history.PartAppend, Key: k, Value: strconv.Itoa(w.values)}
+		m := history.Mop{Part: history.PartAppend, Key: k, Value: strconv.Itoa(w.valueCount)}
 		op.Txn = append(op.Txn, m)
 	}
 	return op
 }
 
-func (w *messenger) presence(r *rand.Rand, place, c int) history.Op {
+func (w *messenger) presence(r *rand.Rand, slot, c int) history.Op {
 	op := w.op(history.Peek, fmt.Sprintf("%sp/%d", w.prefix, c))
 	if r.IntN(2) == 0 {
-		op = w.write(history.Touch, op.Key, place)
+		op = w.write(history.Touch, op.Key, slot)
 		op.TTLMs = presenceTTLMs
 		if r.IntN(4) == 0 {
 			op.TTLMs = presenceLongMs
@@ -149,21 +149,21 @@ func (w *messenger) presence(r *rand.Rand, place, c int) history.Op {
 // Ended implements Workload.
 func (w *messenger) Ended(op *history.Op) {
 	w.base.Ended(op)
-	t := &w.of[slices.Index(w.Tenants, op.Tenant)]
+	t := &w.states[slices.Index(w.Tenants, op.Tenant)]
 	if op.Kind == history.Append && op.Type != history.Fail {
-		t.sent, t.at = *op, w.drawn
+		t.lastSend, t.lastSendAt = *op, w.drawn
 	}
-	for c := range t.last {
+	for c := range t.lastSeq {
 		if op.Kind == history.Pull && op.Key == w.stream(c) {
 			n, _ := strconv.ParseUint(op.Result, 10, 64) // 0 if the pull has failed
-			t.last[c] = max(t.last[c], n)
+			t.lastSeq[c] = max(t.lastSeq[c], n)
 		}
 	}
 }
 
 // Final implements Workload.
 func (w *messenger) Final() (ops []history.Op) {
-	for i, t := range w.of {
+	for i, t := range w.states {
 		reads := w.readAll(t.members)
 		for c := range conversations {
 			reads = append(reads, w.op(history.Stream, w.stream(c)))

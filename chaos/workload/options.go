@@ -15,7 +15,7 @@ type Options struct {
 	Clients int
 	// Tenant of the operations. All values then carry its canary. Empty: no tenant, and plain values.
 	Tenant string
-	// Tenants for canary and messenger. Default: "a" and "b" for canary, Tenant for messenger.
+	// Tenants is used by the workloads "canary" (default: "a" and "b") and "messenger" (default: Tenant).
 	Tenants []string
 	// KeyOps is the number of operations on a key before a new key replaces it. Higher numbers make longer streams and
 	// lists, and more expensive checks. 0: the workload's default.

@@ -8,16 +8,16 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// mark returns the stored form of a value, with the tenant's canary.
-func mark(op *history.Op, value string) []byte {
+// addCanary returns the stored form of a value, with the tenant's canary.
+func addCanary(op *history.Op, value string) []byte {
 	if op.Tenant == "" {
 		return []byte(value)
 	}
 	return []byte(check.CanaryValue(op.Tenant, value))
 }
 
-// open removes the tenant's own canary. Values without it, or with another tenant's, are returned unchanged.
-func open(op *history.Op, value []byte) string {
+// stripCanary removes the tenant's own canary. Values without it, or with another tenant's, are returned unchanged.
+func stripCanary(op *history.Op, value []byte) string {
 	if op.Tenant == "" || len(value) == 0 {
 		return string(value)
 	}
@@ -32,7 +32,7 @@ func body(id string) string { return BodyMark + id }
 
 // recordID returns the client id of a record, or a description if its body does not belong to this id.
 func recordID(op *history.Op, r *client.Record) string {
-	if got := open(op, r.Body); got != body(r.ClientID) {
+	if got := stripCanary(op, r.Body); got != body(r.ClientID) {
 		return "record " + r.ClientID + " with the body " + got
 	}
 	return r.ClientID
@@ -40,7 +40,7 @@ func recordID(op *history.Op, r *client.Record) string {
 
 // element returns the element of a set, or a description if key and value do not match.
 func element(op *history.Op, i *client.Item) string {
-	value := open(op, i.Value)
+	value := stripCanary(op, i.Value)
 	if name := strings.TrimPrefix(string(i.Key), op.Key+"/"); name != value {
 		return "key " + name + " with the value " + value
 	}

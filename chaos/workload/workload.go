@@ -20,9 +20,9 @@ type Workload interface {
 	Clients() int
 	// Setup returns the operations that must succeed, in order, before the clients start.
 	Setup() []history.Op
-	// Draw returns the next operation of a client. place is the client's index, from 0 to Clients()-1. The caller fills
+	// Draw returns the next operation of a client. slot is the client's index, from 0 to Clients()-1. The caller fills
 	// in the operation's Client, times and outcome.
-	Draw(r *rand.Rand, place int) history.Op
+	Draw(r *rand.Rand, slot int) history.Op
 	// Ended reports the result of an operation from Draw or Setup.
 	Ended(op *history.Op)
 	// Final returns the reads that check the final state. They are retried until they succeed, after all clients have

@@ -59,11 +59,11 @@ type Load struct {
 	Began time.Time // when the history's clock showed 0
 	cfg   Config    // in an open loop, Pace is the time between two operations of a client
 	stop  context.CancelFunc
-	wait  sync.WaitGroup
+	wg    sync.WaitGroup
 
-	mu      sync.Mutex   // guards the fields below and the workloads; not held during calls to stores
-	ops     []history.Op // in the order of their ends
-	clients int          // number of the newest client
+	mu         sync.Mutex   // guards the fields below and the workloads; not held during store calls
+	ops        []history.Op // in the order of their ends
+	lastClient int          // number of the newest client
 }
 
 // Start carries out the Setup of each workload, retrying each operation until it succeeds or ctx ends, and then
@@ -77,7 +77,7 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 	l := &Load{cfg: cfg, Began: time.Now(), stop: stop}
 	clients := 0
 	for _, w := range cfg.Workloads {
-		if err := l.until(ctx, w, w.Setup()); err != nil {
+		if err := l.complete(ctx, w, w.Setup()); err != nil {
 			stop()
 			return nil, fmt.Errorf("load: prepare %s: %w", w.Name(), err)
 		}
@@ -88,21 +88,21 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 	}
 	n := uint64(0)
 	for _, w := range cfg.Workloads {
-		for place := range w.Clients() {
+		for slot := range w.Clients() {
 			n++
 			r := rand.New(rand.NewPCG(cfg.Seed, n))
-			l.wait.Go(func() { l.work(working, w, place, r) })
+			l.wg.Go(func() { l.runClient(working, w, slot, r) })
 		}
 	}
 	return l, nil
 }
 
-// work runs one client until ctx ends. place is its index among the clients of the workload.
-func (l *Load) work(ctx context.Context, w workload.Workload, place int, r *rand.Rand) {
+// runClient runs one client until ctx ends. slot is its index among the clients of the workload.
+func (l *Load) runClient(ctx context.Context, w workload.Workload, slot int, r *rand.Rand) {
 	number, pace := 0, int64(l.cfg.Pace)
 	due := l.Now() + r.Int64N(pace) // so that the clients do not start together
 	for pause(ctx, time.Duration(due-l.Now())) == nil {
-		op := l.draw(w, r, place)
+		op := l.draw(w, r, slot)
 		l.carryOut(context.Background(), w, &number, &op)
 		if l.cfg.Rate > 0 {
 			due = max(due+pace, l.Now()-int64(lateMax))
@@ -112,8 +112,8 @@ func (l *Load) work(ctx context.Context, w workload.Workload, place int, r *rand
 	}
 }
 
-// until carries operations out in order, and retries each until it succeeds or ctx ends.
-func (l *Load) until(ctx context.Context, w workload.Workload, ops []history.Op) error {
+// complete carries operations out in order, and retries each until it succeeds or ctx ends.
+func (l *Load) complete(ctx context.Context, w workload.Workload, ops []history.Op) error {
 	number := 0
 	exec := func(op *history.Op) { l.carryOut(ctx, w, &number, op) }
 	return workload.Complete(ctx, wait.Real{}, ops, exec)
@@ -127,8 +127,8 @@ func (l *Load) carryOut(ctx context.Context, w workload.Workload, client *int, o
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if *client == 0 {
-		l.clients++
-		*client = l.clients
+		l.lastClient++
+		*client = l.lastClient
 	}
 	op.Client, op.Return = *client, l.Now()
 	if op.Type == history.Info {
@@ -138,10 +138,10 @@ func (l *Load) carryOut(ctx context.Context, w workload.Workload, client *int, o
 	l.ops = append(l.ops, *op)
 }
 
-func (l *Load) draw(w workload.Workload, r *rand.Rand, place int) history.Op {
+func (l *Load) draw(w workload.Workload, r *rand.Rand, slot int) history.Op {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return w.Draw(r, place)
+	return w.Draw(r, slot)
 }
 
 // Now returns the time of the history's clock, in nanoseconds.
@@ -150,14 +150,14 @@ func (l *Load) Now() int64 { return time.Since(l.Began).Nanoseconds() }
 // Stop stops the clients and waits for their operations in flight.
 func (l *Load) Stop() {
 	l.stop()
-	l.wait.Wait()
+	l.wg.Wait()
 }
 
 // Final carries out the final reads of each workload and retries each until it succeeds or ctx ends. Call it after
 // Stop, when all faults are over.
 func (l *Load) Final(ctx context.Context) error {
 	for _, w := range l.cfg.Workloads {
-		if err := l.until(ctx, w, w.Final()); err != nil {
+		if err := l.complete(ctx, w, w.Final()); err != nil {
 			return fmt.Errorf("load: final reads of %s: %w", w.Name(), err)
 		}
 	}

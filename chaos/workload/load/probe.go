@@ -22,7 +22,7 @@ type Probe struct {
 	keys  [][]byte
 	began time.Time
 	stop  context.CancelFunc
-	wait  sync.WaitGroup
+	wg    sync.WaitGroup
 
 	mu     sync.Mutex
 	ops    []history.Op
@@ -34,7 +34,7 @@ func StartProbe(cl workload.Store, keys [][]byte) *Probe {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Probe{cl: cl, keys: keys, began: time.Now(), stop: stop, lastOK: make([]int64, len(keys))}
 	for i := range keys {
-		p.wait.Go(func() { p.run(ctx, i) })
+		p.wg.Go(func() { p.run(ctx, i) })
 	}
 	return p
 }
@@ -47,7 +47,7 @@ func (p *Probe) run(ctx context.Context, key int) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			p.wait.Go(func() { p.put(key, n) })
+			p.wg.Go(func() { p.put(key, n) })
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (p *Probe) put(key, n int) {
 // Stop stops writing, waits for the writes in flight, and returns all writes.
 func (p *Probe) Stop() []history.Op {
 	p.stop()
-	p.wait.Wait()
+	p.wg.Wait()
 	return p.ops
 }
 

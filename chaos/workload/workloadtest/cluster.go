@@ -45,12 +45,12 @@ type Faults struct {
 	Garbled float64
 }
 
-// callMax is the longest delay of a request or a response, lateMax the longest delay of a late or repeated write, and
-// staleBack the age of the state that a stale read sees.
+// networkDelayMax is the longest delay of a request or a response, writeDelayMax the longest delay of a late or
+// repeated write, and staleAge the age of the state that a stale read sees.
 const (
-	callMax   = 4 * time.Millisecond
-	lateMax   = 2 * time.Second
-	staleBack = 500 * time.Millisecond
+	networkDelayMax = 4 * time.Millisecond
+	writeDelayMax   = 2 * time.Second
+	staleAge        = 500 * time.Millisecond
 )
 
 // Cluster holds the stores of all tenants. They are safe for concurrent use.
@@ -61,7 +61,7 @@ type Cluster struct {
 	last    uint64 // newest timestamp handed out
 	tenants map[string]*tenant
 	order   []*tenant      // in the order of their creation
-	behind  sync.WaitGroup // counts the pending delayed writes
+	delayed sync.WaitGroup // counts the pending delayed writes
 }
 
 // New creates an empty cluster. seed determines the faults; the results also depend on the order of the calls.
@@ -80,15 +80,15 @@ func (c *Cluster) Tenant(name string) workload.Store {
 	return c.tenants[name]
 }
 
-// Break changes the faults from now on.
-func (c *Cluster) Break(f Faults) {
+// SetFaults changes the faults from now on.
+func (c *Cluster) SetFaults(f Faults) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.faults = f
 }
 
 // Settle waits until all delayed writes are applied.
-func (c *Cluster) Settle() { c.behind.Wait() }
+func (c *Cluster) Settle() { c.delayed.Wait() }
 
 // nextLocked returns a new timestamp: milliseconds, then an 18-bit counter.
 func (c *Cluster) nextLocked() uint64 {
@@ -98,31 +98,31 @@ func (c *Cluster) nextLocked() uint64 {
 
 func millisOf(ts uint64) int64 { return proto.Timestamp(ts).Physical() }
 
-func (c *Cluster) hitLocked(share float64) bool { return share > 0 && c.r.Float64() < share }
+func (c *Cluster) chanceLocked(p float64) bool { return p > 0 && c.r.Float64() < p }
 
 // call runs serve under the lock, between the network delays of the request and the response.
 func (c *Cluster) call(ctx context.Context, serve func() error) error {
-	c.travel()
-	defer c.travel()
+	c.networkDelay()
+	defer c.networkDelay()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ctx.Err() != nil || c.hitLocked(c.faults.Refused) {
+	if ctx.Err() != nil || c.chanceLocked(c.faults.Refused) {
 		return cmp.Or(ctx.Err(), errRefused)
 	}
 	return serve()
 }
 
-func (c *Cluster) travel() {
+func (c *Cluster) networkDelay() {
 	c.mu.Lock()
-	d := time.Duration(c.r.Int64N(int64(callMax)))
+	d := time.Duration(c.r.Int64N(int64(networkDelayMax)))
 	c.mu.Unlock()
 	time.Sleep(d)
 }
 
 // laterLocked calls f under the lock after a random delay.
 func (c *Cluster) laterLocked(f func()) {
-	d := time.Duration(c.r.Int64N(int64(lateMax)))
-	c.behind.Go(func() {
+	d := time.Duration(c.r.Int64N(int64(writeDelayMax)))
+	c.delayed.Go(func() {
 		time.Sleep(d)
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -12,31 +12,31 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// read runs f under the lock, with the tenant and the timestamp to read from: at, or the current one if at is 0. It
-// returns that timestamp. The fault Foreign gives f another tenant, and the fault Stale an older timestamp.
+// read runs f under the lock, with the tenant and the timestamp to read at (0 means now). It
+// returns that timestamp. Faults.Foreign gives f another tenant, and Faults.Stale an older timestamp.
 func (t *tenant) read(ctx context.Context, at uint64, f func(*tenant, uint64)) (uint64, error) {
 	c := t.c
 	err := c.call(ctx, func() error {
-		from, sees := t, c.nextLocked()
-		if c.hitLocked(c.faults.Stale) {
-			sees = staleAt()
+		from, readTS := t, c.nextLocked()
+		if c.chanceLocked(c.faults.Stale) {
+			readTS = staleAt()
 		}
-		if c.hitLocked(c.faults.Foreign) {
+		if c.chanceLocked(c.faults.Foreign) {
 			from = c.order[(slices.Index(c.order, t)+1)%len(c.order)]
 		}
-		f(from, cmp.Or(at, sees))
+		f(from, cmp.Or(at, readTS))
 		at = cmp.Or(at, c.last)
 		return nil
 	})
 	return at, err
 }
 
-// appendItemLocked appends a key to items if it exists at the timestamp sees.
-func (t *tenant) appendItemLocked(items []client.Item, key []byte, sees uint64) []client.Item {
-	if t.c.hitLocked(t.c.faults.Torn) {
-		sees = min(sees, staleAt())
+// appendItemLocked appends a key to items if it exists at readTS.
+func (t *tenant) appendItemLocked(items []client.Item, key []byte, readTS uint64) []client.Item {
+	if t.c.chanceLocked(t.c.faults.Torn) {
+		readTS = min(readTS, staleAt())
 	}
-	if v := t.newestLocked(key, sees); v.ts != 0 {
+	if v := t.newestLocked(key, readTS); v.ts != 0 {
 		return append(items, client.Item{Key: key, Value: t.c.garbledLocked(v.value), Version: v.ts})
 	}
 	return items
@@ -45,7 +45,7 @@ func (t *tenant) appendItemLocked(items []client.Item, key []byte, sees uint64) 
 // garbledLocked returns a copy of a value, with one bit flipped if the fault happens.
 func (c *Cluster) garbledLocked(value []byte) []byte {
 	value = bytes.Clone(value)
-	if len(value) > 0 && c.hitLocked(c.faults.Garbled) {
+	if len(value) > 0 && c.chanceLocked(c.faults.Garbled) {
 		value[len(value)-1] ^= 1
 	}
 	return value
@@ -53,8 +53,8 @@ func (c *Cluster) garbledLocked(value []byte) []byte {
 
 // Get implements workload.Store.
 func (t *tenant) Get(ctx context.Context, key []byte) (got client.Item, err error) {
-	_, err = t.read(ctx, 0, func(from *tenant, sees uint64) {
-		v := from.newestLocked(key, sees)
+	_, err = t.read(ctx, 0, func(from *tenant, readTS uint64) {
+		v := from.newestLocked(key, readTS)
 		got = client.Item{Key: key, Value: t.c.garbledLocked(v.value), Version: v.ts}
 	})
 	if err == nil && got.Version == 0 {
@@ -67,9 +67,9 @@ func (t *tenant) Get(ctx context.Context, key []byte) (got client.Item, err erro
 func (t *tenant) BatchGet(
 	ctx context.Context, keys [][]byte, at uint64,
 ) (got []client.Item, _ uint64, err error) {
-	at, err = t.read(ctx, at, func(from *tenant, sees uint64) {
+	at, err = t.read(ctx, at, func(from *tenant, readTS uint64) {
 		for _, k := range keys {
-			got = from.appendItemLocked(got, k, sees)
+			got = from.appendItemLocked(got, k, readTS)
 		}
 	})
 	return got, at, err
@@ -79,19 +79,19 @@ func (t *tenant) BatchGet(
 func (t *tenant) ScanPage(
 	ctx context.Context, o client.ScanOptions,
 ) (page client.ScanPage, err error) {
-	page.At, err = t.read(ctx, o.At, func(from *tenant, sees uint64) {
+	page.At, err = t.read(ctx, o.At, func(from *tenant, readTS uint64) {
 		outside := func(k string) bool { return !keys.Within([]byte(k), o.Start, o.End) }
 		span := slices.DeleteFunc(slices.Collect(maps.Keys(from.keys)), outside)
 		slices.Sort(span)
 		for _, k := range span {
-			page.Items = from.appendItemLocked(page.Items, []byte(k), sees)
+			page.Items = from.appendItemLocked(page.Items, []byte(k), readTS)
 		}
 		page.Items = limited(page.Items, o.Limit, o.Reverse)
 	})
 	return page, err
 }
 
-// limited returns a copy of the first limit items or, with reverse, of the last ones backwards. 0 means no limit.
+// limited returns a copy of items, reversed if requested, and then cut to the limit (0: none).
 func limited[T any](items []T, limit int, reverse bool) []T {
 	if items = slices.Clone(items); reverse {
 		slices.Reverse(items)
@@ -103,9 +103,9 @@ func limited[T any](items []T, limit int, reverse bool) []T {
 func (t *tenant) Read(
 	ctx context.Context, name string, o client.ReadOptions,
 ) (page client.ReadPage, err error) {
-	_, err = t.read(ctx, 0, func(from *tenant, sees uint64) {
+	_, err = t.read(ctx, 0, func(from *tenant, readTS uint64) {
 		all := from.streams[name]
-		last := uint64(sort.Search(len(all), func(i int) bool { return all[i].Version > sees }))
+		last := uint64(sort.Search(len(all), func(i int) bool { return all[i].Version > readTS }))
 		wanted := all[min(o.After, last):last]
 		page.Records = limited(wanted, o.Limit, o.Reverse)
 		page.Head.LastSeq, page.More = last, len(page.Records) < len(wanted)

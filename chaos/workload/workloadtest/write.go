@@ -31,12 +31,12 @@ type tenant struct {
 	streams map[string][]client.Record
 }
 
-// manner says how a write is applied.
-type manner struct {
+// mode says how a write is applied.
+type mode struct {
 	dry       bool // not at all
 	unchecked bool // regardless of its conditions
 	torn      bool // only its first part
-	again     bool // even if its id exists already
+	duplicate bool // even if its id exists already
 }
 
 // newestLocked returns the version of a key at a timestamp, or the zero version if the key does not exist then.
@@ -45,7 +45,7 @@ func (t *tenant) newestLocked(key []byte, at uint64) version {
 		if v.ts > at {
 			continue
 		}
-		expired := v.expires != 0 && v.expires <= millisOf(at) && !t.c.hitLocked(t.c.faults.Immortal)
+		expired := v.expires != 0 && v.expires <= millisOf(at) && !t.c.chanceLocked(t.c.faults.Immortal)
 		if v.deleted || expired {
 			break
 		}
@@ -71,21 +71,21 @@ func (t *tenant) Commit(
 ) (done client.Written, err error) {
 	c, f := t.c, &t.c.faults
 	err = c.call(ctx, func() (err error) {
-		lost := c.hitLocked(f.Lost)
-		if c.hitLocked(f.Late) { // if a condition does not hold by then, the write has no effect
-			c.laterLocked(func() { _, _ = t.applyLocked(x, manner{}) })
+		lost := c.chanceLocked(f.Lost)
+		if c.chanceLocked(f.Late) { // if a condition does not hold by then, the write has no effect
+			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{}) })
 			return rpcerr.Ambiguous("not answered")
 		}
-		how := manner{dry: lost, unchecked: c.hitLocked(f.Unchecked), torn: c.hitLocked(f.Torn)}
+		how := mode{dry: lost, unchecked: c.chanceLocked(f.Unchecked), torn: c.chanceLocked(f.Torn)}
 		if done, err = t.applyLocked(x, how); err != nil {
 			return err
 		}
 		switch {
-		case c.hitLocked(f.Twice):
-			c.laterLocked(func() { _, _ = t.applyLocked(x, manner{unchecked: true, again: true}) })
-		case c.hitLocked(f.LostAnswer):
+		case c.chanceLocked(f.Twice):
+			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{unchecked: true, duplicate: true}) })
+		case c.chanceLocked(f.LostAnswer):
 			done, err = client.Written{}, rpcerr.Ambiguous("the answer was lost")
-		case c.hitLocked(f.Denied):
+		case c.chanceLocked(f.Denied):
 			done, err = client.Written{}, errRefused
 		}
 		return err
@@ -93,7 +93,7 @@ func (t *tenant) Commit(
 	return done, err
 }
 
-func (t *tenant) applyLocked(x client.Transaction, how manner) (done client.Written, err error) {
+func (t *tenant) applyLocked(x client.Transaction, how mode) (done client.Written, err error) {
 	now := t.c.nextLocked()
 	for i, c := range x.Conditions {
 		if v := t.newestLocked(c.Key, now); v.ts != c.Version && !how.unchecked {
@@ -135,10 +135,10 @@ func (t *tenant) Append(
 }
 
 // appendLocked appends r and returns it with its number. If its id exists already, it returns the earlier record.
-func (t *tenant) appendLocked(name string, r client.Record, now uint64, how manner) client.Record {
+func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode) client.Record {
 	s := t.streams[name]
 	i := slices.IndexFunc(s, func(old client.Record) bool { return old.ClientID == r.ClientID })
-	if i >= 0 && !how.again && !t.c.hitLocked(t.c.faults.Forgetful) {
+	if i >= 0 && !how.duplicate && !t.c.chanceLocked(t.c.faults.Forgetful) {
 		return s[i]
 	}
 	r.Seq, r.Version = uint64(len(s))+1, now
@@ -146,7 +146,7 @@ func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mann
 		return r
 	}
 	s = append(s, r)
-	if n := len(s); n > 1 && t.c.hitLocked(t.c.faults.Swapped) {
+	if n := len(s); n > 1 && t.c.chanceLocked(t.c.faults.Swapped) {
 		a, b := &s[n-2], &s[n-1]
 		a.ClientID, a.Body, b.ClientID, b.Body = b.ClientID, b.Body, a.ClientID, a.Body
 	}
@@ -156,5 +156,5 @@ func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mann
 
 // staleAt returns an old timestamp for stale reads.
 func staleAt() uint64 {
-	return uint64(time.Now().Add(-staleBack).UnixMilli()) << proto.TimestampLogicalBits
+	return uint64(time.Now().Add(-staleAge).UnixMilli()) << proto.TimestampLogicalBits
 }
