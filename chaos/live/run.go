@@ -66,8 +66,7 @@ const (
 	stopIfInterval   = time.Second            // between two checks of Plan.StopIf
 )
 
-// run is the state of one run. Its methods run on one goroutine, except watchStopIf and each call of inject and
-// release.
+// run is the state of one run. Only the methods watchStopIf, inject and release get goroutines of their own.
 type run struct {
 	c       Cluster
 	p       Plan

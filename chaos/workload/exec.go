@@ -283,7 +283,7 @@ func execTxn(ctx context.Context, s Store, op *history.Op) error {
 }
 
 // applySteps executes the steps of a transaction on the items that were read. Each step sees the writes of the steps
-// before it. play stores the results in the steps and returns the values to write, by key.
+// before it. applySteps stores the results in the steps and returns the values to write, by key.
 func applySteps(op *history.Op, items map[string]client.Item) (map[string]string, error) {
 	written := map[string]string{}
 	for i := range op.Txn {
