@@ -37,7 +37,7 @@ func ofKV() []Mutant {
 			Killers: []string{history},
 			Focus:   "set client-cut crash-all",
 			Edits: []Edit{
-				{"kv/client.Client.finish", "if !p.unknown", "if MUTANT || !p.unknown"},
+				{"kv/client.Client.finalError", "if !p.maybeDone", "if MUTANT || !p.maybeDone"},
 			},
 		},
 	}

@@ -36,7 +36,7 @@ func callAdmin[Request, Answer any](
 func (a *Admin) CreateTenant(ctx context.Context, name string) (tenant *vipkvpb.Tenant, credential string, err error) {
 	req := &vipkvpb.CreateTenantRequest{Name: name}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.CreateTenant, req,
-		call{name: "create tenant", writes: true, once: true})
+		call{name: "create tenant", writes: true, atMostOnce: true})
 	return res.GetTenant(), res.GetCredential(), err
 }
 
@@ -60,8 +60,8 @@ func (a *Admin) ListNodes(ctx context.Context) ([]*vipkvpb.Node, error) {
 	return res.GetNodes(), err
 }
 
-// ListRanges returns one page of the ranges whose start keys are greater than after. limit is the page size; 0 means
-// 1,000. To get the following page, pass next as after. next is empty on the last page.
+// ListRanges returns one page of the ranges whose start keys are greater than the key `after`. limit is the page size;
+// 0 means 1,000. The result `next` is the value of `after` for the following page, and is empty on the last page.
 func (a *Admin) ListRanges(ctx context.Context, after []byte, limit int) (
 	ranges []*vipkvpb.RangeInfo, next []byte, err error,
 ) {
@@ -95,13 +95,13 @@ func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	return res.GetKey(), err
 }
 
-// CreateJoinToken makes a token with which nodes can join the cluster until it expires. valid is the token's lifetime;
-// 0 means one hour. If node is not 0, only the member with that id can use the token, to join again after losing its
-// private key.
+// CreateJoinToken makes a token with which nodes can join the cluster until it expires. The duration is the token's
+// lifetime; 0 means one hour. If node is not 0, only the member with that id can use the token, to join again after
+// losing its private key.
 func (a *Admin) CreateJoinToken(
 	ctx context.Context, node uint64, valid time.Duration,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
-	req := &vipkvpb.CreateJoinTokenRequest{NodeId: node, ValidMs: wholeMs(valid)}
+	req := &vipkvpb.CreateJoinTokenRequest{NodeId: node, ValidMs: ceilMs(valid)}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CreateJoinToken, req,
 		call{name: "create a join token"})
 }
@@ -129,7 +129,7 @@ func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string
 // progress. downFor is how long the node may be silent before its replicas are replaced. If downFor is 0, the same
 // limit applies as for other nodes.
 func (a *Admin) DrainNode(ctx context.Context, node uint64, downFor time.Duration) error {
-	return a.drain(ctx, &vipkvpb.DrainNodeRequest{NodeId: node, DownForMs: wholeMs(downFor)})
+	return a.drain(ctx, &vipkvpb.DrainNodeRequest{NodeId: node, DownForMs: ceilMs(downFor)})
 }
 
 // UndrainNode reverses DrainNode. Leaders and replicas return to the node gradually.

@@ -13,8 +13,8 @@ type Owner struct {
 }
 
 // CreateCredential makes another credential for the owner. Its text cannot be shown again. label is for display and
-// has at most 100 characters. An unanswered attempt is retried, so an unused credential may be left over.
-// ListCredentials shows it.
+// has at most 100 characters. If an answer is lost, the retry makes a second credential, so an unused credential may be
+// left over. ListCredentials shows it.
 func (a *Admin) CreateCredential(
 	ctx context.Context, of Owner, label string,
 ) (*vipkvpb.CreateCredentialResponse, error) {

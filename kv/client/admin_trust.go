@@ -36,7 +36,7 @@ func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
 func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
 	req := &vipkvpb.ReplaceAuthorityRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.ReplaceAuthority, req,
-		call{name: "replace the authority", writes: true, once: true})
+		call{name: "replace the authority", writes: true, atMostOnce: true})
 }
 
 // EndAuthority retires the authority that ReplaceAuthority has replaced: clients with credentials that name it can no

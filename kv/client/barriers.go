@@ -22,7 +22,7 @@ type Barrier struct {
 // the barrier, up to 7 days after its timestamp. A tenant may have 16 barriers. If the timestamp is too old, the error
 // is a *rpcerr.BelowSafePointError.
 func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl time.Duration) error {
-	req := &vipkvpb.SetBarrierRequest{Owner: owner, At: at, TtlMs: wholeMs(ttl)}
+	req := &vipkvpb.SetBarrierRequest{Owner: owner, At: at, TtlMs: ceilMs(ttl)}
 	return c.do(ctx, call{name: "set barrier", writes: true,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			_, err := vipkvpb.NewKVClient(conn).SetBarrier(ctx, req, opts...)

@@ -38,12 +38,12 @@ func (c *Client) BatchAppend(
 	}
 	outcomes, b := make([]AppendOutcome, len(appends)), &batch{c: c, id: requestID(o.RequestID)}
 	for i, a := range appends {
-		b.open = append(b.open, &batchItem{AppendOutcome: &outcomes[i], request: a.request()})
+		b.pending = append(b.pending, &batchItem{AppendOutcome: &outcomes[i], request: a.request()})
 	}
 	err := c.do(ctx, call{name: "batch append", key: routeOfStream(appends[0].Stream), writes: true,
-		sent: &vipkvpb.BatchAppendRequest{RequestId: b.id}, invoke: b.attempt})
-	for _, i := range b.open {
-		i.unknown = i.unknown && isAmbiguous(err) // only Client.do knows if an attempt was sent
+		request: &vipkvpb.BatchAppendRequest{RequestId: b.id}, invoke: b.attempt})
+	for _, i := range b.pending {
+		i.maybeDone = i.maybeDone && isAmbiguous(err) // only Client.do knows if an attempt was sent
 		i.fail(cmp.Or(i.Err, err))
 	}
 	failed, example := 0, 0
@@ -63,55 +63,55 @@ func (c *Client) BatchAppend(
 
 // batch is the state of a BatchAppend across its attempts.
 type batch struct {
-	c    *Client
-	id   *vipkvpb.RequestId
-	open []*batchItem // the appends for the next attempt
+	c       *Client
+	id      *vipkvpb.RequestId
+	pending []*batchItem // the appends for the next attempt
 }
 
-// batchItem is the state of one append. An append is open until it has a final outcome.
+// batchItem is the state of one append. An append is pending until it has a final outcome.
 type batchItem struct {
 	*AppendOutcome
-	request *vipkvpb.AppendRequest
-	unknown bool // an attempt may have been executed (I2)
+	request   *vipkvpb.AppendRequest
+	maybeDone bool // an attempt may have been executed (I2)
 }
 
-// attempt sends the open appends. If some stay open, it returns the error with the highest urgency, which Client.do
-// uses to decide how to retry.
+// attempt sends the pending appends. If some stay pending, it returns the error with the highest urgency, which
+// Client.do uses to decide how to retry.
 func (b *batch) attempt(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: b.id}
 	if deadline, ok := ctx.Deadline(); ok { // a quarter of the time is for the network
 		left := min(deadline.Sub(b.c.opts.World.Now()), time.Hour)
 		req.TimeoutMs = uint32(max(1, left.Milliseconds()*3/4))
 	}
-	for _, i := range b.open {
+	for _, i := range b.pending {
 		req.Appends = append(req.Appends, i.request)
 	}
 	res, err := vipkvpb.NewStreamsClient(conn).BatchAppend(ctx, req, opts...)
-	if n := len(res.GetOutcomes()); err == nil && n != len(b.open) {
-		err = fmt.Errorf("the answer has %d outcomes for %d appends", n, len(b.open))
+	if n := len(res.GetOutcomes()); err == nil && n != len(b.pending) {
+		err = fmt.Errorf("the answer has %d outcomes for %d appends", n, len(b.pending))
 	}
 	if err != nil {
-		unknown := classify(rpcerr.Decode(err)).unknown
-		for _, i := range b.open {
-			i.unknown = i.unknown || unknown
+		unknown := classify(rpcerr.Decode(err)).maybeDone
+		for _, i := range b.pending {
+			i.maybeDone = i.maybeDone || unknown
 		}
 		return err
 	}
-	sent := b.open
-	b.open = nil
+	sent := b.pending
+	b.pending = nil
 	for n, i := range sent {
-		if i.answer(res.Outcomes[n]) {
+		if i.recordOutcome(res.Outcomes[n]) {
 			continue
 		}
-		if b.open = append(b.open, i); err == nil || urgency(i.Err) > urgency(err) {
+		if b.pending = append(b.pending, i); err == nil || urgency(i.Err) > urgency(err) {
 			err = i.Err
 		}
 	}
 	return err
 }
 
-// answer records the outcome of an attempt, and reports whether it is final.
-func (i *batchItem) answer(o *vipkvpb.AppendOutcome) (final bool) {
+// recordOutcome records the outcome of an attempt, and reports whether it is final.
+func (i *batchItem) recordOutcome(o *vipkvpb.AppendOutcome) (final bool) {
 	if o.Appended != nil {
 		*i.AppendOutcome = AppendOutcome{Appended: appended(o.Appended)}
 		return true
@@ -119,7 +119,7 @@ func (i *batchItem) answer(o *vipkvpb.AppendOutcome) (final bool) {
 	if i.Err = rpcerr.FromDetail(o.Error); i.Err == nil {
 		i.Err = rpcerr.Ambiguous("this version of the client does not know the node's error")
 	}
-	i.unknown = i.unknown || isAmbiguous(i.Err)
+	i.maybeDone = i.maybeDone || isAmbiguous(i.Err)
 	if final = urgency(i.Err) == 0; final {
 		i.fail(i.Err)
 	}
@@ -129,7 +129,7 @@ func (i *batchItem) answer(o *vipkvpb.AppendOutcome) (final bool) {
 // fail sets the append's final error. If an earlier attempt may have been executed and err does not rule that out, the
 // error becomes an AmbiguousError (I2).
 func (i *batchItem) fail(err error) {
-	if i.Err = err; i.unknown && !isAmbiguous(err) && !rpcerr.Settles(err, i.request) {
+	if i.Err = err; i.maybeDone && !isAmbiguous(err) && !rpcerr.Settles(err, i.request) {
 		i.Err = fmt.Errorf("%w: %w", rpcerr.Ambiguous("an earlier attempt got no answer"), err)
 	}
 }

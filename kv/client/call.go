@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	backoffMin   = 10 * time.Millisecond
-	backoffMax   = 500 * time.Millisecond
-	reroutesMax  = 3   // limit on consecutive retries without a pause
-	brokenMax    = 3   // limit on internal errors in one call (see verdict.broken)
-	locateRanges = 100 // the number of routes that one Locate asks for
+	backoffMin      = 10 * time.Millisecond
+	backoffMax      = 500 * time.Millisecond
+	reroutesMax     = 3   // limit on consecutive retries without a pause
+	internalErrsMax = 3   // limit on internal errors in one call (see verdict.internal)
+	locateRanges    = 100 // the number of routes that one Locate asks for
 )
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
-	name    string        // for errors
-	key     []byte        // routing key; nil: any node
-	writes  bool          // the operation may change data (I2)
-	once    bool          // must not be retried once it may have been executed
-	resumed bool          // an earlier call with the same message had an unknown outcome
-	sent    identified    // the request, if it has a request id; attempt fills in a missing id
-	extra   time.Duration // extends the timeouts of the call and of each attempt
-	invoke  invoke
+	name       string        // for errors
+	key        []byte        // routing key; nil: any node
+	writes     bool          // the operation may change data (I2)
+	atMostOnce bool          // must not be retried once it may have been executed
+	resumed    bool          // an earlier call with the same message had an unknown outcome
+	request    requestWithID // the request, if it has a request id; attempt fills in a missing id
+	extraTime  time.Duration // extends the timeouts of the call and of each attempt
+	invoke     invoke
 }
 
-// identified is a message with a request id.
-type identified interface {
+// requestWithID is a message with a request id.
+type requestWithID interface {
 	GetRequestId() *vipkvpb.RequestId
 }
 
@@ -47,99 +47,99 @@ type connection = grpc.ClientConnInterface
 // invoke sends the request of a call once on conn, and stores the answer for the caller.
 type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) error
 
-// progress is the state of one operation across its attempts.
-type progress struct {
-	tried    map[string]int // attempts at each endpoint
-	hint     string         // the leader's endpoint, from a NotLeader error in the last attempt
-	unknown  bool           // an attempt may have been executed (I2)
-	ownID    bool           // the client made the request id, not the caller
-	last     error          // error of the newest attempt
-	failures int            // pauses so far; each one doubles the backoff
-	reroutes int            // immediate retries since the last pause
-	broken   int            // errors with verdict.broken so far
-	timeouts int            // grows with each timeout; attemptTime derives its limit from it
+// callState is the state of one operation across its attempts.
+type callState struct {
+	tried        map[string]int // attempts at each endpoint
+	hint         string         // the leader's endpoint, from a NotLeader error in the last attempt
+	maybeDone    bool           // an attempt may have been executed (I2)
+	generatedID  bool           // the client made the request id, not the caller
+	lastErr      error          // error of the newest attempt
+	backoffs     int            // pauses so far; each one doubles the backoff
+	reroutes     int            // immediate retries since the last pause
+	internalErrs int            // errors with verdict.internal so far
+	timeouts     int            // grows with each timeout; attemptTimeout derives its limit from it
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the call times out.
 func (c *Client) do(ctx context.Context, op call) error {
-	if c.refused != nil {
-		return fmt.Errorf("%s: %w", op.name, c.refused)
+	if c.credentialErr != nil {
+		return fmt.Errorf("%s: %w", op.name, c.credentialErr)
 	}
 	if c.opts.Credential != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+c.opts.Credential)
 	}
-	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extra)
+	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extraTime)
 	defer cancel()
-	p := progress{tried: make(map[string]int), unknown: op.resumed}
-	p.ownID = op.sent != nil && len(op.sent.GetRequestId().GetId()) == 0
+	p := callState{tried: make(map[string]int), maybeDone: op.resumed}
+	p.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
 	for {
-		if c.gate.Take(ctx, user{}) != nil {
-			if p.last == nil {
-				p.last = errNotSent
+		if c.gate.Take(ctx, gateKey{}) != nil {
+			if p.lastErr == nil {
+				p.lastErr = errNotSent
 			}
-			return c.finish(ctx, op, &p, false)
+			return c.finalError(ctx, op, &p, false)
 		}
 		addr, sent, err := c.attempt(ctx, op, &p)
 		if err == nil {
 			c.gate.leave(false, c.opts.World.Now())
 			return nil
 		}
-		v := c.judge(ctx, op, addr, err, &p)
+		v := c.handleError(ctx, op, addr, err, &p)
 		c.gate.leave(v.timeout || v.throttled, c.opts.World.Now())
-		if sent && v.unknown && op.writes {
-			p.unknown = true
+		if sent && v.maybeDone && op.writes {
+			p.maybeDone = true
 		}
-		p.last = err
-		if !v.again || p.broken >= brokenMax || (op.once && p.unknown) {
-			return c.finish(ctx, op, &p, v.settles)
+		p.lastErr = err
+		if !v.retry || p.internalErrs >= internalErrsMax || (op.atMostOnce && p.maybeDone) {
+			return c.finalError(ctx, op, &p, v.settles)
 		}
 		if !c.pause(ctx, v, &p) {
-			return c.finish(ctx, op, &p, false)
+			return c.finalError(ctx, op, &p, false)
 		}
 	}
 }
 
 // attempt sends op once. sent is false if the request certainly did not leave this process.
-func (c *Client) attempt(ctx context.Context, op call, p *progress) (addr string, sent bool, err error) {
-	addr, conn, others, err := c.pool.pick(c.preferred(ctx, op, p), p.tried)
+func (c *Client) attempt(ctx context.Context, op call, p *callState) (addr string, sent bool, err error) {
+	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, p), p.tried)
 	p.hint = ""
 	if err != nil {
 		return addr, false, err
 	}
-	if others {
-		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, c.attemptTime(op, p))
+	if hasOthers {
+		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, c.attemptTimeout(op, p))
 		defer cancel()
 		ctx = limited
 	}
-	if p.ownID && len(op.sent.GetRequestId().Id) == 0 {
-		id, _ := c.clock.newID() // preferred may just have learned the cluster's time
-		op.sent.GetRequestId().Id = id[:]
+	if p.generatedID && len(op.request.GetRequestId().Id) == 0 {
+		id, _ := c.clock.newID() // made late, because endpointsFor may update the clock
+		op.request.GetRequestId().Id = id[:]
 	}
 	var to peer.Peer
 	err = op.invoke(ctx, conn, grpc.Peer(&to))
 	if err == nil {
-		c.pool.answered(addr, true)
+		c.pool.setResponsive(addr, true)
 		return addr, true, nil
 	}
-	if s := c.pool.untrusted(addr); s != nil && to.Addr == nil {
+	if s := c.pool.trustError(addr); s != nil && to.Addr == nil {
 		return addr, false, s
 	}
 	return addr, to.Addr != nil, rpcerr.Decode(err)
 }
 
-// attemptTime returns the timeout for one attempt. It applies only if there are other endpoints to try. An operation
+// attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. An operation
 // that must not be sent twice gets at least half of Options.Timeout, because it cannot be retried after a timeout, and
 // its outcome would stay unknown.
-func (c *Client) attemptTime(op call, p *progress) time.Duration {
+func (c *Client) attemptTimeout(op call, p *callState) time.Duration {
 	limit := c.opts.AttemptTimeout << min(p.timeouts/len(c.opts.Endpoints), 6)
-	if op.once {
+	if op.atMostOnce {
 		return max(limit, c.opts.Timeout/2)
 	}
-	return limit + op.extra
+	return limit + op.extraTime
 }
 
-// preferred returns the endpoints for op, the best first.
-func (c *Client) preferred(ctx context.Context, op call, p *progress) []string {
+// endpointsFor returns the endpoints for op, the best first.
+func (c *Client) endpointsFor(ctx context.Context, op call, p *callState) []string {
 	if p.hint != "" {
 		return []string{p.hint}
 	}
@@ -166,8 +166,8 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	if !c.routes.startLocate(c.opts.World.Now()) {
 		return
 	}
-	pause := c.opts.World.Now().Add(locateEvery)
-	defer func() { c.routes.endLocate(pause) }()
+	nextLocate := c.opts.World.Now().Add(locateBackoff)
+	defer func() { c.routes.endLocate(nextLocate) }()
 	limit := c.opts.AttemptTimeout
 	if r := c.routes.find(key); r != nil && r.leader != "" {
 		limit /= 10 // do not wait long, because the cached route is still usable
@@ -180,40 +180,42 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	}
 	res, err := vipkvpb.NewKVClient(conn).Locate(ctx, &vipkvpb.LocateRequest{Start: key, Limit: locateRanges})
 	if err != nil {
-		if limit == c.opts.AttemptTimeout && classify(rpcerr.Decode(err)).silent {
-			c.pool.answered(addr, false)
+		if limit == c.opts.AttemptTimeout && classify(rpcerr.Decode(err)).noAnswer {
+			c.pool.setResponsive(addr, false)
 			c.routes.dropLeader(addr)
 		}
 		return
 	}
-	c.pool.answered(addr, true)
-	c.clock.answer(res.NowMs)
+	c.pool.setResponsive(addr, true)
+	c.clock.observe(res.NowMs)
 	c.routes.update(res.Ranges, c.opts.World.Now())
 	if c.routes.find(key).fresh(c.opts.World.Now()) {
-		pause = time.Time{}
+		nextLocate = time.Time{}
 	}
 }
 
-// judge classifies the error of an attempt at addr, and corrects routes, endpoints and the clock accordingly.
-func (c *Client) judge(ctx context.Context, op call, addr string, err error, p *progress) verdict {
+// handleError classifies the error of an attempt at addr, and corrects routes, endpoints and the clock accordingly.
+func (c *Client) handleError(
+	ctx context.Context, op call, addr string, err error, p *callState,
+) verdict {
 	p.tried[addr]++
 	v := classify(err)
 	var typed rpcerr.Error
-	if op.sent != nil && errors.As(err, &typed) {
-		v.settles = rpcerr.Settles(err, op.sent)
+	if op.request != nil && errors.As(err, &typed) {
+		v.settles = rpcerr.Settles(err, op.request)
 	}
-	if v.timeout && c.pool.busy(addr, c.opts.AttemptTimeout/2) {
-		p.tried[addr]-- // the right node, but busy: the next attempt gets twice the time
+	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
+		p.tried[addr]-- // only busy: retry this node with twice the timeout
 		p.timeouts += len(c.opts.Endpoints)
-	} else if v.silent && ctx.Err() == nil {
-		c.pool.answered(addr, false)
+	} else if v.noAnswer && ctx.Err() == nil {
+		c.pool.setResponsive(addr, false)
 		c.routes.dropLeader(addr)
 	}
 	if v.timeout {
 		p.timeouts++
 	}
-	if v.broken {
-		p.broken++
+	if v.internal {
+		p.internalErrs++
 	}
 	var notLeader *rpcerr.NotLeaderError
 	var stale *rpcerr.StaleEpochError
@@ -226,13 +228,13 @@ func (c *Client) judge(ctx context.Context, op call, addr string, err error, p *
 		c.routes.update(stale.Ranges, c.opts.World.Now())
 		p.tried[addr]-- // the same node may lead the new range too
 	case errors.As(err, &outside):
-		c.clock.answer(outside.NowMs)
-		fault.Sometimes("request-id-kept", p.ownID && p.unknown)
-		if p.ownID && !p.unknown && !outside.ClientId { // (I1)
+		c.clock.observe(outside.NowMs)
+		fault.Sometimes("request-id-kept", p.generatedID && p.maybeDone)
+		if p.generatedID && !p.maybeDone && !outside.ClientId { // (I1)
 			fault.Reached("request-id-renewed")
 			id, _ := c.clock.newID()
-			op.sent.GetRequestId().Id = id[:]
-			v.again, v.reroute, p.hint = true, true, addr
+			op.request.GetRequestId().Id = id[:]
+			v.retry, v.reroute, p.hint = true, true, addr
 			p.tried[addr]--
 		}
 	}
@@ -245,14 +247,14 @@ func (c *Client) judge(ctx context.Context, op call, addr string, err error, p *
 // pause waits before the next attempt. If there is a better endpoint to try, it returns at once. Otherwise it backs
 // off exponentially, for at least the time that the server asked for. It returns false if no time is left for an
 // attempt.
-func (c *Client) pause(ctx context.Context, v verdict, p *progress) bool {
-	if v.reroute && (p.hint != "" || v.fresh) && p.reroutes < reroutesMax {
+func (c *Client) pause(ctx context.Context, v verdict, p *callState) bool {
+	if v.reroute && (p.hint != "" || v.newRoutes) && p.reroutes < reroutesMax {
 		p.reroutes++
 		return ctx.Err() == nil
 	}
 	p.reroutes = 0
-	d := min(backoffMin<<min(p.failures, 10), backoffMax)
-	p.failures++
+	d := min(backoffMin<<min(p.backoffs, 10), backoffMax)
+	p.backoffs++
 	d = max(d/2+time.Duration(c.opts.World.Draw(int64(d/2))), v.wait)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Sub(c.opts.World.Now()) <= d {
 		return false
@@ -260,9 +262,10 @@ func (c *Client) pause(ctx context.Context, v verdict, p *progress) bool {
 	return c.opts.World.Wait.Sleep(ctx, d) == nil
 }
 
-// finish returns the error for the caller (I2). settles is true if the last error proves that no attempt took effect.
-func (c *Client) finish(ctx context.Context, op call, p *progress, settles bool) error {
-	err := p.last
+// finalError returns the error for the caller (I2). settles is true if the last error proves that no attempt took
+// effect.
+func (c *Client) finalError(ctx context.Context, op call, p *callState, settles bool) error {
+	err := p.lastErr
 	if e := ctx.Err(); e != nil && !errors.Is(err, e) && !settles {
 		switch status.Code(err) {
 		case codes.DeadlineExceeded, codes.Canceled:
@@ -271,7 +274,7 @@ func (c *Client) finish(ctx context.Context, op call, p *progress, settles bool)
 			err = fmt.Errorf("%w: %w", e, err)
 		}
 	}
-	if !p.unknown || settles {
+	if !p.maybeDone || settles {
 		return fmt.Errorf("%s: %w", op.name, err)
 	}
 	var ambiguous *rpcerr.AmbiguousError

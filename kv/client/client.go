@@ -74,14 +74,14 @@ type Client struct {
 	gate   *gate
 	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
 	// the calls of the transaction that holds the lock.
-	lockGate *gate
-	awaited  *wait.Keys // the keys for whose locks transactions of this client wait
-	shared   bool       // created by WithCredential; the original Client owns the pool
+	lockGate   *gate
+	awaited    *wait.Keys // keys that this client's transactions are waiting to lock
+	sharesPool bool       // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
-	// refused, if set, is returned by every call. WithCredential sets it if the credential is malformed or belongs to
-	// another cluster.
-	refused error
+	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
+	// belongs to another cluster.
+	credentialErr error
 }
 
 // Open makes a client. It checks the options and starts to connect, but does not wait for a node. If the cluster is
@@ -109,7 +109,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	clock := &clusterClock{machine: o.World.Clock}
+	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock,
 		lockGate: newGate(o.World.Wait), awaited: new(wait.Keys)}, nil
@@ -124,12 +124,12 @@ func (c *Client) WithCredential(credential string) *Client {
 	return &Client{
 		opts: o, pool: c.pool, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: c.clock,
 		lockGate: newGate(o.World.Wait), awaited: new(wait.Keys),
-		shared: true, refused: c.pool.trust.admits(credential)}
+		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }
 
 // Close closes the connections. Calls in progress fail. On a client made by WithCredential, Close does nothing.
 func (c *Client) Close() error {
-	if c.shared {
+	if c.sharesPool {
 		return nil
 	}
 	return c.pool.close()
@@ -152,7 +152,7 @@ func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
 	err := c.do(ctx, call{name: "make a request id",
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			res, err := vipkvpb.NewKVClient(conn).Locate(ctx, req, opts...)
-			c.clock.answer(res.GetNowMs())
+			c.clock.observe(res.GetNowMs())
 			return err
 		}})
 	if err != nil {

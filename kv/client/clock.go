@@ -14,24 +14,24 @@ import (
 // estimate is wrong by minutes, for instance after the machine has slept, the cluster refuses an attempt, and the error
 // reports the correct time.
 type clusterClock struct {
-	machine func() time.Time // immutable
+	localNow func() time.Time // immutable
 
 	mu struct {
 		sync.Mutex
-		// answered is the cluster's time as a node last reported it, in milliseconds since 1970; 0: none yet.
-		answered int64
-		at       time.Time // when that answer came, on the machine's clock
+		// reportedMs is the cluster's time as a node last reported it, in milliseconds since 1970; 0: none yet.
+		reportedMs int64
+		reportedAt time.Time // when that answer came, on the machine's clock
 	}
 }
 
-// answer stores the cluster's time from an answer. It ignores 0, which comes from nodes that do not know the time.
-func (c *clusterClock) answer(nowMs int64) {
+// observe stores the cluster's time from an answer. It ignores 0, which comes from nodes that do not know the time.
+func (c *clusterClock) observe(nowMs int64) {
 	if nowMs <= 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.answered, c.mu.at = nowMs, c.machine()
+	c.mu.reportedMs, c.mu.reportedAt = nowMs, c.localNow()
 }
 
 // newID makes a request id with the estimated time. If no node has yet reported the cluster's time, known is false and
@@ -40,11 +40,11 @@ func (c *clusterClock) newID() (id reqid.ID, known bool) {
 	_, _ = rand.Read(id[:]) // never fails
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := c.machine()
-	if c.mu.answered == 0 {
+	now := c.localNow()
+	if c.mu.reportedMs == 0 {
 		return reqid.New(now.UnixMilli(), id), false
 	}
-	return reqid.New(c.mu.answered+now.Sub(c.mu.at).Milliseconds(), id), true
+	return reqid.New(c.mu.reportedMs+now.Sub(c.mu.reportedAt).Milliseconds(), id), true
 }
 
 // writeAnswer is the answer to a write. Its version is a commit timestamp.
@@ -53,11 +53,11 @@ type writeAnswer interface {
 	GetDuplicate() bool
 }
 
-// written converts the answer to a write into a Written, and learns the cluster's time from its version. It learns
+// observeWrite converts the answer to a write into a Written, and learns the cluster's time from its version. It learns
 // nothing from a duplicate, whose version is that of the original write.
-func (c *clusterClock) written(a writeAnswer) Written {
+func (c *clusterClock) observeWrite(a writeAnswer) Written {
 	if !a.GetDuplicate() {
-		c.answer(proto.Timestamp(a.GetVersion()).Physical())
+		c.observe(proto.Timestamp(a.GetVersion()).Physical())
 	}
 	return Written{Version: a.GetVersion(), Duplicate: a.GetDuplicate()}
 }

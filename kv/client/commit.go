@@ -29,18 +29,19 @@ func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
 
 // commitCall is a Commit that is ready to be sent.
 type commitCall struct {
-	c      *Client
-	req    *vipkvpb.CommitRequest
-	route  []byte         // call.key
-	extra  time.Duration  // call.extra
-	report func(Progress) // may be nil
+	c          *Client
+	req        *vipkvpb.CommitRequest
+	routingKey []byte         // see call.key
+	extraTime  time.Duration  // see call.extraTime
+	report     func(Progress) // may be nil
 }
 
 // send carries out the commit. resumed is true if an earlier call of send had an unknown outcome.
 func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 	var res *vipkvpb.CommitResponse
 	err := m.c.do(ctx, call{
-		name: "commit", key: m.route, writes: true, sent: m.req, extra: m.extra, resumed: resumed,
+		name: "commit", key: m.routingKey, writes: true, request: m.req,
+		extraTime: m.extraTime, resumed: resumed,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			if m.report != nil {
 				defer m.watch(ctx, conn)()
@@ -54,7 +55,7 @@ func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 		}
 		return Written{}, err
 	}
-	w := m.c.clock.written(res)
+	w := m.c.clock.observeWrite(res)
 	for _, a := range res.Appended {
 		w.Appended = append(w.Appended, appended(a))
 	}

@@ -9,8 +9,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Versions is for debugging. It returns the lock of a key, and a page of its stored versions that are older than
-// the timestamp before, or the newest versions if before is 0. It returns no values: GetAt reads them.
+// Versions is for debugging. It returns the lock of a key, and a page of its stored versions that are older than the
+// given timestamp, or the newest versions if the timestamp is 0. It returns no values: GetAt reads them.
 func (c *Client) Versions(
 	ctx context.Context, key []byte, before uint64,
 ) (res *vipkvpb.VersionsResponse, err error) {

@@ -11,25 +11,26 @@
 // The client caches no data. If the outcome of a write is unknown, the call returns an *rpcerr.AmbiguousError.
 //
 // A call consists of one or more attempts, each sent to one endpoint (a node's address). A route names a range's
-// bounds, leader and replicas. A request id identifies a write, so that the cluster executes it only once however often
-// it is retried.
+// bounds, leader and replicas. A request id identifies a write, so that the cluster executes it only once, no matter
+// how often it is retried.
 //
 // The life of one call:
 //
 //  1. A method builds the request, chooses the key to route it by, and calls Client.do.
 //  2. While the cluster is overloaded, the call waits in the gate, which limits the attempts in flight.
-//  3. Client.preferred looks the key up in the route cache, or asks KV.Locate on a miss. pool.pick chooses the leader's
-//     endpoint, or another one if the leader is unknown or does not answer.
+//  3. Client.endpointsFor looks the key up in the route cache, or asks KV.Locate on a miss. pool.pick chooses the
+//     leader's endpoint, or another one if the leader is unknown or does not answer.
 //  4. The first attempt at a write makes its request id from the cluster's time.
 //  5. Client.attempt sends the request. If there are other endpoints to try, the attempt has its own, shorter deadline.
 //     Calls to one node share a stream (package pipe), unless the node is of an earlier version.
-//  6. After an error, Client.judge decides whether to give up, try another endpoint, or wait and retry. NotLeader and
-//     StaleEpoch also correct the route cache.
-//  7. Client.finish builds the error that is returned to the caller.
+//  6. After an error, Client.handleError decides whether to give up, try another endpoint, or wait and retry. NotLeader
+//     and StaleEpoch also correct the route cache.
+//  7. Client.finalError builds the error that is returned to the caller.
 //
-// The machine's clock may be wrong. The cluster refuses a write with a request id that is ten minutes old or a second
-// in the future, so the client makes ids from the cluster's time. Responses to Locate and to writes carry that time,
-// and so does the error RequestOutsideWindow. After this error, the client retries with a new id if that is safe (I1).
+// The machine's clock may be wrong. The cluster refuses a write with a request id whose time is more than ten minutes
+// in the past or more than a second in the future, so the client makes ids from the cluster's time. Responses to Locate
+// and to writes carry that time, and so does the error RequestOutsideWindow. After this error, the client retries with
+// a new id if that is safe (I1).
 //
 // Calls return wrapped errors of package rpcerr; use errors.As to inspect them. The client does not retry:
 //   - ConditionFailed, StreamConflict, TooLarge, Integrity, RequestReused, InvalidArgument, BelowFloor, BelowSafePoint,

@@ -31,10 +31,10 @@ var errClosed = errors.New("the client is closed")
 // pool holds one connection for each endpoint.
 type pool struct {
 	// Immutable.
-	seeds []string // Options.Endpoints
-	trust *trust   // nil: connections are not encrypted
-	plain bool     // connections may go to loopback addresses only
-	world *World
+	seeds     []string // Options.Endpoints
+	trust     *trust   // nil: connections are not encrypted
+	plaintext bool     // connections may go to loopback addresses only
+	world     *World
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -45,17 +45,17 @@ type pool struct {
 }
 
 type endpoint struct {
-	conn  grpc.ClientConnInterface
-	used  time.Time // time of the last use, for eviction
-	avoid time.Time // until this time, other endpoints are preferred
-	heard time.Time // time of the last answer
-	// untrusted, if set, is the reason why the latest TLS handshake rejected the server.
-	untrusted error
+	conn       grpc.ClientConnInterface
+	lastUsed   time.Time // time of the last use, for eviction
+	avoidUntil time.Time // until this time, other endpoints are preferred
+	lastAnswer time.Time // time of the last answer
+	// trustErr, if set, is the reason why the latest TLS handshake rejected the server.
+	trustErr error
 }
 
 func newPool(o Options) (*pool, error) {
 	seeds := slices.Clone(o.Endpoints)
-	p := &pool{seeds: seeds, plain: o.Plaintext, world: o.World}
+	p := &pool{seeds: seeds, plaintext: o.Plaintext, world: o.World}
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
 	p.mu.preferred = int(p.world.Draw(int64(len(seeds))))
 	for _, s := range seeds {
@@ -99,7 +99,7 @@ func (p *pool) allowed(addr string) bool {
 	if err != nil {
 		return false
 	}
-	if !p.plain || host == "localhost" {
+	if !p.plaintext || host == "localhost" {
 		return true
 	}
 	ip, err := netip.ParseAddr(host)
@@ -115,15 +115,15 @@ func (p *pool) connectLocked(addr string) (connection, error) {
 	if err != nil {
 		return nil, fmt.Errorf("endpoint %s: %w", addr, err)
 	}
-	p.mu.endpoints[addr] = &endpoint{conn: conn, used: p.world.Now()}
+	p.mu.endpoints[addr] = &endpoint{conn: conn, lastUsed: p.world.Now()}
 	return conn, nil
 }
 
 // dialer is Options.Dial.
 type dialer = func(context.Context, string) (net.Conn, error)
 
-// dial returns a new connection that uses net or, if net is nil, TCP.
-func (p *pool) dial(addr string, net dialer) (*pipe.Conn, error) {
+// dial returns a new connection that uses customDial or, if that is nil, TCP.
+func (p *pool) dial(addr string, customDial dialer) (*pipe.Conn, error) {
 	transport, err := p.trust.transport(addr, func(err error) { p.onHandshake(addr, err) })
 	if err != nil {
 		return nil, err
@@ -142,8 +142,8 @@ func (p *pool) dial(addr string, net dialer) (*pipe.Conn, error) {
 		grpc.WithStaticStreamWindowSize(messageMax), grpc.WithStaticConnWindowSize(messageMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
 	}
-	if net != nil {
-		options = append(options, grpc.WithContextDialer(net))
+	if customDial != nil {
+		options = append(options, grpc.WithContextDialer(customDial))
 	}
 	conn, err := grpc.NewClient("passthrough:///"+addr, options...)
 	if err != nil {
@@ -157,16 +157,16 @@ func (p *pool) onHandshake(addr string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.mu.endpoints[addr]; e != nil {
-		e.untrusted = err
+		e.trustErr = err
 	}
 }
 
-// untrusted returns the reason why the server at addr is not trusted, or nil.
-func (p *pool) untrusted(addr string) error {
+// trustError returns the reason why the server at addr is not trusted, or nil.
+func (p *pool) trustError(addr string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.mu.endpoints[addr]; e != nil {
-		return e.untrusted
+		return e.trustErr
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func closeConn(conn grpc.ClientConnInterface) error {
 func (p *pool) evictLocked() {
 	var oldest string
 	for addr, e := range p.mu.endpoints {
-		if oldest == "" || e.used.Before(p.mu.endpoints[oldest].used) {
+		if oldest == "" || e.lastUsed.Before(p.mu.endpoints[oldest].lastUsed) {
 			oldest = addr
 		}
 	}
@@ -192,21 +192,21 @@ func (p *pool) evictLocked() {
 	delete(p.mu.endpoints, oldest)
 }
 
-// pick chooses the endpoint for the next attempt. The candidates are the addresses in first, followed by the seeds. It
+// pick chooses the endpoint for the next attempt. The candidates are the given addresses, followed by the seeds. It
 // prefers, in this order:
 //  1. the endpoint that this call has tried least often,
 //  2. an endpoint that has not failed recently,
 //  3. the earlier candidate.
 //
-// others reports whether there was more than one candidate.
+// hasOthers reports whether there was more than one candidate.
 func (p *pool) pick(first []string, tried map[string]int) (
-	addr string, conn connection, others bool, err error,
+	addr string, conn connection, hasOthers bool, err error,
 ) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.world.Now()
 	avoided := func(a string) int {
-		if e := p.mu.endpoints[a]; e != nil && now.Before(e.avoid) {
+		if e := p.mu.endpoints[a]; e != nil && now.Before(e.avoidUntil) {
 			return 1
 		}
 		return 0
@@ -215,7 +215,7 @@ func (p *pool) pick(first []string, tried map[string]int) (
 		if a == addr || p.mu.endpoints[a] == nil && !p.allowed(a) {
 			return
 		}
-		others = addr != ""
+		hasOthers = addr != ""
 		if addr == "" || cmp.Or(tried[a]-tried[addr], avoided(a)-avoided(addr)) < 0 {
 			addr = a
 		}
@@ -232,13 +232,13 @@ func (p *pool) pick(first []string, tried map[string]int) (
 	case e == nil:
 		conn, err = p.connectLocked(addr)
 	default:
-		conn, e.used = e.conn, now
+		conn, e.lastUsed = e.conn, now
 	}
-	return addr, conn, others, err
+	return addr, conn, hasOthers, err
 }
 
-// answered records whether addr gave an answer.
-func (p *pool) answered(addr string, ok bool) {
+// setResponsive records whether addr gave an answer.
+func (p *pool) setResponsive(addr string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.mu.endpoints[addr]
@@ -246,22 +246,22 @@ func (p *pool) answered(addr string, ok bool) {
 		return
 	}
 	if ok {
-		e.avoid, e.heard = time.Time{}, p.world.Now()
+		e.avoidUntil, e.lastAnswer = time.Time{}, p.world.Now()
 		return
 	}
-	e.avoid = p.world.Now().Add(avoidFor)
+	e.avoidUntil = p.world.Now().Add(avoidFor)
 	if p.seeds[p.mu.preferred] == addr {
 		p.mu.preferred = (p.mu.preferred + 1) % len(p.seeds)
 	}
 }
 
-// busy reports whether addr has answered another call within the given duration. If so, the node is alive, and a call
-// that timed out there was probably waiting in a queue.
-func (p *pool) busy(addr string, within time.Duration) bool {
+// answeredWithin reports whether addr has answered another call within the given duration. If so, the node is alive,
+// and a call that timed out there was probably waiting in a queue.
+func (p *pool) answeredWithin(addr string, within time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.mu.endpoints[addr]
-	return e != nil && p.world.Now().Sub(e.heard) < within
+	return e != nil && p.world.Now().Sub(e.lastAnswer) < within
 }
 
 func (p *pool) close() error {

@@ -36,7 +36,7 @@ func (c *Client) Followers(o FollowerOptions) *FollowerReader {
 	return r
 }
 
-// Get returns the value of key at a timestamp, or ErrNotFound. If at is 0, the follower chooses the timestamp. The
+// Get returns the value of key at a timestamp, or ErrNotFound. If the timestamp is 0, the follower chooses one. The
 // second result is the timestamp that was used. It is also valid with ErrNotFound.
 func (r *FollowerReader) Get(ctx context.Context, key []byte, at uint64) (Item, uint64, error) {
 	var res *vipkvpb.GetResponse

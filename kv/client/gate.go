@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	gateMin   = 64                     // the lowest limit on attempts in flight
-	gateStart = 1024                   // the initial limit
-	gateMax   = 16_384                 // the highest limit
-	gatePause = 250 * time.Millisecond // the shortest time between two halvings of the limit
+	gateMin      = 64                     // the lowest limit on attempts in flight
+	gateStart    = 1024                   // the initial limit
+	gateMax      = 16_384                 // the highest limit
+	gateCooldown = 250 * time.Millisecond // the shortest time between two halvings of the limit
 )
 
 // errNotSent is the error of a call that timed out while waiting at the gate.
@@ -20,36 +20,37 @@ var errNotSent = errors.New("not sent: the cluster does not keep up with the cal
 
 // gate bounds the attempts that a client has in progress. An overloaded cluster would otherwise spend its time on
 // refusals and retries. Calls wait in the client instead, first come, first served. The limit halves when the cluster
-// refuses a call because of load or does not answer in time. It grows with each answer while calls wait.
+// refuses a call because of load or does not answer in time. While calls are waiting, any other outcome
+// raises the limit a little.
 //
-// An attempt begins with Take and ends with leave.
+// Call gate.Take before an attempt and gate.leave after it.
 type gate struct {
-	*wait.Turns[user]
+	*wait.Turns[gateKey]
 
-	mu    sync.Mutex
-	limit float64   // how many attempts may be in flight
-	cut   time.Time // when the limit was last halved
+	mu       sync.Mutex
+	limit    float64   // how many attempts may be in flight
+	halvedAt time.Time // when the limit was last halved
 }
 
-// user is the key type for wait.Turns, which keeps a separate limit for each key. The type has only one value, so all
-// attempts share one limit.
-type user struct{}
+// gateKey is the key type for wait.Turns, which keeps a separate limit for each key. The type has only one value, so
+// all attempts share one limit.
+type gateKey struct{}
 
 func newGate(w wait.Scheduler) *gate {
-	return &gate{Turns: wait.NewTurns[user](gateStart, w), limit: gateStart}
+	return &gate{Turns: wait.NewTurns[gateKey](gateStart, w), limit: gateStart}
 }
 
 // leave ends an attempt. overloaded means that the cluster refused it because of load, or did not answer in time.
 func (g *gate) leave(overloaded bool, now time.Time) {
-	waited := g.Give(user{})
+	waited := g.Give(gateKey{})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case !overloaded && waited:
 		g.limit = min(g.limit+0.1, gateMax)
 		g.SetMax(int(g.limit))
-	case overloaded && now.Sub(g.cut) >= gatePause:
-		g.limit, g.cut = max(g.limit/2, gateMin), now
+	case overloaded && now.Sub(g.halvedAt) >= gateCooldown:
+		g.limit, g.halvedAt = max(g.limit/2, gateMin), now
 		g.SetMax(int(g.limit))
 	}
 }

@@ -19,7 +19,7 @@ func TestOverloadedClusterGetsFewerAttempts(t *testing.T) {
 		var running atomic.Int32
 		for range 3 * gateStart {
 			calls.Go(func() {
-				if g.Take(ctx, user{}) == nil {
+				if g.Take(ctx, gateKey{}) == nil {
 					running.Add(1)
 				}
 			})
@@ -35,7 +35,7 @@ func TestOverloadedClusterGetsFewerAttempts(t *testing.T) {
 			}
 		}
 		check("at first", gateStart)
-		for range gateStart/2 + 1 { // signs within gatePause count once
+		for range gateStart/2 + 1 { // signs within gateCooldown count once
 			leave(true)
 		}
 		check("after an overload", gateStart/2)
@@ -52,7 +52,7 @@ func TestOverloadedClusterGetsFewerAttempts(t *testing.T) {
 		for running.Load() > 0 {
 			leave(false)
 		}
-		if err := g.Take(t.Context(), user{}); err != nil {
+		if err := g.Take(t.Context(), gateKey{}); err != nil {
 			t.Fatal(err)
 		}
 		calls.Wait()

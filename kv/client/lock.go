@@ -17,19 +17,19 @@ const (
 	locksMax = 100
 	// conflictLocksMax is the largest number of keys that Txn locks automatically after a conflict.
 	conflictLocksMax = 8
-	// releaseTime bounds the release of locks. After this time the locks have expired anyway.
-	releaseTime = time.Second
+	// releaseTimeout bounds the release of locks. After this time the locks have expired anyway.
+	releaseTimeout = time.Second
 )
 
 // locks are the advisory locks of one transaction.
 type locks struct {
 	c     *Client
-	owner RequestID // the same in all attempts, because the oldest owner gets a lock first
+	owner RequestID // kept across attempts to keep its priority: the oldest id gets a lock first
 	// keys are locked before each attempt. They are sorted, because transactions that lock keys in the same order
 	// cannot deadlock.
-	keys  [][]byte
-	held  [][]byte // the locks that this attempt has acquired
-	asked [][]byte // the locks that this attempt has requested, acquired or not
+	keys      [][]byte
+	held      [][]byte // the locks that this attempt has acquired
+	requested [][]byte // the locks that this attempt has requested, acquired or not
 }
 
 // Lock waits for the advisory lock on a key, like TxnOptions.Lock. Call it before the first read if possible. The first
@@ -43,7 +43,7 @@ func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 	if err := tx.locks.add(key); err != nil {
 		return err
 	}
-	return tx.locks.take(ctx, bytes.Clone(key))
+	return tx.locks.acquire(ctx, bytes.Clone(key))
 }
 
 // lockAfterConflict makes the next attempts lock the keys that this attempt has both read and written. Without locks,
@@ -52,7 +52,7 @@ func (tx *Tx) lockAfterConflict() {
 	_ = tx.locks.add(tx.conflictKeys()...) // cannot fail: conflictLocksMax < locksMax
 }
 
-// conflictKeys returns the keys that the attempt has both read and written, or nil if they are too many to lock.
+// conflictKeys returns the keys that the attempt has both read and written, or nil if there are too many to lock.
 func (tx *Tx) conflictKeys() (keys [][]byte) {
 	for _, m := range tx.Mutations {
 		if _, read := tx.read[string(m.Key)]; read {
@@ -85,8 +85,8 @@ func (l *locks) add(keys ...[]byte) error {
 	return nil
 }
 
-// take waits for the locks on keys, one after the other. The caller must call release, also after an error.
-func (l *locks) take(ctx context.Context, keys ...[]byte) (err error) {
+// acquire waits for the locks on keys, one after the other. The caller must call release, also after an error.
+func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
 	if len(keys) > 0 && l.owner == (RequestID{}) {
 		if l.owner, err = l.c.NewRequestID(ctx); err != nil {
 			return err
@@ -100,11 +100,12 @@ func (l *locks) take(ctx context.Context, keys ...[]byte) (err error) {
 		if slices.ContainsFunc(l.held, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			continue
 		}
-		l.asked = append(l.asked, key)
+		l.requested = append(l.requested, key)
 		req := &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Holds: l.held}
 		for held := false; !held; {
 			if l.c.opts.World.Now().Sub(began) >= l.c.opts.Timeout {
-				return fmt.Errorf("lock: %w", rpcerr.Throttled("other transactions hold the key", releaseTime))
+				return fmt.Errorf("lock: %w",
+					rpcerr.Throttled("other transactions hold the key", releaseTimeout))
 			}
 			if held, err = waiting.lock(ctx, req); err != nil {
 				return err
@@ -117,15 +118,15 @@ func (l *locks) take(ctx context.Context, keys ...[]byte) (err error) {
 
 // release releases the locks, as a best effort, even if the caller's context has ended.
 func (l *locks) release(ctx context.Context) {
-	if len(l.asked) == 0 {
+	if len(l.requested) == 0 {
 		return
 	}
-	ctx, cancel := l.c.opts.World.Wait.WithTimeout(context.WithoutCancel(ctx), releaseTime)
+	ctx, cancel := l.c.opts.World.Wait.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	for _, key := range l.asked {
+	for _, key := range l.requested {
 		_, _ = l.c.lock(ctx, &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Release: true})
 	}
-	l.held, l.asked = nil, nil
+	l.held, l.requested = nil, nil
 }
 
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (held bool, err error) {

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	routesMax   = 100_000                // a full cache is emptied
-	locateEvery = 500 * time.Millisecond // pause after a Locate that failed or found no leader
-	// routeAge is how long a cached route is used before it is refreshed. Errors alone would not reveal a stale route,
+	routesMax     = 100_000                // a full cache is emptied
+	locateBackoff = 500 * time.Millisecond // pause after a Locate that failed or found no leader
+	// routeTTL is how long a cached route is used before it is refreshed. Errors alone would not reveal a stale route,
 	// because a former leader silently forwards calls to the new leader.
-	routeAge = 10 * time.Second
+	routeTTL = 10 * time.Second
 )
 
 // routeOfKey returns the routing key of a plain key. Routing keys can be compared with the bounds of routes (see
@@ -35,12 +35,12 @@ type route struct {
 	version    uint64 // the version of the range's epoch
 	leader     string // empty: unknown
 	replicas   []string
-	since      time.Time // when the server's answer arrived
+	learnedAt  time.Time // when the server's answer arrived
 }
 
 // fresh reports whether the route names a leader and was learned lately. A nil route is not fresh.
 func (r *route) fresh(now time.Time) bool {
-	return r != nil && r.leader != "" && now.Sub(r.since) <= routeAge
+	return r != nil && r.leader != "" && now.Sub(r.learnedAt) <= routeTTL
 }
 
 func (r *route) overlaps(o *route) bool {
@@ -54,8 +54,8 @@ type routeCache struct {
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		routes []*route  // I4: sorted by start, no overlaps
-		pause  time.Time // no Locate begins before this time
+		routes     []*route  // I4: sorted by start, no overlaps
+		nextLocate time.Time // no Locate begins before this time
 	}
 }
 
@@ -90,7 +90,7 @@ func (c *routeCache) update(ranges []*vipkvpb.RangeRoute, now time.Time) {
 	for _, pb := range ranges[:min(len(ranges), routesMax)] {
 		r := &route{
 			start: pb.Start, end: pb.End, rangeID: pb.RangeId, version: pb.EpochVersion,
-			leader: pb.LeaderEndpoint, replicas: pb.ReplicaEndpoints, since: now,
+			leader: pb.LeaderEndpoint, replicas: pb.ReplicaEndpoints, learnedAt: now,
 		}
 		if len(r.end) > 0 && bytes.Compare(r.start, r.end) >= 0 {
 			continue
@@ -112,15 +112,15 @@ func (c *routeCache) update(ranges []*vipkvpb.RangeRoute, now time.Time) {
 
 // setLeader records the leader of a range. An empty endpoint means that it is unknown.
 func (c *routeCache) setLeader(rangeID uint64, endpoint string) {
-	c.change(func(r *route) bool { return r.rangeID == rangeID }, endpoint)
+	c.setLeaderWhere(func(r *route) bool { return r.rangeID == rangeID }, endpoint)
 }
 
 // dropLeader marks an endpoint that does not answer as no longer the leader of any range.
 func (c *routeCache) dropLeader(endpoint string) {
-	c.change(func(r *route) bool { return r.leader == endpoint }, "")
+	c.setLeaderWhere(func(r *route) bool { return r.leader == endpoint }, "")
 }
 
-func (c *routeCache) change(which func(*route) bool, leader string) {
+func (c *routeCache) setLeaderWhere(which func(*route) bool, leader string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, r := range c.mu.routes {
@@ -142,17 +142,17 @@ func (c *routeCache) startLocate(now time.Time) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now.Before(c.mu.pause) {
+	if now.Before(c.mu.nextLocate) {
 		<-c.locating
 		return false
 	}
 	return true
 }
 
-// endLocate ends a Locate. pause is the earliest time at which the next Locate may begin.
-func (c *routeCache) endLocate(pause time.Time) {
+// endLocate ends a Locate. nextLocate is the earliest time at which the next Locate may begin.
+func (c *routeCache) endLocate(nextLocate time.Time) {
 	c.mu.Lock()
-	c.mu.pause = pause
+	c.mu.nextLocate = nextLocate
 	c.mu.Unlock()
 	<-c.locating
 }

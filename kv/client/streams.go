@@ -119,7 +119,7 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, o 
 	req := Append{stream, records, o.ExpectLastSeq, o.ExpectEpoch}.request()
 	req.RequestId = requestID(o.RequestID)
 	var res *vipkvpb.AppendResponse
-	err := c.do(ctx, call{name: "append", key: routeOfStream(stream), writes: true, sent: req,
+	err := c.do(ctx, call{name: "append", key: routeOfStream(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Append(ctx, req, opts...)
 			return err
@@ -127,7 +127,7 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, o 
 	if err != nil {
 		return Appended{}, err
 	}
-	c.clock.written(res)
+	c.clock.observeWrite(res)
 	return appended(res), nil
 }
 

@@ -19,7 +19,7 @@ func (c *Client) Replace(ctx context.Context, stream string, r Record) (version 
 		RequestId: requestID(RequestID{}),
 	}
 	var res *vipkvpb.ReplaceResponse
-	err = c.do(ctx, call{name: "replace", key: routeOfStream(stream), writes: true, sent: req,
+	err = c.do(ctx, call{name: "replace", key: routeOfStream(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Replace(ctx, req, opts...)
 			return err
@@ -44,9 +44,9 @@ func (c *Client) Redact(
 // Retain sets how long a stream keeps its records. keep must be at least a minute, or 0 to keep records forever. Older
 // records are truncated within an hour. The call fails with the status code NotFound if the stream does not exist.
 func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) error {
-	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: wholeMs(keep),
+	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: ceilMs(keep),
 		RequestId: requestID(RequestID{})}
-	return c.do(ctx, call{name: "retain", key: routeOfStream(stream), writes: true, sent: req,
+	return c.do(ctx, call{name: "retain", key: routeOfStream(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			_, err := vipkvpb.NewStreamsClient(conn).Retain(ctx, req, opts...)
 			return err

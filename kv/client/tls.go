@@ -48,8 +48,8 @@ func authorityOf(text string) (string, error) {
 	return p.Authority, nil
 }
 
-// admits checks that another credential may be sent to the same servers.
-func (t *trust) admits(text string) error {
+// checkCredential checks that another credential may be sent to the same servers.
+func (t *trust) checkCredential(text string) error {
 	if t == nil || t.roots != nil {
 		return nil
 	}
@@ -79,8 +79,8 @@ func (t *trust) config(host string) *tls.Config {
 		// Each address needs its own session cache. A cache is keyed by host name alone, so nodes on the same host
 		// would overwrite each other's sessions.
 		ClientSessionCache: tls.NewLRUClientSessionCache(1),
-		// The standard verification cannot select a root by its fingerprint, so verify replaces it. VerifyConnection is
-		// also called when a session is resumed.
+		// The standard verification cannot select a root by its fingerprint, so trust.verify replaces it.
+		// VerifyConnection is also called when a session is resumed.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return t.verify(s.PeerCertificates, host)
@@ -137,7 +137,7 @@ func (j reportingTLS) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := j.TransportCredentials.ClientHandshake(ctx, authority, raw)
-	err = explain(err)
+	err = explainTLSError(err)
 	var untrusted *untrustedError
 	if err == nil || errors.As(err, &untrusted) {
 		j.onHandshake(err)
@@ -150,8 +150,9 @@ func (j reportingTLS) Clone() credentials.TransportCredentials {
 	return reportingTLS{j.TransportCredentials.Clone(), j.onHandshake}
 }
 
-// explain returns a more helpful error if err shows that the server does not speak TLS. Otherwise it returns err.
-func explain(err error) error {
+// explainTLSError returns a more helpful error if err shows that the server does not speak TLS. Otherwise it returns
+// err.
+func explainTLSError(err error) error {
 	var other tls.RecordHeaderError
 	if !errors.As(err, &other) {
 		return err
@@ -223,7 +224,7 @@ func (t *trust) fetch(
 	conn := tls.Client(raw, t.config(host))
 	defer conn.Close()
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, explain(err)
+		return nil, explainTLSError(err)
 	}
 	return t.find(conn.ConnectionState().PeerCertificates), nil
 }

@@ -36,10 +36,10 @@ type Tx struct {
 	scanned []Unchanged       // spans that were read
 	Transaction
 	writes map[string]int // index of each key's mutation
-	// changes has the changes of each key's number since its last mutation, in order. They move here from Numbers
-	// before each read or write (indexNumbers), and back before the commit (foldNumbers).
-	changes map[string][]NumberChange
-	locks   *locks
+	// numberChanges holds, for each key, the Add and SetMax calls since its last Put or Delete, in order. They move
+	// here from Numbers before each read or write (indexNumbers), and back before the commit (foldNumbers).
+	numberChanges map[string][]NumberChange
+	locks         *locks
 }
 
 // Begin returns a timestamp that is later than every write acknowledged before the call. All reads at this timestamp
@@ -60,7 +60,8 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // through tx. If f returns an error, Txn writes nothing and returns that error.
 //
 // After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
-// (see TxnOptions.Lock). It also counts as a conflict if other transactions of this client wait for these locks.
+// (see TxnOptions.Lock). If other transactions of this client are already waiting to lock one of these keys, an attempt
+// without locks does not commit, and is retried with locks.
 //
 // After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve finds that out.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
@@ -72,9 +73,9 @@ type TxnOptions struct {
 	// Snapshot chooses snapshot isolation: the transaction runs again only if another client has changed a key that it
 	// writes. Keys that it only reads may have changed when it commits, so write skew is possible.
 	Snapshot bool
-	// Lock names up to 100 contended keys. Transactions that name the same key run one after the other, the oldest first,
-	// instead of running concurrently and conflicting. The locks are advisory: they block no reads or writes, and
-	// expire after a second. They reduce retries and never change the result of a transaction. If the locks are not
+	// Lock names up to 100 contended keys. Transactions that name the same key run one after the other, the oldest
+	// first, instead of running concurrently and conflicting. The locks are advisory: they block no reads or writes,
+	// and expire after a second. They reduce retries and never change the result of a transaction. If the locks are not
 	// acquired within Options.Timeout, TxnWith fails with *rpcerr.ThrottledError.
 	Lock [][]byte
 }
@@ -107,7 +108,7 @@ func (c *Client) attemptTxn(
 ) (w Written, conflict bool, err error) {
 	defer l.release(ctx)
 	tx := &Tx{c: c, locks: l, read: map[string]uint64{}, writes: map[string]int{}}
-	if err = l.take(ctx, l.keys...); err == nil {
+	if err = l.acquire(ctx, l.keys...); err == nil {
 		err = f(tx)
 	}
 	if err == nil {
@@ -197,10 +198,10 @@ func (tx *Tx) hasRead(key []byte) bool {
 func (tx *Tx) Get(ctx context.Context, key []byte) (Item, error) {
 	tx.indexNumbers()
 	item, err := tx.get(ctx, key)
-	if err != nil && !errors.Is(err, ErrNotFound) || tx.changes[string(key)] == nil {
+	if err != nil && !errors.Is(err, ErrNotFound) || tx.numberChanges[string(key)] == nil {
 		return item, err
 	}
-	return tx.changed(key, item, err == nil)
+	return tx.applyChanges(key, item, err == nil)
 }
 
 // get returns the value of a key before the changes in tx.changes, or ErrNotFound.
@@ -235,7 +236,7 @@ func (tx *Tx) Delete(key []byte) { tx.Write(Mutation{Key: key, Delete: true}) }
 // Write adds a mutation to the transaction. It replaces all earlier changes of the same key.
 func (tx *Tx) Write(m Mutation) {
 	tx.indexNumbers()
-	delete(tx.changes, string(m.Key))
+	delete(tx.numberChanges, string(m.Key))
 	if i, ok := tx.writes[string(m.Key)]; ok {
 		tx.Mutations[i] = m
 		return
@@ -296,14 +297,15 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 				tx.read[string(item.Key)] = item.Version
 			}
 			switch {
-			case tx.changes[string(item.Key)] == nil:
+			case tx.numberChanges[string(item.Key)] == nil:
 				return !exists || yield(item, nil)
 			case o.KeysOnly:
 				return yield(item, nil)
 			}
-			return yield(tx.changed(item.Key, item, exists))
+			return yield(tx.applyChanges(item.Key, item, exists))
 		}
-		// yieldOwn yields the transaction's new keys before a stored key, or all if that is nil.
+		// yieldOwn yields the transaction's new keys that sort before the given stored key, or all remaining ones if
+		// that key is nil.
 		yieldOwn := func(stored []byte) bool {
 			for ; len(own) > 0 && (stored == nil || own[0] <= string(stored)); own = own[1:] {
 				if own[0] != string(stored) && !show(Item{Key: []byte(own[0])}, false) {
@@ -335,7 +337,7 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 // ownKeys returns the keys in [start, end) that the transaction changes, in order.
 func (tx *Tx) ownKeys(start, end []byte) (own []string) {
 	tx.indexNumbers()
-	for _, keys := range []iter.Seq[string]{maps.Keys(tx.writes), maps.Keys(tx.changes)} {
+	for _, keys := range []iter.Seq[string]{maps.Keys(tx.writes), maps.Keys(tx.numberChanges)} {
 		for key := range keys {
 			if key >= string(start) && (len(end) == 0 || key < string(end)) {
 				own = append(own, key)

@@ -12,14 +12,14 @@ import (
 )
 
 // Add adds to the number in a key, as Client.Add does. Later reads of the transaction show the result. Add does not
-// read the key, so other changes of the key do not make the transaction run again. If the value is no number or the
+// read the key, so other changes of the key do not make the transaction run again. If the value is not a number or the
 // result does not fit into 64 bits, such a read or the commit fails with *rpcerr.NotNumberError.
 func (tx *Tx) Add(key []byte, by int64) {
 	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: by})
 }
 
-// SetMax raises the number in a key to n, if it is smaller. Otherwise it is like Add. A transaction that calls both for
-// one key reads the key when it commits.
+// SetMax raises the number in a key to n, if the number is smaller. Conflicts and errors are as for Add. A transaction
+// that calls both Add and SetMax for one key reads the key when it commits.
 func (tx *Tx) SetMax(key []byte, n int64) {
 	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: n, SetMax: true})
 }
@@ -27,29 +27,29 @@ func (tx *Tx) SetMax(key []byte, n int64) {
 // indexNumbers moves tx.Numbers to tx.changes.
 func (tx *Tx) indexNumbers() {
 	for _, n := range tx.Numbers {
-		if tx.changes == nil {
-			tx.changes = map[string][]NumberChange{}
+		if tx.numberChanges == nil {
+			tx.numberChanges = map[string][]NumberChange{}
 		}
-		tx.changes[string(n.Key)] = append(tx.changes[string(n.Key)], n)
+		tx.numberChanges[string(n.Key)] = append(tx.numberChanges[string(n.Key)], n)
 	}
 	tx.Numbers = nil
 }
 
-// changed returns the item of a key after the transaction's changes of its number. It has no version yet. After an
-// error, only its key is set.
-func (tx *Tx) changed(key []byte, before Item, exists bool) (Item, error) {
-	_, now, err := changeValue(before.Value, exists, tx.changes[string(key)])
+// applyChanges returns a key's item with the transaction's Add and SetMax calls applied. The item has no version yet.
+// After an error, only its key is set.
+func (tx *Tx) applyChanges(key []byte, before Item, exists bool) (Item, error) {
+	_, result, err := changeValue(before.Value, exists, tx.numberChanges[string(key)])
 	if err != nil {
 		return Item{Key: key}, err
 	}
-	return Item{Key: key, Value: strconv.AppendInt(nil, now, 10), Expires: before.Expires}, nil
+	return Item{Key: key, Value: strconv.AppendInt(nil, result, 10), Expires: before.Expires}, nil
 }
 
 // foldNumbers leaves one mutation or one element of tx.Numbers for each key, as a Commit requires.
 func (tx *Tx) foldNumbers(ctx context.Context) error {
 	tx.indexNumbers()
-	for _, name := range slices.Sorted(maps.Keys(tx.changes)) {
-		key, changes := []byte(name), tx.changes[name]
+	for _, name := range slices.Sorted(maps.Keys(tx.numberChanges)) {
+		key, changes := []byte(name), tx.numberChanges[name]
 		i, written := tx.writes[name]
 		if one, ok := combine(changes); ok && !written {
 			tx.Numbers = append(tx.Numbers, one)
@@ -59,16 +59,16 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		was, now, err := changeValue(before.Value, err == nil, changes)
+		was, result, err := changeValue(before.Value, err == nil, changes)
 		switch {
 		case err != nil:
 			return err
 		case written:
-			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, now, 10), false
-		case now >= was: // unlike a put, a NumberChange keeps the key's time to live
-			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: now, SetMax: true})
-		case now-was < 0:
-			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: now - was})
+			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, result, 10), false
+		case result >= was: // unlike a put, a NumberChange keeps the key's time to live
+			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result, SetMax: true})
+		case result-was < 0:
+			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result - was})
 		default:
 			return notNumber("the change is too large for 64 bits")
 		}
@@ -76,7 +76,8 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 	return nil
 }
 
-// combine returns one change with the effect of all changes on any number. ok is false if there is none.
+// combine merges changes into a single equivalent change. ok is false if they mix Add and SetMax, or if their sum
+// overflows.
 func combine(changes []NumberChange) (one NumberChange, ok bool) {
 	one = changes[0]
 	if slices.ContainsFunc(changes, func(c NumberChange) bool { return c.SetMax != one.SetMax }) {
@@ -87,18 +88,18 @@ func combine(changes []NumberChange) (one NumberChange, ok bool) {
 }
 
 // changeValue returns the number in a value before and after the changes, by the rules of KV.Add and KV.SetMax.
-func changeValue(value []byte, exists bool, changes []NumberChange) (was, now int64, err error) {
+func changeValue(value []byte, exists bool, changes []NumberChange) (was, result int64, err error) {
 	if exists {
 		was, err = strconv.ParseInt(string(value), 10, 64)
 		if err != nil || len(value) > len("-9223372036854775808") {
 			return 0, 0, notNumber("the value of the key is not a whole number")
 		}
 	}
-	now, ok := changeNumber(was, changes)
+	result, ok := changeNumber(was, changes)
 	if !ok {
 		return 0, 0, notNumber("the result is too large for 64 bits")
 	}
-	return was, now, nil
+	return was, result, nil
 }
 
 // changeNumber applies changes to n. ok is false after an overflow.

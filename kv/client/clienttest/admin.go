@@ -20,7 +20,7 @@ type adminServer struct {
 func (n *adminServer) CreateTenant(ctx context.Context, r *vipkvpb.CreateTenantRequest) (
 	res *vipkvpb.CreateTenantResponse, err error,
 ) {
-	err = n.admin(ctx, func(s *store) error {
+	err = n.asAdmin(ctx, func(s *store) error {
 		t, credential, err := s.createTenant(r.Name)
 		if err == nil {
 			res = &vipkvpb.CreateTenantResponse{Tenant: proto.CloneOf(t.pb), Credential: credential}
@@ -31,7 +31,7 @@ func (n *adminServer) CreateTenant(ctx context.Context, r *vipkvpb.CreateTenantR
 }
 
 func (n *adminServer) GetTenant(ctx context.Context, r *vipkvpb.GetTenantRequest) (res *vipkvpb.Tenant, err error) {
-	err = n.admin(ctx, func(s *store) error {
+	err = n.asAdmin(ctx, func(s *store) error {
 		t := s.tenants[r.Name]
 		if t == nil {
 			return status.Error(codes.NotFound, "no such tenant")
@@ -45,7 +45,7 @@ func (n *adminServer) GetTenant(ctx context.Context, r *vipkvpb.GetTenantRequest
 func (n *adminServer) ListTenants(ctx context.Context, _ *vipkvpb.ListTenantsRequest) (
 	res *vipkvpb.ListTenantsResponse, err error,
 ) {
-	err = n.admin(ctx, func(s *store) error {
+	err = n.asAdmin(ctx, func(s *store) error {
 		res = &vipkvpb.ListTenantsResponse{}
 		for _, t := range s.tenants {
 			res.Tenants = append(res.Tenants, proto.CloneOf(t.pb))
@@ -56,12 +56,12 @@ func (n *adminServer) ListTenants(ctx context.Context, _ *vipkvpb.ListTenantsReq
 	return res, err
 }
 
-// owned is like admin, but also looks up the named tenant and passes it to f. It returns NotFound if there is no such
-// tenant. As a result, this fake does not support managing admin credentials, which belong to no tenant.
-func (n *adminServer) owned(
+// withTenant is like asAdmin, but also looks up the named tenant and passes it to f. It returns NotFound if there is no
+// such tenant. As a result, this fake does not support managing admin credentials, which belong to no tenant.
+func (n *adminServer) withTenant(
 	ctx context.Context, name string, f func(s *store, t *tenant) error,
 ) error {
-	return n.admin(ctx, func(s *store) error {
+	return n.asAdmin(ctx, func(s *store) error {
 		t := s.tenants[name]
 		if t == nil {
 			return status.Error(codes.NotFound, "no such tenant")
@@ -73,7 +73,7 @@ func (n *adminServer) owned(
 func (n *adminServer) CreateCredential(ctx context.Context, r *vipkvpb.CreateCredentialRequest) (
 	res *vipkvpb.CreateCredentialResponse, err error,
 ) {
-	err = n.owned(ctx, r.Tenant, func(s *store, t *tenant) error {
+	err = n.withTenant(ctx, r.Tenant, func(s *store, t *tenant) error {
 		c := s.createCredential(t, r.Label)
 		res = &vipkvpb.CreateCredentialResponse{Credential: c.text, Info: proto.CloneOf(c.info)}
 		return nil
@@ -84,7 +84,7 @@ func (n *adminServer) CreateCredential(ctx context.Context, r *vipkvpb.CreateCre
 func (n *adminServer) ListCredentials(ctx context.Context, r *vipkvpb.ListCredentialsRequest) (
 	res *vipkvpb.ListCredentialsResponse, err error,
 ) {
-	err = n.owned(ctx, r.Tenant, func(_ *store, t *tenant) error {
+	err = n.withTenant(ctx, r.Tenant, func(_ *store, t *tenant) error {
 		res = &vipkvpb.ListCredentialsResponse{}
 		for _, c := range t.credentials {
 			res.Credentials = append(res.Credentials, proto.CloneOf(c.info))
@@ -97,9 +97,9 @@ func (n *adminServer) ListCredentials(ctx context.Context, r *vipkvpb.ListCreden
 func (n *adminServer) RevokeCredential(ctx context.Context, r *vipkvpb.RevokeCredentialRequest) (
 	res *vipkvpb.RevokeCredentialResponse, err error,
 ) {
-	err = n.owned(ctx, r.Tenant, func(_ *store, t *tenant) error {
+	err = n.withTenant(ctx, r.Tenant, func(_ *store, t *tenant) error {
 		before := len(t.credentials)
-		revoked := func(c issued) bool { return c.info.Id == r.Id }
+		revoked := func(c issuedCredential) bool { return c.info.Id == r.Id }
 		t.credentials = slices.DeleteFunc(t.credentials, revoked)
 		if len(t.credentials) == before {
 			return status.Error(codes.NotFound, "no such credential")
@@ -114,7 +114,7 @@ func (n *adminServer) RevokeCredential(ctx context.Context, r *vipkvpb.RevokeCre
 func (n *adminServer) SuspendTenant(ctx context.Context, r *vipkvpb.SuspendTenantRequest) (
 	res *vipkvpb.Tenant, err error,
 ) {
-	err = n.owned(ctx, r.Name, func(_ *store, t *tenant) error {
+	err = n.withTenant(ctx, r.Name, func(_ *store, t *tenant) error {
 		t.pb.Phase = vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
 		res = proto.CloneOf(t.pb)
 		return nil
@@ -126,7 +126,7 @@ func (n *adminServer) SuspendTenant(ctx context.Context, r *vipkvpb.SuspendTenan
 func (n *adminServer) DeleteTenant(ctx context.Context, r *vipkvpb.DeleteTenantRequest) (
 	res *vipkvpb.Tenant, err error,
 ) {
-	err = n.owned(ctx, r.Name, func(_ *store, t *tenant) error {
+	err = n.withTenant(ctx, r.Name, func(_ *store, t *tenant) error {
 		t.pb.Phase = vipkvpb.TenantPhase_TENANT_PHASE_DELETING
 		t.pb.Deletion = &vipkvpb.Deletion{KeysDestroyed: true, BytesDeleted: 3 << 20, RangesLeft: 2}
 		res = proto.CloneOf(t.pb)
@@ -150,7 +150,7 @@ func (n *adminServer) nodes() (out []*vipkvpb.Node) {
 func (n *adminServer) ListNodes(ctx context.Context, _ *vipkvpb.ListNodesRequest) (
 	res *vipkvpb.ListNodesResponse, err error,
 ) {
-	err = n.admin(ctx, func(*store) error {
+	err = n.asAdmin(ctx, func(*store) error {
 		res = &vipkvpb.ListNodesResponse{Nodes: n.nodes()}
 		return nil
 	})
@@ -160,7 +160,7 @@ func (n *adminServer) ListNodes(ctx context.Context, _ *vipkvpb.ListNodesRequest
 func (n *adminServer) ListRanges(ctx context.Context, r *vipkvpb.ListRangesRequest) (
 	res *vipkvpb.ListRangesResponse, err error,
 ) {
-	err = n.admin(ctx, func(*store) error {
+	err = n.asAdmin(ctx, func(*store) error {
 		res = &vipkvpb.ListRangesResponse{}
 		if len(r.After) == 0 {
 			res.Ranges = []*vipkvpb.RangeInfo{{
@@ -174,7 +174,7 @@ func (n *adminServer) ListRanges(ctx context.Context, r *vipkvpb.ListRangesReque
 func (n *adminServer) Status(ctx context.Context, _ *vipkvpb.StatusRequest) (
 	res *vipkvpb.StatusResponse, err error,
 ) {
-	err = n.admin(ctx, func(s *store) error {
+	err = n.asAdmin(ctx, func(s *store) error {
 		res = &vipkvpb.StatusResponse{
 			ClusterId: "test", Version: "test", Nodes: n.nodes(), Ranges: 1, Tenants: uint32(len(s.tenants)),
 		}

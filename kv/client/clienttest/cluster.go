@@ -63,7 +63,7 @@ type server struct {
 }
 
 // AdminCredential returns the cluster's admin credential.
-func (c *Cluster) AdminCredential() string { return textOf(0, c.Authority()) }
+func (c *Cluster) AdminCredential() string { return credentialText(0, c.Authority()) }
 
 // Start starts n nodes, which stop at the end of the test. Node 0 leads. The others execute calls too, as if they
 // forwarded them.
@@ -236,9 +236,9 @@ func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 // node is the common part of the services.
 type node struct{ c *Cluster }
 
-// locked authenticates the caller and calls f with Cluster.mu held. t is the caller's tenant, or nil for the
+// withCaller authenticates the caller and calls f with Cluster.mu held. t is the caller's tenant, or nil for the
 // administrator.
-func (n *node) locked(ctx context.Context, f func(s *store, t *tenant) error) error {
+func (n *node) withCaller(ctx context.Context, f func(s *store, t *tenant) error) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	credential, ok := strings.CutPrefix(strings.Join(md.Get("authorization"), ","), "Bearer ")
 	if !ok {
@@ -247,20 +247,20 @@ func (n *node) locked(ctx context.Context, f func(s *store, t *tenant) error) er
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	s := &n.c.mu.store
-	if credential == textOf(0, s.root) {
+	if credential == credentialText(0, s.root) {
 		return f(s, nil)
 	}
 	for _, t := range s.tenants {
-		if slices.ContainsFunc(t.credentials, func(c issued) bool { return c.text == credential }) {
+		if slices.ContainsFunc(t.credentials, func(c issuedCredential) bool { return c.text == credential }) {
 			return f(s, t)
 		}
 	}
 	return status.Error(codes.Unauthenticated, "unknown credential")
 }
 
-// data is like locked, but accepts only a tenant's credential.
-func (n *node) data(ctx context.Context, f func(s *store, t *tenant) error) error {
-	return n.locked(ctx, func(s *store, t *tenant) error {
+// asTenant is like withCaller, but accepts only a tenant's credential.
+func (n *node) asTenant(ctx context.Context, f func(s *store, t *tenant) error) error {
+	return n.withCaller(ctx, func(s *store, t *tenant) error {
 		if t == nil {
 			return status.Error(codes.PermissionDenied, "the admin credential has no data")
 		}
@@ -268,9 +268,9 @@ func (n *node) data(ctx context.Context, f func(s *store, t *tenant) error) erro
 	})
 }
 
-// admin is like locked, but accepts only the admin credential.
-func (n *node) admin(ctx context.Context, f func(s *store) error) error {
-	return n.locked(ctx, func(s *store, t *tenant) error {
+// asAdmin is like withCaller, but accepts only the admin credential.
+func (n *node) asAdmin(ctx context.Context, f func(s *store) error) error {
+	return n.withCaller(ctx, func(s *store, t *tenant) error {
 		if t != nil {
 			return status.Error(codes.PermissionDenied, "not the admin credential")
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 func (n *kvServer) Commit(ctx context.Context, r *vipkvpb.CommitRequest) (res *vipkvpb.CommitResponse, err error) {
-	err = n.data(ctx, func(s *store, t *tenant) (err error) {
+	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.CommitResponse, error) { return commit(s, t, r) })
 		if dup {
@@ -35,7 +35,7 @@ func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitRespo
 		}
 	}
 	for i, u := range r.Unchanged {
-		if last := t.changed(u.Start, u.End); last > u.Since {
+		if last := t.lastChange(u.Start, u.End); last > u.Since {
 			return nil, conditionFailed(len(r.Conditions)+i, last)
 		}
 	}
@@ -55,7 +55,7 @@ func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitRespo
 			return nil, err
 		}
 	}
-	res := &vipkvpb.CommitResponse{Version: s.next()}
+	res := &vipkvpb.CommitResponse{Version: s.nextTimestamp()}
 	for i, m := range r.Mutations {
 		delete(t.keys, string(m.Key))
 		t.deleted[string(m.Key)] = res.Version
@@ -120,7 +120,7 @@ func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.Appe
 	if dup, err := t.checkAppend(r); err != nil || dup != nil {
 		return dup, err
 	}
-	return t.append(r, s.next()), nil
+	return t.append(r, s.nextTimestamp()), nil
 }
 
 // checkAppend validates an append. If the stream already contains the records, it returns the original answer, marked
@@ -176,13 +176,13 @@ func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.Appen
 // Lock never waits for a held lock. Unlike in a real cluster, locks do not expire.
 func (n *kvServer) Lock(ctx context.Context, r *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
 	res, key, owner := &vipkvpb.LockResponse{}, string(r.Key), string(r.Owner.GetId())
-	return res, n.data(ctx, func(_ *store, t *tenant) error {
+	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		switch {
-		case cmp.Or(t.owners[key], owner) != owner:
+		case cmp.Or(t.lockOwners[key], owner) != owner:
 		case r.Release:
-			delete(t.owners, key)
+			delete(t.lockOwners, key)
 		default:
-			t.owners[key], res.Held = owner, true
+			t.lockOwners[key], res.Held = owner, true
 		}
 		return nil
 	})

@@ -17,7 +17,7 @@ func (c *Cluster) ShowLocks(tenant string, locks ...*vipkvpb.Lock) {
 // Versions returns at most one version: this cluster keeps no old ones.
 func (n *kvServer) Versions(ctx context.Context, r *vipkvpb.VersionsRequest) (*vipkvpb.VersionsResponse, error) {
 	res := &vipkvpb.VersionsResponse{}
-	return res, n.data(ctx, func(_ *store, t *tenant) error {
+	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		v := &vipkvpb.StoredVersion{Version: t.deleted[string(r.Key)], Deleted: true}
 		if item := t.keys[string(r.Key)]; item != nil {
 			v = &vipkvpb.StoredVersion{Version: item.Version, Bytes: uint32(len(item.Value))}
@@ -37,7 +37,7 @@ func (n *kvServer) Versions(ctx context.Context, r *vipkvpb.VersionsRequest) (*v
 // Locks returns one lock on each page. The length of the resume token is the number of locks returned so far.
 func (n *kvServer) Locks(ctx context.Context, r *vipkvpb.LocksRequest) (*vipkvpb.LocksResponse, error) {
 	res := &vipkvpb.LocksResponse{}
-	return res, n.data(ctx, func(_ *store, t *tenant) error {
+	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		if i := len(r.ResumeToken); i < len(t.locks) {
 			res.Locks, res.ResumeToken = t.locks[i:i+1], make([]byte, i+1)
 		}

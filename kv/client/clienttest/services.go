@@ -24,7 +24,7 @@ type kvServer struct {
 }
 
 func (n *kvServer) Get(ctx context.Context, r *vipkvpb.GetRequest) (res *vipkvpb.GetResponse, err error) {
-	err = n.data(ctx, func(_ *store, t *tenant) error {
+	err = n.asTenant(ctx, func(_ *store, t *tenant) error {
 		res = &vipkvpb.GetResponse{}
 		if item := t.keys[string(r.Key)]; item != nil {
 			res.Found, res.Value, res.Version, res.ExpiresMs = true, item.Value, item.Version, item.ExpiresMs
@@ -37,7 +37,7 @@ func (n *kvServer) Get(ctx context.Context, r *vipkvpb.GetRequest) (res *vipkvpb
 func (n *kvServer) BatchGet(ctx context.Context, r *vipkvpb.BatchGetRequest) (
 	res *vipkvpb.BatchGetResponse, err error,
 ) {
-	err = n.data(ctx, func(s *store, t *tenant) error {
+	err = n.asTenant(ctx, func(s *store, t *tenant) error {
 		res = &vipkvpb.BatchGetResponse{At: s.version}
 		for _, k := range r.Keys {
 			if item := t.keys[string(k)]; item != nil {
@@ -50,7 +50,7 @@ func (n *kvServer) BatchGet(ctx context.Context, r *vipkvpb.BatchGetRequest) (
 }
 
 func (n *kvServer) Scan(ctx context.Context, r *vipkvpb.ScanRequest) (res *vipkvpb.ScanResponse, err error) {
-	err = n.data(ctx, func(s *store, t *tenant) error {
+	err = n.asTenant(ctx, func(s *store, t *tenant) error {
 		res = &vipkvpb.ScanResponse{At: s.version}
 		all := t.span(r.Start, r.End)
 		if r.Reverse {
@@ -76,14 +76,14 @@ func (n *kvServer) Scan(ctx context.Context, r *vipkvpb.ScanRequest) (res *vipkv
 }
 
 func (n *kvServer) Put(ctx context.Context, r *vipkvpb.PutRequest) (res *vipkvpb.PutResponse, err error) {
-	err = n.data(ctx, func(s *store, t *tenant) (err error) {
+	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.PutResponse, error) {
 			have := t.versionOf(r.Key)
 			if (r.IfAbsent && have != 0) || (r.IfVersion != 0 && r.IfVersion != have) {
 				return nil, conditionFailed(0, have)
 			}
-			t.keys[string(r.Key)] = &vipkvpb.Item{Key: r.Key, Value: r.Value, Version: s.next()}
+			t.keys[string(r.Key)] = &vipkvpb.Item{Key: r.Key, Value: r.Value, Version: s.nextTimestamp()}
 			return &vipkvpb.PutResponse{Version: s.version}, nil
 		})
 		if dup {
@@ -95,14 +95,14 @@ func (n *kvServer) Put(ctx context.Context, r *vipkvpb.PutRequest) (res *vipkvpb
 }
 
 func (n *kvServer) Delete(ctx context.Context, r *vipkvpb.DeleteRequest) (res *vipkvpb.DeleteResponse, err error) {
-	err = n.data(ctx, func(s *store, t *tenant) (err error) {
+	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.DeleteResponse, error) {
 			if have := t.versionOf(r.Key); r.IfVersion != 0 && r.IfVersion != have {
 				return nil, conditionFailed(0, have)
 			}
 			delete(t.keys, string(r.Key))
-			t.deleted[string(r.Key)] = s.next()
+			t.deleted[string(r.Key)] = s.nextTimestamp()
 			return &vipkvpb.DeleteResponse{Version: s.version}, nil
 		})
 		if dup {
@@ -118,8 +118,8 @@ const deleteStep = 2
 
 func (n *kvServer) DeleteRange(ctx context.Context, r *vipkvpb.DeleteRangeRequest) (*vipkvpb.DeleteRangeResponse, error) {
 	res := &vipkvpb.DeleteRangeResponse{}
-	return res, n.data(ctx, func(s *store, t *tenant) error {
-		version := s.next()
+	return res, n.asTenant(ctx, func(s *store, t *tenant) error {
+		version := s.nextTimestamp()
 		if r.At == 0 || r.At >= version {
 			return rpcerr.Invalid("at", "must be a timestamp of the past")
 		}
@@ -140,8 +140,8 @@ func (n *kvServer) DeleteRange(ctx context.Context, r *vipkvpb.DeleteRangeReques
 
 func (n *kvServer) Begin(ctx context.Context, _ *vipkvpb.BeginRequest) (*vipkvpb.BeginResponse, error) {
 	res := &vipkvpb.BeginResponse{}
-	return res, n.data(ctx, func(s *store, _ *tenant) error {
-		res.At = s.next()
+	return res, n.asTenant(ctx, func(s *store, _ *tenant) error {
+		res.At = s.nextTimestamp()
 		return nil
 	})
 }
@@ -157,17 +157,17 @@ func (n *kvServer) SetMax(ctx context.Context, r *vipkvpb.SetMaxRequest) (*vipkv
 func number(ctx context.Context, n *kvServer, r identified, key []byte, change func(int64) int64) (
 	res *vipkvpb.NumberResponse, err error,
 ) {
-	err = n.data(ctx, func(s *store, t *tenant) (err error) {
+	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.NumberResponse, error) {
 			was, err := t.number(key)
 			if err != nil {
 				return nil, err
 			}
-			now := change(was)
-			value := strconv.AppendInt(nil, now, 10)
-			t.keys[string(key)] = &vipkvpb.Item{Key: key, Value: value, Version: s.next()}
-			return &vipkvpb.NumberResponse{Value: now, Version: s.version}, nil
+			result := change(was)
+			value := strconv.AppendInt(nil, result, 10)
+			t.keys[string(key)] = &vipkvpb.Item{Key: key, Value: value, Version: s.nextTimestamp()}
+			return &vipkvpb.NumberResponse{Value: result, Version: s.version}, nil
 		})
 		if dup {
 			res.Duplicate = true
@@ -178,7 +178,7 @@ func number(ctx context.Context, n *kvServer, r identified, key []byte, change f
 }
 
 func (n *kvServer) Locate(ctx context.Context, _ *vipkvpb.LocateRequest) (res *vipkvpb.LocateResponse, err error) {
-	err = n.data(ctx, func(s *store, _ *tenant) error {
+	err = n.asTenant(ctx, func(s *store, _ *tenant) error {
 		res = &vipkvpb.LocateResponse{NowMs: s.nowMs(), Ranges: []*vipkvpb.RangeRoute{{
 			RangeId: 2, EpochVersion: 1, LeaderEndpoint: n.c.addrs[n.c.mu.leader], ReplicaEndpoints: n.c.addrs,
 		}}}
@@ -193,7 +193,7 @@ type streamsServer struct {
 }
 
 func (n *streamsServer) Append(ctx context.Context, r *vipkvpb.AppendRequest) (res *vipkvpb.AppendResponse, err error) {
-	err = n.data(ctx, func(s *store, t *tenant) (err error) {
+	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.AppendResponse, error) {
 			return appendRecords(s, t, r)
@@ -207,7 +207,7 @@ func (n *streamsServer) Append(ctx context.Context, r *vipkvpb.AppendRequest) (r
 }
 
 func (n *streamsServer) Read(ctx context.Context, r *vipkvpb.ReadRequest) (res *vipkvpb.ReadResponse, err error) {
-	err = n.data(ctx, func(_ *store, t *tenant) error {
+	err = n.asTenant(ctx, func(_ *store, t *tenant) error {
 		st := t.streams[string(r.Stream)]
 		res = &vipkvpb.ReadResponse{Head: st.head()}
 		if st == nil {
@@ -236,7 +236,7 @@ func (n *streamsServer) Read(ctx context.Context, r *vipkvpb.ReadRequest) (res *
 func (n *streamsServer) Truncate(ctx context.Context, r *vipkvpb.TruncateRequest) (
 	res *vipkvpb.TruncateResponse, err error,
 ) {
-	err = n.data(ctx, func(_ *store, t *tenant) error {
+	err = n.asTenant(ctx, func(_ *store, t *tenant) error {
 		st := t.streams[string(r.Stream)]
 		if st == nil {
 			return status.Error(codes.NotFound, "no such stream")
@@ -249,7 +249,7 @@ func (n *streamsServer) Truncate(ctx context.Context, r *vipkvpb.TruncateRequest
 }
 
 func (n *streamsServer) Head(ctx context.Context, r *vipkvpb.HeadRequest) (res *vipkvpb.HeadResponse, err error) {
-	err = n.data(ctx, func(_ *store, t *tenant) error {
+	err = n.asTenant(ctx, func(_ *store, t *tenant) error {
 		res = t.streams[string(r.Stream)].head()
 		return nil
 	})
@@ -260,7 +260,7 @@ func (n *streamsServer) List(
 	ctx context.Context, r *vipkvpb.ListRequest,
 ) (*vipkvpb.ListResponse, error) {
 	res := &vipkvpb.ListResponse{}
-	return res, n.data(ctx, func(_ *store, t *tenant) error {
+	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		for _, name := range slices.Sorted(maps.Keys(t.streams)) {
 			if !strings.HasPrefix(name, string(r.Prefix)) || name <= string(r.After) {
 				continue
@@ -301,7 +301,7 @@ func (n *streamsServer) BatchAppend(ctx context.Context, r *vipkvpb.BatchAppendR
 
 func (n *streamsServer) BatchHead(ctx context.Context, r *vipkvpb.BatchHeadRequest) (*vipkvpb.BatchHeadResponse, error) {
 	res := &vipkvpb.BatchHeadResponse{}
-	return res, n.data(ctx, func(_ *store, t *tenant) error {
+	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		for _, name := range r.Streams {
 			res.Heads = append(res.Heads, t.streams[string(name)].head())
 		}

@@ -20,26 +20,26 @@ import (
 
 // store holds the cluster's data; guarded by Cluster.mu.
 type store struct {
-	tenants map[string]*tenant
-	version uint64        // the newest timestamp given out
-	ahead   time.Duration // how far the cluster's clock is ahead of the machine's
-	made    int           // number of credentials made
-	root    *x509.Certificate
+	tenants         map[string]*tenant
+	version         uint64        // the newest timestamp given out
+	ahead           time.Duration // how far the cluster's clock is ahead of the machine's
+	credentialCount int           // number of credentials made
+	root            *x509.Certificate
 }
 
 type tenant struct {
 	pb          *vipkvpb.Tenant
-	credentials []issued
+	credentials []issuedCredential
 	keys        map[string]*vipkvpb.Item
 	deleted     map[string]uint64 // version of each key's last deletion
 	locks       []*vipkvpb.Lock   // see ShowLocks
-	owners      map[string]string // the owner of each advisory lock, by key
+	lockOwners  map[string]string // the owner of each advisory lock, by key
 	streams     map[string]*stream
-	requests    map[requestKey]request
+	requests    map[requestKey]recordedAnswer
 }
 
-// issued is a credential and its text.
-type issued struct {
+// issuedCredential is a credential and its text.
+type issuedCredential struct {
 	text string
 	info *vipkvpb.Credential
 }
@@ -57,10 +57,10 @@ type requestKey struct {
 	stream string
 }
 
-// request is the recorded answer to a request id, with a hash of the request.
-type request struct {
-	content [32]byte
-	answer  proto.Message
+// recordedAnswer is the recorded answer to a request id, with a hash of the request.
+type recordedAnswer struct {
+	requestHash [32]byte
+	answer      proto.Message
 }
 
 func newStore(root *x509.Certificate) store {
@@ -70,8 +70,8 @@ func newStore(root *x509.Certificate) store {
 // nowMs returns the cluster's time.
 func (s *store) nowMs() int64 { return time.Now().Add(s.ahead).UnixMilli() }
 
-// next returns a timestamp above all earlier ones.
-func (s *store) next() uint64 {
+// nextTimestamp returns a timestamp above all earlier ones.
+func (s *store) nextTimestamp() uint64 {
 	s.version = max(s.version+1, uint64(vipkv.MakeTimestamp(s.nowMs(), 0)))
 	return s.version
 }
@@ -81,21 +81,21 @@ func (s *store) createTenant(name string) (*tenant, string, error) {
 		return nil, "", status.Errorf(codes.AlreadyExists, "tenant %q exists", name)
 	}
 	t := &tenant{
-		pb:       &vipkvpb.Tenant{Id: uint32(len(s.tenants) + 1), Name: name, Phase: vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE},
-		keys:     make(map[string]*vipkvpb.Item),
-		streams:  make(map[string]*stream),
-		owners:   make(map[string]string),
-		deleted:  make(map[string]uint64),
-		requests: make(map[requestKey]request),
+		pb:         &vipkvpb.Tenant{Id: uint32(len(s.tenants) + 1), Name: name, Phase: vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE},
+		keys:       make(map[string]*vipkvpb.Item),
+		streams:    make(map[string]*stream),
+		lockOwners: make(map[string]string),
+		deleted:    make(map[string]uint64),
+		requests:   make(map[requestKey]recordedAnswer),
 	}
 	s.tenants[name] = t
 	return t, s.createCredential(t, "").text, nil
 }
 
-func (s *store) createCredential(t *tenant, label string) issued {
-	s.made++
-	c := issued{textOf(s.made, s.root), &vipkvpb.Credential{
-		Id: keyID(s.made), Label: label, CreatedMs: s.nowMs()}}
+func (s *store) createCredential(t *tenant, label string) issuedCredential {
+	s.credentialCount++
+	c := issuedCredential{credentialText(s.credentialCount, s.root), &vipkvpb.Credential{
+		Id: keyID(s.credentialCount), Label: label, CreatedMs: s.nowMs()}}
 	t.credentials = append(t.credentials, c)
 	t.pb.Credentials++
 	return c
@@ -125,22 +125,22 @@ func once[T proto.Message](s *store, t *tenant, req identified, f func() (T, err
 		key.stream = string(a.Stream)
 	}
 	if r, ok := t.requests[key]; ok {
-		if r.content != content {
+		if r.requestHash != content {
 			return answer, false, &rpcerr.RequestReusedError{RequestReused: &vipkvpb.RequestReused{}}
 		}
 		return proto.Clone(r.answer).(T), true, nil
 	}
 	answer, err = f()
 	if err == nil {
-		t.requests[key] = request{content, proto.Clone(answer)}
+		t.requests[key] = recordedAnswer{content, proto.Clone(answer)}
 	}
 	return answer, false, err
 }
 
 func (t *tenant) versionOf(key []byte) uint64 { return t.keys[string(key)].GetVersion() }
 
-// changed returns the newest version of a key in [start, end).
-func (t *tenant) changed(start, end []byte) (last uint64) {
+// lastChange returns the version of the latest write or deletion in [start, end).
+func (t *tenant) lastChange(start, end []byte) (last uint64) {
 	for _, item := range t.span(start, end) {
 		last = max(last, item.Version)
 	}

@@ -54,8 +54,8 @@ func (s *signer) sign(tb testing.TB, t, parent *x509.Certificate) *x509.Certific
 	return cert
 }
 
-// certify makes the servers' certificate, for loopback. If change is not nil, it edits the certificate before signing,
-// for example to make it invalid.
+// certify makes the servers' certificate, for loopback. If a function is given, it edits the certificate before
+// signing, for example to make it invalid.
 func (s *signer) certify(tb testing.TB, change func(*x509.Certificate)) {
 	tb.Helper()
 	t := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
@@ -114,8 +114,8 @@ func (c *Cluster) transport() credentials.TransportCredentials {
 // keyID returns the id of the credential with number n.
 func keyID(n int) string { return fmt.Sprintf("%0*d", credential.KeyIDLength, n) }
 
-// textOf returns the text of the credential with number n.
-func textOf(n int, root *x509.Certificate) string {
+// credentialText returns the text of the credential with number n.
+func credentialText(n int, root *x509.Certificate) string {
 	return credential.Parts{KeyID: keyID(n),
 		Secret:    fmt.Sprintf("%0*d", credential.SecretLength, n),
 		Authority: credential.Fingerprint(root)}.Text()
