@@ -20,10 +20,10 @@ import (
 
 // location is a cached range descriptor and the last known leader.
 type location struct {
-	desc    *internalpb.Descriptor
-	leader  proto.StoreID // 0: not known
-	heardMs int64         // when the leader last answered, by MonotonicMs
-	next    int           // index of the replica to try while no leader is known; wraps around
+	desc         *internalpb.Descriptor
+	leader       proto.StoreID // 0: not known
+	lastAnswerMs int64         // when the leader last answered, by MonotonicMs
+	next         int           // index of the replica to try while no leader is known; wraps around
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -48,7 +48,7 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 			}
 			continue
 		}
-		err := r.fill(ctx, route)
+		err := r.fillCache(ctx, route)
 		r.endLookup(gap)
 		if err != nil {
 			return nil, 0, err
@@ -97,8 +97,8 @@ func (r *Router) endLookup(gap string) {
 	delete(r.lookups, gap)
 }
 
-// fill asks the driver for the route's range and the ranges after it, and caches them.
-func (r *Router) fill(ctx context.Context, route mvcc.Route) error {
+// fillCache asks the driver for the route's range and the ranges after it, and caches them.
+func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 	found, err := r.cfg.Ranges.Lookup(ctx, lookupKey(route), lookupLimit)
 	if err != nil {
 		return fmt.Errorf("look a range up: %w", err)
@@ -112,9 +112,9 @@ func (r *Router) fill(ctx context.Context, route mvcc.Route) error {
 // lookupLimit is the number of ranges that a lookup asks for.
 const lookupLimit = 16
 
-// lookupKey returns the key to look up for a route. If route.Before is set, it is a key shortly before route.Key. If
-// that key lies in an earlier range, the lookup nearly always finds the right one too, because it returns the next
-// ranges as well.
+// lookupKey returns the key to look up for a route. If route.Before is set, the route selects the range with the keys
+// just below route.Key, so the result is slightly below route.Key. If that key lies in an earlier range, the lookup
+// nearly always finds the right one too, because it returns the next ranges as well.
 func lookupKey(route mvcc.Route) []byte {
 	key := bytes.Clone(route.Key)
 	n := len(key)
@@ -202,41 +202,41 @@ func newer(a, b *internalpb.Descriptor) bool {
 	return a.RangeId == b.RangeId && a.Epoch.Conf > b.Epoch.Conf
 }
 
-// learn records that the store has answered as the range's leader.
-func (r *Router) learn(loc *location, store proto.StoreID) {
+// confirmLeader records that the store has answered as the range's leader.
+func (r *Router) confirmLeader(loc *location, store proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	loc.leader, loc.heardMs = store, r.cfg.MonotonicMs()
+	loc.leader, loc.lastAnswerMs = store, r.cfg.MonotonicMs()
 }
 
-// Heard records that this node's replica of a range has a new leader. It cancels the range's attempts in flight on
-// other remote stores, because the old leader may be stopped or cut off and never answer.
-func (r *Router) Heard(d *internalpb.Descriptor, leader proto.StoreID) {
+// LeaderChanged records that this node's replica of a range has a new leader. It cancels the range's attempts in flight
+// on other remote stores, because the old leader may be stopped or cut off and never answer.
+func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	r.mu.Lock()
 	if loc, ok := r.cache.Get(&location{desc: d}); ok && loc.desc.RangeId == d.RangeId {
 		loc.leader = leader
 	}
 	r.mu.Unlock()
-	r.remote.GiveUp(func(on attemptOn) bool {
+	r.remote.GiveUp(func(on attemptTarget) bool {
 		return on.id == proto.RangeID(d.RangeId) && on.store != leader
 	})
 }
 
-// moved records that an attempt did not find the leader on the store tried. The next attempt goes to the store hint or,
-// if hint is 0, to the next replica. Once all replicas have been tried, moved evicts the location, so that it is looked
-// up again.
-func (r *Router) moved(loc *location, tried, hint proto.StoreID) {
+// tryElsewhere records that an attempt did not find the leader on triedStore. The next attempt goes to leaderHint or,
+// if that is 0, to the next replica. Once all replicas have been tried, tryElsewhere evicts the location, so that it is
+// looked up again.
+func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if loc.leader != tried && loc.leader != 0 {
+	if loc.leader != triedStore && loc.leader != 0 {
 		return // another request has found a newer leader
 	}
-	if loc.leader == 0 && loc.candidate() != tried {
+	if loc.leader == 0 && loc.candidate() != triedStore {
 		return // another request has already moved on to the next replica
 	}
 	loc.leader = 0
-	if hint != 0 && hint != tried {
-		loc.leader = hint
+	if leaderHint != 0 && leaderHint != triedStore {
+		loc.leader = leaderHint
 		return
 	}
 	loc.next++
@@ -253,15 +253,15 @@ func (r *Router) forget(loc *location) {
 
 // removeLocked removes a location, unless a newer lookup has already replaced it in the cache.
 func (r *Router) removeLocked(loc *location) {
-	if now, ok := r.cache.Get(loc); ok && now == loc {
+	if current, ok := r.cache.Get(loc); ok && current == loc {
 		r.cache.Delete(loc)
 	}
 }
 
 // The default and the maximum number of ranges in an answer to Locate.
 const (
-	routesUsual = 100
-	routesMax   = 1000
+	routesDefault = 100
+	routesMax     = 1000
 )
 
 // Routes answers a Locate. It returns the ranges of the requested span, clipped to the keys of the caller's tenant
@@ -273,7 +273,7 @@ func (r *Router) Routes(
 		return nil, rpcerr.Invalid("end", "is before start")
 	}
 	first := append(keys.TenantPrefix(p.Tenant()), req.Start...)
-	limit := min(int(cmp.Or(req.Limit, routesUsual)), routesMax)
+	limit := min(int(cmp.Or(req.Limit, routesDefault)), routesMax)
 	found, err := r.cfg.Ranges.Lookup(ctx, first, limit)
 	if err != nil {
 		return nil, fmt.Errorf("look ranges up: %w", err)

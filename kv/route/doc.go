@@ -11,7 +11,7 @@
 //  1. If the command is a follower read, readLocal first tries this node's replica.
 //  2. locate finds the range in the cache, or asks the placement driver. Concurrent commands share one lookup.
 //  3. attempt sends the command to the last known leader, with the epoch of the cached descriptor.
-//  4. After an error, judge updates the cache and decides whether to retry. Retries continue until the deadline.
+//  4. After an error, handleError updates the cache and decides whether to retry. Retries continue until the deadline.
 //
 // Invariants:
 //

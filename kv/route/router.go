@@ -37,13 +37,13 @@ type Config struct {
 	Ranges Ranges
 	// Self is the store of this node.
 	Self proto.StoreID
-	// Deadline bounds one command with all its attempts, when the caller's context does not. Default
+	// Timeout bounds one command with all its attempts, when the caller's context does not. Default
 	// 10 s.
-	Deadline time.Duration
-	// Attempt is the time limit of one attempt, so that a hanging node does not use up the deadline. Repeated timeouts
-	// may mean that the leader is busy or the command is slow, so after n timeouts the limit is n * Attempt. Default 1
-	// s.
-	Attempt time.Duration
+	Timeout time.Duration
+	// AttemptTimeout is the time limit of one attempt, so that a hanging node does not use up the deadline. Repeated
+	// timeouts may mean that the leader is busy or the command is slow, so after n timeouts the limit is n *
+	// AttemptTimeout. Default 1 s.
+	AttemptTimeout time.Duration
 	// BackoffMin and BackoffMax bound the pause between attempts. Default 5 ms and 200 ms.
 	BackoffMin, BackoffMax time.Duration
 	// CacheMax bounds the cached locations. Default 100,000.
@@ -58,7 +58,7 @@ type Config struct {
 
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
-	return Config{Deadline: 10 * time.Second, Attempt: time.Second, CacheMax: 100_000,
+	return Config{Timeout: 10 * time.Second, AttemptTimeout: time.Second, CacheMax: 100_000,
 		BackoffMin: 5 * time.Millisecond, BackoffMax: 200 * time.Millisecond}
 }
 
@@ -70,14 +70,14 @@ type Router struct {
 
 	mu    sync.Mutex
 	cache *btree.BTreeG[*location] // by start; spans do not overlap
-	// lookups has a channel for each lookup in progress, closed when the lookup ends. The key is the start of the last
-	// cached range before the key that is looked up.
+	// lookups has a channel for each lookup in progress, closed when the lookup ends. It is indexed by gap (see
+	// startLookup); a gap is identified by the start key of the cached range before it.
 	lookups map[string]chan struct{}
-	remote  wait.Attempts[attemptOn] // attempts in flight on other nodes, which Heard may cancel
+	remote  wait.Attempts[attemptTarget] // in flight on other nodes; see LeaderChanged
 }
 
-// attemptOn says where an attempt runs.
-type attemptOn struct {
+// attemptTarget says where an attempt runs.
+type attemptTarget struct {
 	id    proto.RangeID
 	store proto.StoreID
 }
@@ -103,11 +103,11 @@ func New(cfg Config) *Router {
 // been executed, ErrApart is joined with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
-		return nil, r.giveUp(ctx, errors.New("nothing was sent"), false)
+		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), false)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = r.cfg.Wait.WithTimeout(ctx, r.cfg.Deadline)
+		ctx, cancel = r.cfg.Wait.WithTimeout(ctx, r.cfg.Timeout)
 		defer cancel()
 	}
 	if cmd.Follower != nil {
@@ -123,14 +123,14 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		if attempt > 0 {
 			d := max(pause/2+r.cfg.Jitter(pause/2+1), rpcerr.PauseOf(last))
 			if r.cfg.Wait.Sleep(ctx, d) != nil {
-				return nil, r.giveUp(ctx, last, unknown)
+				return nil, r.deadlineError(ctx, last, unknown)
 			}
 			pause = min(pause*2, r.cfg.BackoffMax)
 		}
 		loc, store, err := r.locate(ctx, cmd.Route)
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil, r.giveUp(ctx, errors.Join(last, err), unknown)
+				return nil, r.deadlineError(ctx, errors.Join(last, err), unknown)
 			}
 			last = err
 			continue
@@ -145,17 +145,17 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			}
 			return nil, mvcc.ErrApart
 		}
-		limit := r.cfg.Attempt * time.Duration(max(timeouts, 1))
-		resp, late, err := r.attempt(ctx, limit, store, loc.desc, cmd)
+		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
+		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
-			r.learn(loc, store)
+			r.confirmLeader(loc, store)
 			if unknown {
 				resp = cmd.AfterUnknown(resp)
 			}
 			return resp, nil
 		}
-		again, maybeDone := r.judge(loc, store, err, late)
-		if maybeDone && late {
+		again, maybeDone := r.handleError(loc, store, err, timedOut)
+		if maybeDone && timedOut {
 			timeouts++
 		}
 		unknown = unknown || maybeDone && cmd.Written != nil
@@ -176,7 +176,7 @@ func (r *Router) readLocal(ctx context.Context, cmd mvcc.Command) (*mvcc.Respons
 		return nil, err
 	}
 	cmd.Local = true
-	resp, _, err := r.attempt(ctx, r.cfg.Attempt/2, r.cfg.Self, loc.desc, &cmd)
+	resp, _, err := r.attempt(ctx, r.cfg.AttemptTimeout/2, r.cfg.Self, loc.desc, &cmd)
 	return resp, err
 }
 
@@ -187,8 +187,8 @@ type Plan interface {
 	Answer(*mvcc.Response) error
 }
 
-// Run sends the commands of a plan, one after the other. It checks each command with allowed first, and stops at the
-// first error.
+// Run sends the commands of a plan, one after the other. It passes each command to the given permission check before
+// sending it, and stops at the first error.
 func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) error) error {
 	for {
 		step, ok := p.Next()
@@ -213,8 +213,8 @@ func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) er
 	}
 }
 
-// Own allows all commands. Pass it to Run for the cluster's own work, which needs no permission.
-func Own(*mvcc.Command) error { return nil }
+// AllowAll allows all commands. Pass it to Run for the cluster's own work, which needs no permission.
+func AllowAll(*mvcc.Command) error { return nil }
 
 // ambiguous returns the AmbiguousError of a write: an attempt got no answer, and the last error does not settle the
 // outcome of the write. Admission hides the text of that last error from tenants, because it may name other nodes.
@@ -224,11 +224,11 @@ func ambiguous(last error) error {
 	return fmt.Errorf("%w: %v", unknown, last)
 }
 
-// attempt sends the command to a store. late is true if the store did not answer within the limit.
+// attempt sends the command to a store. timedOut is true if the store did not answer within the limit.
 func (r *Router) attempt(
 	ctx context.Context, limit time.Duration, store proto.StoreID, d *internalpb.Descriptor,
 	cmd *mvcc.Command,
-) (resp *mvcc.Response, late bool, err error) {
+) (resp *mvcc.Response, timedOut bool, err error) {
 	routed := *cmd // an earlier attempt may still use cmd
 	routed.Range, routed.Epoch = proto.RangeID(d.RangeId), d.Epoch.Version
 	var cancel context.CancelFunc
@@ -236,23 +236,23 @@ func (r *Router) attempt(
 		ctx, cancel = wait.Limit(ctx, r.cfg.Wait, limit)
 	} else {
 		ctx, cancel = r.cfg.Wait.WithTimeout(ctx, limit)
-		defer r.remote.Begin(attemptOn{routed.Range, store}, cancel)()
+		defer r.remote.Begin(attemptTarget{routed.Range, store}, cancel)()
 	}
 	defer cancel()
 	resp, err = r.cfg.Ranges.Execute(ctx, store, &routed)
 	return resp, err != nil && ctx.Err() != nil, err
 }
 
-// judge updates the cached location after a failed attempt. It reports whether another attempt makes sense, and
+// handleError updates the cached location after a failed attempt. It reports whether another attempt makes sense, and
 // whether the failed one may have been executed.
-func (r *Router) judge(
-	loc *location, store proto.StoreID, err error, late bool,
+func (r *Router) handleError(
+	loc *location, store proto.StoreID, err error, timedOut bool,
 ) (again, maybeDone bool) {
 	switch rpcerr.RetryOf(err) {
 	case rpcerr.Elsewhere:
 		var notLeader *rpcerr.NotLeaderError
 		if errors.As(err, &notLeader) {
-			r.moved(loc, store, proto.StoreID(notLeader.LeaderStore))
+			r.tryElsewhere(loc, store, proto.StoreID(notLeader.LeaderStore))
 		} else {
 			r.forget(loc)
 		}
@@ -261,27 +261,28 @@ func (r *Router) judge(
 		var throttled *rpcerr.ThrottledError // other causes last too long to retry here
 		return errors.As(err, &throttled), false
 	case rpcerr.Unknown:
-		if !late || !r.busy(loc, store) {
-			r.moved(loc, store, 0)
+		if !timedOut || !r.answeredRecently(loc, store) {
+			r.tryElsewhere(loc, store, 0)
 		}
 		return true, true
 	}
 	return false, false
 }
 
-// busy reports whether the store has just answered other commands as the leader of the range. If so, a command that
-// timed out there was probably just queued, and the cached leader is still right. Without this check, a backlog of one
-// second would send all commands to other replicas and then to the placement driver, and the range would make no
-// progress.
-func (r *Router) busy(loc *location, store proto.StoreID) bool {
+// answeredRecently reports whether the store has just answered other commands as the leader of the range. If so, a
+// command that timed out there was probably just queued, and the cached leader is still right. Without this check, a
+// backlog of one second would send all commands to other replicas and then to the placement driver, and the range would
+// make no progress.
+func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return loc.leader == store && r.cfg.MonotonicMs()-loc.heardMs < r.cfg.Attempt.Milliseconds()/2
+	return loc.leader == store &&
+		r.cfg.MonotonicMs()-loc.lastAnswerMs < r.cfg.AttemptTimeout.Milliseconds()/2
 }
 
-// giveUp returns the error for a command whose deadline has passed. If a write may have taken effect, that is an
+// deadlineError returns the error for a command whose deadline has passed. If a write may have taken effect, that is an
 // AmbiguousError. Otherwise it is the last error if that is an rpcerr.Error, or else the code Unavailable.
-func (r *Router) giveUp(ctx context.Context, last error, unknown bool) error {
+func (r *Router) deadlineError(ctx context.Context, last error, unknown bool) error {
 	if unknown {
 		noAnswer := rpcerr.Ambiguous("there was no answer before the deadline")
 		return fmt.Errorf("%w: %v", noAnswer, last)

@@ -246,7 +246,7 @@ func TestCommandsLeaveAStoppedLeader(t *testing.T) {
 		cfg := DefaultConfig()
 		cfg.Ranges, cfg.Self = f, 2
 		r := New(cfg)
-		time.AfterFunc(300*time.Millisecond, func() { r.Heard(loc.Desc, 3) })
+		time.AfterFunc(300*time.Millisecond, func() { r.LeaderChanged(loc.Desc, 3) })
 		for range 2 {
 			began := time.Now()
 			if _, err := r.Send(t.Context(), to("k", put())); err != nil || time.Since(began) > 400*time.Millisecond {
