@@ -17,9 +17,9 @@ import (
 type Cluster interface {
 	// View shows the cluster as the driver sees it.
 	View(ctx context.Context) (*internalpb.ClusterViewResponse, error)
-	// Neighbours pings all nodes and returns them ordered by id, each with the state live or unreachable. It works
+	// PingAll pings all nodes and returns them ordered by id, each with the state live or unreachable. It works
 	// without the placement driver.
-	Neighbours(ctx context.Context) []*internalpb.StoreStatus
+	PingAll(ctx context.Context) []*internalpb.StoreStatus
 	// CorrectClock sets the cluster's time forward to the median of the nodes' clocks.
 	CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error)
 	// RemoveNode ends the membership of a dead node for good.
@@ -41,8 +41,8 @@ type Admin struct {
 	ID       string // of the cluster
 	Node     uint64 // this node
 	Version  string
-	// JoinToken makes a token for joining the cluster. It is valid for the member with the id node or, if node is 0,
-	// for new nodes.
+	// JoinToken makes a token for joining the cluster. If the node id is 0, the token admits new nodes. Otherwise only
+	// that member can use it.
 	JoinToken func(node proto.NodeID, valid time.Duration) (token string, expires time.Time)
 	// Authorities manages the certificate authority by which clients verify the cluster.
 	Authorities Authorities
@@ -96,7 +96,7 @@ func (a *Admin) ListRanges(
 		}
 		if len(out.Ranges) == limit {
 			if out.Next = out.Ranges[limit-1].Start; len(out.Next) == 0 {
-				out.Next = []byte{0} // the first range starts at the empty key, which means "no more"
+				out.Next = []byte{0} // the first range starts at "", but an empty Next ends paging
 			}
 			break
 		}

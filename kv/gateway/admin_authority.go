@@ -42,11 +42,11 @@ func (a *Admin) EndAuthority(
 	if err != nil {
 		return nil, err
 	}
-	now, err := a.Authorities.Get(ctx)
+	current, err := a.Authorities.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if caller.Authority() == now.OldFingerprint {
+	if caller.Authority() == current.OldFingerprint {
 		return nil, status.Error(codes.FailedPrecondition, "the credential that makes this call is for "+
 			"the old authority, and would stop working: wait until two minutes after the "+
 			"replacement, run vipkv cluster credential create, and repeat this call with the new "+

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	joinTokenValid    = time.Hour
-	joinTokenValidMax = 7 * 24 * time.Hour
+	joinTokenTTL    = time.Hour
+	joinTokenTTLMax = 7 * 24 * time.Hour
 )
 
 // CreateJoinToken implements vipkvpb.AdminServer.
@@ -20,9 +20,9 @@ func (a *Admin) CreateJoinToken(
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
 	valid := time.Duration(req.ValidMs) * time.Millisecond
 	if req.ValidMs == 0 {
-		valid = joinTokenValid
+		valid = joinTokenTTL
 	}
-	if req.ValidMs < 0 || req.ValidMs > joinTokenValidMax.Milliseconds() {
+	if req.ValidMs < 0 || req.ValidMs > joinTokenTTLMax.Milliseconds() {
 		return nil, rpcerr.Invalid("valid_ms", "must be a positive time of at most a week")
 	}
 	view, err := a.Cluster.View(ctx)

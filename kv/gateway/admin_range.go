@@ -58,7 +58,7 @@ func (a *Admin) step(
 			}
 		}
 		var again bool
-		if hint, again = stepAgain(err); !again {
+		if hint, again = shouldRetryStep(err); !again {
 			return nil, err
 		}
 		if wait.Or(nil).Sleep(ctx, stepRetry) != nil {
@@ -67,8 +67,9 @@ func (a *Admin) step(
 	}
 }
 
-// stepAgain reports whether a failed step should be retried. hint is the store to try next, or 0 if it is unknown.
-func stepAgain(err error) (hint proto.StoreID, again bool) {
+// shouldRetryStep reports whether a failed step should be retried. hint is the store to try next, or 0 if it is
+// unknown.
+func shouldRetryStep(err error) (hint proto.StoreID, again bool) {
 	var notLeader *rpcerr.NotLeaderError
 	if errors.As(err, &notLeader) {
 		hint = proto.StoreID(notLeader.LeaderStore)

@@ -44,7 +44,7 @@ func (s *steps) View(context.Context) (*internalpb.ClusterViewResponse, error) {
 		{Range: &internalpb.RangeHeartbeat{Desc: d}, LeaderStore: 1}}}, nil
 }
 
-func (s *steps) Neighbours(context.Context) []*internalpb.StoreStatus { return nil }
+func (s *steps) PingAll(context.Context) []*internalpb.StoreStatus { return nil }
 
 func (s *steps) CorrectClock(context.Context) (*vipkvpb.CorrectClockResponse, error) {
 	return nil, errors.New("no step corrects the clock")

@@ -18,9 +18,9 @@ const stateLive = vipkvpb.NodeState_NODE_STATE_LIVE
 // stateUnknown is the state of a node that has not reported to a new placement driver yet.
 const stateUnknown = vipkvpb.NodeState_NODE_STATE_UNKNOWN
 
-// statusWithin is how long Status waits for the placement driver. It is shorter than the client's default attempt
+// statusTimeout is how long Status waits for the placement driver. It is shorter than the client's default attempt
 // timeout of one second, so that the client gets a partial answer before it gives up on this node.
-const statusWithin = 600 * time.Millisecond
+const statusTimeout = 600 * time.Millisecond
 
 // Status implements vipkvpb.AdminServer. The driver takes two seconds to notice a dead node, so Status pings all nodes
 // itself. When the driver does not answer, Status returns the results of these pings alone.
@@ -29,12 +29,12 @@ func (a *Admin) Status(
 ) (*vipkvpb.StatusResponse, error) {
 	out := &vipkvpb.StatusResponse{ClusterId: a.ID, Version: a.Version, AnsweringNode: a.Node}
 	var view *internalpb.ClusterViewResponse
-	var seen []*internalpb.StoreStatus
+	var pings []*internalpb.StoreStatus
 	var viewErr, tenantsErr error
-	limited, cancel := context.WithTimeout(ctx, statusWithin)
+	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	wait.All(wait.Or(nil),
-		func() { seen = a.Cluster.Neighbours(limited) },
+		func() { pings = a.Cluster.PingAll(limited) },
 		func() { view, viewErr = a.Cluster.View(limited) },
 		func() {
 			var tenants []*internalpb.TenantRecord
@@ -45,7 +45,7 @@ func (a *Admin) Status(
 		return nil, fmt.Errorf("status: %w", err)
 	}
 	if viewErr != nil {
-		view = &internalpb.ClusterViewResponse{Stores: seen, Problems: []string{fmt.Sprintf(
+		view = &internalpb.ClusterViewResponse{Stores: pings, Problems: []string{fmt.Sprintf(
 			"the placement driver does not answer node %d: writes wait until it does", a.Node)}}
 	} else if tenantsErr != nil {
 		view.Problems = append(view.Problems, "the records of tenants cannot be read")
@@ -54,33 +54,33 @@ func (a *Admin) Status(
 	out.PlacementLeaderNode, out.Nodes = view.DriverNode, nodesOf(view)
 	out.Ranges, out.UnderReplicated = h.GetRanges(), h.GetUnderReplicated()
 	out.WithoutLeader, out.WithoutQuorum = h.GetWithoutLeader(), h.GetWithoutQuorum()
-	out.Problems = append(view.Problems, silentNodes(a.Node, view, seen)...)
+	out.Problems = append(view.Problems, reachabilityProblems(a.Node, view, pings)...)
 	return out, nil
 }
 
-// silentNodes returns a problem description for each node that some other node cannot reach. It skips nodes that the
-// placement driver already reports as down. self is this node's id, and seen holds the results of the pings that it has
-// just sent. The other nodes' ping results come from their last heartbeats, in view.
-func silentNodes(
-	self uint64, view *internalpb.ClusterViewResponse, seen []*internalpb.StoreStatus,
+// reachabilityProblems returns a problem description for each node that some other node cannot reach. It skips nodes
+// that the placement driver already reports as down. self is this node's id, and pings holds the results of the pings
+// that this node has just sent. The other nodes' ping results come from their last heartbeats, in view.
+func reachabilityProblems(
+	self uint64, view *internalpb.ClusterViewResponse, pings []*internalpb.StoreStatus,
 ) (problems []string) {
-	askers := map[uint64][]string{} // for each node, the nodes that cannot reach it
+	unreachedBy := map[uint64][]string{} // for each node, the nodes that cannot reach it
 	for _, s := range view.Stores {
 		for _, id := range s.Unreached {
 			if s.State == stateLive && s.Node.GetNodeId() != self {
-				askers[id] = append(askers[id], fmt.Sprintf("node %d", s.Node.GetNodeId()))
+				unreachedBy[id] = append(unreachedBy[id], fmt.Sprintf("node %d", s.Node.GetNodeId()))
 			}
 		}
 	}
-	for _, s := range seen {
+	for _, s := range pings {
 		if id := s.Node.GetNodeId(); s.State != stateLive {
-			askers[id] = append(askers[id], fmt.Sprintf("node %d", self))
+			unreachedBy[id] = append(unreachedBy[id], fmt.Sprintf("node %d", self))
 		}
 	}
 	for _, s := range view.Stores {
 		id := s.Node.GetNodeId()
-		named := s.State != stateLive && s.State != stateUnknown && view.DriverNode != 0
-		if by := askers[id]; len(by) > 0 && !named {
+		reportedDown := s.State != stateLive && s.State != stateUnknown && view.DriverNode != 0
+		if by := unreachedBy[id]; len(by) > 0 && !reportedDown {
 			slices.Sort(by)
 			problems = append(problems, fmt.Sprintf("node %d (%s) does not answer %s", id,
 				s.Node.GetPeerAddress(), strings.Join(by, ", ")))

@@ -16,7 +16,7 @@ func TestStatusNamesADeadNodeOfUnknownState(t *testing.T) {
 	view := &internalpb.ClusterViewResponse{DriverNode: 1,
 		Stores: []*internalpb.StoreStatus{node(1, stateUnknown), node(2, stateUnknown)}}
 	pings := []*internalpb.StoreStatus{node(1, stateLive), node(2, vipkvpb.NodeState_NODE_STATE_UNREACHABLE)}
-	if got := silentNodes(1, view, pings); !slices.Equal(got, []string{"node 2 (a) does not answer node 1"}) {
+	if got := reachabilityProblems(1, view, pings); !slices.Equal(got, []string{"node 2 (a) does not answer node 1"}) {
 		t.Errorf("problems: %q", got)
 	}
 }

@@ -96,12 +96,14 @@ func (a *Admin) addDeletions(ctx context.Context, tenants ...*vipkvpb.Tenant) er
 	return nil
 }
 
-// rangesFrom counts the ranges that overlap the tenant's keys at or after next. If next is empty, it counts all of the
-// tenant's ranges.
-func rangesFrom(view *internalpb.ClusterViewResponse, t proto.TenantID, next []byte) (n uint32) {
+// rangesFrom counts the ranges that overlap the tenant's keys at or after resumeKey. If resumeKey is empty, it counts
+// all of the tenant's ranges.
+func rangesFrom(
+	view *internalpb.ClusterViewResponse, t proto.TenantID, resumeKey []byte,
+) (n uint32) {
 	start, end := keys.TenantSpan(t)
-	if len(next) > 0 {
-		start = next
+	if len(resumeKey) > 0 {
+		start = resumeKey
 	}
 	for _, r := range view.Ranges {
 		d := r.Range.GetDesc()

@@ -25,8 +25,8 @@ const (
 	batchTimeout = 5 * time.Second
 	// batchStreamsMax bounds the appends of one command, and so the time for which it holds the latches of its streams.
 	batchStreamsMax = 500
-	// batchWaitsMax is the number of locked streams for which one call waits at a time. Each range gets a part of it, in
-	// proportion to its appends and rounded up.
+	// batchWaitsMax is the number of locked streams for which one call waits at a time. This limit is divided among the
+	// ranges in proportion to their appends, rounding up.
 	batchWaitsMax = 256
 )
 
@@ -62,9 +62,9 @@ func (g *Gateway) BatchAppend(
 	}
 	later := &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
 		Reason: "the range of the stream was not reached in time"}}
-	undone, out := &vipkvpb.AppendOutcome{Error: later.Detail()}, &vipkvpb.BatchAppendResponse{}
+	skipped, out := &vipkvpb.AppendOutcome{Error: later.Detail()}, &vipkvpb.BatchAppendResponse{}
 	for _, i := range items {
-		out.Outcomes = append(out.Outcomes, cmp.Or(i.outcome, undone))
+		out.Outcomes = append(out.Outcomes, cmp.Or(i.outcome, skipped))
 	}
 	return out, nil
 }
@@ -73,9 +73,9 @@ var errBatchFailed = errors.New("a command of a batch failed")
 
 // appendInRange executes the items that have no outcome yet. Within a batch, an append is refused if a transaction has
 // locked its stream. appendInRange then sends it again alone, because a single append waits for the lock.
-// waits bounds the single appends in flight.
+// waitsMax bounds the single appends in flight.
 func (g *Gateway) appendInRange(
-	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId, waits int,
+	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId, waitsMax int,
 ) error {
 	open := slices.DeleteFunc(slices.Clone(items), func(i *batchItem) bool { return i.outcome != nil })
 	for part := range slices.Chunk(open, batchStreamsMax) {
@@ -88,7 +88,7 @@ func (g *Gateway) appendInRange(
 		return t == nil || t.RetryAfterMs != 0
 	})
 	var taken atomic.Int32 // the workers have taken locked[:taken]
-	workers := make([]func(), min(waits, len(locked)))
+	workers := make([]func(), min(waitsMax, len(locked)))
 	errs := make([]error, len(workers))
 	for w := range workers {
 		workers[w] = func() {
@@ -106,8 +106,8 @@ func (g *Gateway) appendInRange(
 }
 
 // appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart if the items turn out to lie
-// in several ranges, and the caller then regroups and resends them. It never does so after an attempt that may have
-// been executed: the resent items may get a new request id, and could be appended twice.
+// in several ranges, and the caller then regroups and resends them. It never returns that error after an attempt that
+// may have been executed: the resent items may get a new request id, and could be appended twice.
 func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: id}
 	for _, i := range part {

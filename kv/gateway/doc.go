@@ -8,19 +8,19 @@
 // after another. A pipe is a gRPC stream that carries many calls (package pipe).
 //
 // The life of a request:
-//  1. The gRPC handler (see Admitting) passes the call's headers to admission.Control.Do.
-//  2. wire.receiveSingle charges the request and then reads it. For a read, price also charges the expected size of the
-//     answer.
+//  1. The gRPC handler (see NewRegistrar) passes the call's headers to admission.Control.Do.
+//  2. wire.receiveSingle charges the request and then reads it. For a read, chargeExpected also charges the expected
+//     size of the answer.
 //  3. The method, such as Gateway.Put, calls execute. That function validates the request, adds a request id if a write
 //     has none, and passes the command to route.Router.Send.
 //  4. wire.SendMsg encodes the answer, which stays charged until it is sent.
 //
-// For a call that arrives on a pipe, Registrar.piped performs steps 1, 2 and 4.
+// For a call that arrives on a pipe, Registrar.servePiped performs steps 1, 2 and 4.
 //
 // Invariants:
 //
 //	I1. No message is read before its call is admitted. A command may touch only keys of the caller's tenant (see
-//	    allowed). The one exception is the tenant's record in the system range that Gateway.barriers maintains.
+//	    checkOwnership). The one exception is the tenant's record in the system range that Gateway.barriers maintains.
 //	I2. A write takes effect at most once under its request id (package route). execute replaces an id only if the
 //	    gateway generated it and no attempt can have been executed.
 //	I3. A page that spans several ranges is read at one timestamp.

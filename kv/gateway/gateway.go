@@ -52,7 +52,7 @@ func New(cfg Config) *Gateway {
 	return &Gateway{cfg: cfg, systemTurns: wait.NewTurns[proto.TenantID](1, cfg.Wait)}
 }
 
-// Register adds the KV and Streams services to s. So that calls pass admission, s must either come from Admitting or
+// Register adds the KV and Streams services to s. So that calls pass admission, s must either come from NewRegistrar or
 // use the Unary interceptor.
 func (g *Gateway) Register(s grpc.ServiceRegistrar) {
 	vipkvpb.RegisterKVServer(s, g)
@@ -75,45 +75,45 @@ func execute[Answer gproto.Message](
 	if err != nil {
 		return none, err
 	}
-	if err := allowed(ctx, cmd); err != nil {
+	if err := checkOwnership(ctx, cmd); err != nil {
 		return none, err
 	}
-	makes, now := cmd.RequestID != nil && *cmd.RequestID == nil, int64(0)
-	for made := 1; ; made++ {
-		if makes {
+	generateID, rangeNowMs := cmd.RequestID != nil && *cmd.RequestID == nil, int64(0)
+	for attempt := 1; ; attempt++ {
+		if generateID {
 			var random [reqid.Length]byte
 			_, _ = rand.Read(random[:]) // never fails
-			id := reqid.New(cmp.Or(now, g.cfg.NowMs()), random)
+			id := reqid.New(cmp.Or(rangeNowMs, g.cfg.NowMs()), random)
 			*cmd.RequestID = &vipkvpb.RequestId{Id: id[:]}
 		}
 		resp, err := g.cfg.Router.Send(ctx, cmd)
 		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrApart) {
-			resp, err = g.commitApart(ctx, commit, err)
+			resp, err = g.commitAcrossRanges(ctx, commit, err)
 		}
 		var outside *rpcerr.RequestOutsideWindowError
-		if !makes || made == idsMax || !errors.As(err, &outside) || outside.ClientId {
+		if !generateID || attempt == idsMax || !errors.As(err, &outside) || outside.ClientId {
 			return mvcc.AnswerOf[Answer](resp), err
 		}
 		fault.Reached("request-id-renewed")
-		now = outside.NowMs
+		rangeNowMs = outside.NowMs
 	}
 }
 
-// commitApart carries out a Commit with keys in several ranges. apart is the mvcc.ErrApart that the router returned for
-// it.
-func (g *Gateway) commitApart(
-	ctx context.Context, commit *vipkvpb.CommitRequest, apart error,
+// commitAcrossRanges carries out a Commit with keys in several ranges. routerErr is the mvcc.ErrApart that the router
+// returned for it.
+func (g *Gateway) commitAcrossRanges(
+	ctx context.Context, commit *vipkvpb.CommitRequest, routerErr error,
 ) (*mvcc.Response, error) {
 	answer, refusal := g.cfg.Commits.Commit(ctx, principal(ctx).Tenant(), commit)
 	var unknown *rpcerr.AmbiguousError // set if an attempt before a split may have been executed
-	if refusal != nil && errors.As(apart, &unknown) && !rpcerr.Settles(refusal, commit) {
+	if refusal != nil && errors.As(routerErr, &unknown) && !rpcerr.Settles(refusal, commit) {
 		refusal = fmt.Errorf("%w: %v", unknown, refusal)
 	}
 	return &mvcc.Response{Message: answer}, refusal
 }
 
-// allowed returns nil if all keys of the command belong to the caller's tenant (I1).
-func allowed(ctx context.Context, cmd *mvcc.Command) error {
+// checkOwnership returns nil if all keys of the command belong to the caller's tenant (I1).
+func checkOwnership(ctx context.Context, cmd *mvcc.Command) error {
 	p := principal(ctx)
 	for _, s := range cmd.Spans {
 		if !p.Owns(s.Start, s.End) {
@@ -125,7 +125,7 @@ func allowed(ctx context.Context, cmd *mvcc.Command) error {
 
 // run carries out a plan for the caller's tenant.
 func (g *Gateway) run(ctx context.Context, p route.Plan) error {
-	return g.cfg.Router.Run(ctx, p, func(cmd *mvcc.Command) error { return allowed(ctx, cmd) })
+	return g.cfg.Router.Run(ctx, p, func(cmd *mvcc.Command) error { return checkOwnership(ctx, cmd) })
 }
 
 // Get implements vipkvpb.KVServer.

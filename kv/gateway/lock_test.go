@@ -138,7 +138,7 @@ func TestLockWaitersDoNotThrottleTheOwner(t *testing.T) {
 			go func() {
 				call := admission.Call{Method: "/vipkv.v1.KV/" + method, Credential: "tenant7"}
 				ended <- control.Do(t.Context(), call, func(_ context.Context, s *admission.Share) error {
-					err := price(s, request)
+					err := chargeExpected(s, request)
 					if err == nil {
 						time.Sleep(time.Second)
 					}

@@ -12,10 +12,12 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// piped carries out a call that came on a pipe. The call passes through Control.Do like a unary call, with the pipe's
-// credential, which admission checks again. The request is already in memory. Its bytes stay charged to the pipe until
-// they are charged to the call.
-func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Response, err error) {
+// servePiped carries out a call that came on a pipe. The call passes through Control.Do like a unary call, so the
+// pipe's credential is checked again for each call. The request is already in memory. Its bytes stay charged to the
+// pipe until they are charged to the call.
+func (r *Registrar) servePiped(
+	ctx context.Context, q *pipe.Request,
+) (out pipe.Response, err error) {
 	method, err := r.methods.Find(q.Method)
 	if err != nil {
 		return out, err
@@ -34,7 +36,7 @@ func (r *Registrar) piped(ctx context.Context, q *pipe.Request) (out pipe.Respon
 			if err != nil {
 				return err
 			}
-			return price(s, into)
+			return chargeExpected(s, into)
 		}, nil)
 		if err != nil {
 			out.Charge, err = chargeError(s, err)

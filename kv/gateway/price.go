@@ -14,15 +14,15 @@ const expectedBatchBytes = 512 << 10
 // outcomeBytes is the approximate size of the answer to one append of a batch.
 const outcomeBytes = 64
 
-// price charges the expected size of a request's answer before the request is executed. For a paged read, it may also
-// lower the page size to fit the tenant's remaining budget. The client then simply needs more pages.
-// A request for a lock is charged as a wait.
-func price(s *admission.Share, request any) error {
+// chargeExpected charges the expected size of a request's answer before the request is executed. For a paged read, it
+// may also lower the page size to fit the tenant's remaining budget. The client then simply needs more pages. A request
+// for a lock counts towards the limit on lock waits instead.
+func chargeExpected(s *admission.Share, request any) error {
 	switch r := request.(type) {
 	case *vipkvpb.ScanRequest:
-		return page(s, &r.MaxBytes)
+		return chargePage(s, &r.MaxBytes)
 	case *vipkvpb.ReadRequest:
-		return page(s, &r.MaxBytes)
+		return chargePage(s, &r.MaxBytes)
 	case *vipkvpb.BatchAppendRequest: // the handler rejects batches above this limit
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.LockRequest:
@@ -38,11 +38,12 @@ func price(s *admission.Share, request any) error {
 	if s.Rule.Writes || s.Rule.Public {
 		return nil
 	}
-	return s.ExpectUsual()
+	return s.ExpectPredicted()
 }
 
-// page sets and charges the size of a page. If the requested size is invalid, it does nothing: the handler refuses it.
-func page(s *admission.Share, maxBytes *uint32) error {
+// chargePage sets and charges the size of a page. If the requested size is invalid, it does nothing: the handler
+// refuses it.
+func chargePage(s *admission.Share, maxBytes *uint32) error {
 	if *maxBytes > mvcc.MaxPageBytes {
 		return nil
 	}
@@ -50,7 +51,7 @@ func page(s *admission.Share, maxBytes *uint32) error {
 	if want == 0 {
 		want = mvcc.MaxPageBytes
 	}
-	n, err := s.Page(want)
+	n, err := s.ExpectPage(want)
 	*maxBytes = uint32(n)
 	return err
 }

@@ -23,15 +23,15 @@ type Retention struct {
 // retentionPage is the number of streams listed at a time.
 const retentionPage = 1000
 
-// Sweep truncates all streams of a tenant that have expired records, and returns their number. If a stream fails,
-// Sweep continues with the others and returns the first error at the end.
+// Sweep truncates all streams of a tenant that have expired records, and returns how many it truncated. If a stream
+// fails, Sweep continues with the others and returns the first error at the end.
 func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int, err error) {
 	req := &vipkvpb.ListRequest{Limit: retentionPage}
 	failed, first := 0, error(nil)
 	for {
 		list, err := mvcc.NewListPlan(t, req)
 		if err == nil {
-			err = r.Router.Run(ctx, list, route.Own)
+			err = r.Router.Run(ctx, list, route.AllowAll)
 		}
 		if err != nil {
 			return truncated, fmt.Errorf("list streams: %w", err)
@@ -71,7 +71,7 @@ func (r *Retention) trim(
 ) (bool, error) {
 	oldest := r.NowMs() - s.Head.KeepMs
 	var failed error
-	young := func(i int) bool {
+	unexpired := func(i int) bool {
 		if failed != nil {
 			return true
 		}
@@ -79,10 +79,10 @@ func (r *Retention) trim(
 		failed = err
 		return ms >= oldest
 	}
-	if young(0) {
+	if unexpired(0) {
 		return false, failed
 	}
-	n := sort.Search(int(s.Head.LastSeq-s.Head.FloorSeq)+1, young)
+	n := sort.Search(int(s.Head.LastSeq-s.Head.FloorSeq)+1, unexpired)
 	if failed != nil {
 		return false, failed
 	}
@@ -90,7 +90,7 @@ func (r *Retention) trim(
 	p, err := mvcc.NewTruncatePlan(t, &vipkvpb.TruncateRequest{Stream: s.Stream, BeforeSeq: before})
 	if err == nil {
 		p.KeptMs = s.Head.KeepMs
-		err = r.Router.Run(ctx, p, route.Own)
+		err = r.Router.Run(ctx, p, route.AllowAll)
 	}
 	var conflict *rpcerr.StreamConflictError
 	if errors.As(err, &conflict) {
@@ -107,7 +107,7 @@ func (r *Retention) appendedMs(
 		Stream: stream, BeforeSeq: seq + 1, Reverse: true, Limit: 1, MaxBytes: 1,
 	})
 	if err == nil {
-		err = r.Router.Run(ctx, p, route.Own)
+		err = r.Router.Run(ctx, p, route.AllowAll)
 	}
 	if err != nil || len(p.Response().Records) == 0 {
 		return 0, err

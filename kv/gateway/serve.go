@@ -19,7 +19,7 @@ import (
 // message, wire.readBody enlarges gRPC's flow control window.
 const windowBytes = 64 << 10
 
-// ServerOptions returns the options that a gRPC server needs for Admitting. Its connections must come from
+// ServerOptions returns the options that a gRPC server needs for NewRegistrar. Its connections must come from
 // Control.Listen.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
@@ -28,11 +28,11 @@ func ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// Admitting returns a registrar that adds services to s. Each of their calls passes through Control.Do before its
+// NewRegistrar returns a registrar that adds services to s. Each of their calls passes through Control.Do before its
 // message is read. It also adds the Pipe service, on which all their unary methods can be called.
-func Admitting(c *admission.Control, s grpc.ServiceRegistrar) *Registrar {
+func NewRegistrar(c *admission.Control, s grpc.ServiceRegistrar) *Registrar {
 	r := &Registrar{server: s, control: c}
-	r.pipes = pipe.NewServer(r.piped)
+	r.pipes = pipe.NewServer(r.servePiped)
 	vipkvpb.RegisterPipeServer(r, r.pipes)
 	return r
 }
@@ -75,7 +75,7 @@ func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamH
 				if err := w.receiveSingle(into); err != nil {
 					return err
 				}
-				return price(w.share, into)
+				return chargeExpected(w.share, into)
 			}
 			answer, err := handle(server, ctx, receive, nil)
 			if err != nil {

@@ -91,7 +91,7 @@ func serveOn(t *testing.T, l net.Listener, change func(*admission.Config)) *serv
 	t.Helper()
 	control := testControl(t, change)
 	s := grpc.NewServer(ServerOptions()...)
-	admitting := Admitting(control, s)
+	admitting := NewRegistrar(control, s)
 	page := &vipkvpb.ScanResponse{Items: []*vipkvpb.Item{{Key: []byte("k"), Value: make([]byte, 4<<20)}}}
 	kv := &pages{page: page}
 	vipkvpb.RegisterKVServer(admitting, kv)

@@ -24,7 +24,8 @@ import (
 // arrives, so that the message can be charged first. grpc.ServerTransportStreamFromContext returns a value with these
 // methods. Its type is internal to gRPC; the TestHalfMessages tests fail if a new version changes them.
 type transport interface {
-	// ReadMessageHeader fills header with the next bytes from the client, or returns io.EOF if the client sends no more.
+	// ReadMessageHeader fills header with the next bytes from the client, or returns io.EOF if the client sends no
+	// more.
 	ReadMessageHeader(header []byte) error
 	// Read returns the next n bytes. It enlarges the stream's window for them.
 	Read(n int) (mem.BufferSlice, error)
@@ -91,7 +92,7 @@ func (w *wire) readSingle() (encoded mem.Buffer, err error) {
 // admission.ReceiveTimeout. The wait for a header is limited only on a pipe, by admission.PipeIdleMax. RecvMsg first
 // releases the charge of the previous message, so the handler must be done with that message.
 func (w *wire) RecvMsg(into any) error {
-	w.share.Received()
+	w.share.ReleaseRequest()
 	if w.share.Rule.Carries {
 		defer w.endAfter(admission.PipeIdleMax, "no call arrived").Stop()
 	}
@@ -138,7 +139,7 @@ func (w *wire) readBody(header [headerLength]byte) (mem.Buffer, error) {
 	return data.MaterializeToBuffer(mem.DefaultBufferPool()), nil
 }
 
-// decode decodes a message that is charged to s. A large message first waits for its turn (Share.Begin).
+// decode decodes a message that is charged to s. A large message first waits for its turn (Share.WaitForTurn).
 func decode(
 	ctx context.Context, s *admission.Share, known *shapes, encoded []byte, into any,
 ) error {
@@ -146,15 +147,15 @@ func decode(
 	if !ok {
 		return fmt.Errorf("a request is a %T, not a message", into)
 	}
-	if err := s.Begin(ctx); err != nil {
+	if err := s.WaitForTurn(ctx); err != nil {
 		return err
 	}
 	parts := countParts(encoded, known.of(message.ProtoReflect().Descriptor()))
-	if err := s.Unpack(parts); err != nil {
+	if err := s.ChargeDecoding(parts); err != nil {
 		return err
 	}
 	// Discard unknown fields, which could keep memory in use after its charge is released. That happens with calls on a
-	// pipe, and with a Commit whose cleanup continues after the answer.
+	// pipe, and with a Commit whose cleanup continues after the answer: both outlive the charge of their message.
 	options := gproto.UnmarshalOptions{DiscardUnknown: true}
 	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
@@ -182,8 +183,8 @@ func notReceived(err error) error {
 	return status.Error(codes.Canceled, "the connection ended before the request arrived")
 }
 
-// pieceBytes is the size of the pieces in which an answer is sent. Each piece that leaves shows that the client still
-// reads the answer.
+// pieceBytes is the size of the pieces in which an answer is sent. Each piece that is sent shows that the client is
+// still reading the answer.
 const pieceBytes = 64 << 10
 
 // SendMsg implements grpc.ServerStream. It returns before the message is sent; the message stays charged until then.
@@ -197,14 +198,14 @@ func (w *wire) SendMsg(m any) error {
 	if err != nil {
 		return err
 	}
-	out := &outgoing{Answer: answer, whole: mem.DefaultBufferPool().Get(max(size, trackedBytes))}
+	out := &outgoing{Answer: answer, whole: mem.DefaultBufferPool().Get(max(size, bufferBytesMin))}
 	options := gproto.MarshalOptions{UseCachedSize: true}
 	encoded, err := options.MarshalAppend((*out.whole)[:0], message)
 	if err != nil {
 		answer.Gone()
 		return fmt.Errorf("encode an answer: %w", err)
 	}
-	err = w.ServerStream.SendMsg(out.cut(encoded))
+	err = w.ServerStream.SendMsg(out.split(encoded))
 	if err != nil || w.ServerStream.Context().Err() != nil {
 		// The stream has ended. gRPC drops the message, but may not release its buffers.
 		answer.Gone()
@@ -212,22 +213,22 @@ func (w *wire) SendMsg(m any) error {
 	return err
 }
 
-// trackedBytes is the minimum capacity of an answer's buffer. gRPC does not return smaller buffers to their pool, so
+// bufferBytesMin is the minimum capacity of an answer's buffer. gRPC does not return smaller buffers to their pool, so
 // outgoing.Put would never be called and the answer would stay charged.
-const trackedBytes = 2 << 10
+const bufferBytesMin = 2 << 10
 
 // outgoing is an encoded answer that was passed to gRPC for sending. It implements mem.BufferPool in order to track
 // progress: gRPC calls Put for each piece that it has written to the connection.
 type outgoing struct {
 	*admission.Answer
-	whole *[]byte      // the buffer that holds all pieces; it comes from gRPC's pool
-	left  atomic.Int32 // pieces that gRPC has not given back yet
+	whole        *[]byte      // the buffer that holds all pieces; it comes from gRPC's pool
+	unsentPieces atomic.Int32 // pieces that gRPC has not given back yet
 }
 
-// cut returns the answer as pieces that share its bytes.
-func (o *outgoing) cut(encoded []byte) encodedMessage {
+// split returns the answer as pieces that share its bytes.
+func (o *outgoing) split(encoded []byte) encodedMessage {
 	n := max(len(encoded)/pieceBytes, 1)
-	o.left.Store(int32(n))
+	o.unsentPieces.Store(int32(n))
 	pieces := make(encodedMessage, n)
 	for i := range pieces {
 		piece := encoded[i*pieceBytes:]
@@ -244,7 +245,7 @@ func (o *outgoing) Get(n int) *[]byte { return mem.DefaultBufferPool().Get(n) }
 
 // Put implements mem.BufferPool.
 func (o *outgoing) Put(*[]byte) {
-	if o.left.Add(-1) > 0 {
+	if o.unsentPieces.Add(-1) > 0 {
 		o.Moved()
 		return
 	}

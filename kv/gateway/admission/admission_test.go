@@ -71,7 +71,7 @@ func TestShares(t *testing.T) {
 			}
 		}
 		for n := range greedy {
-			held := p.of[party{tenant: proto.TenantID(n + 1)}][places]
+			held := p.held[party{tenant: proto.TenantID(n + 1)}][places]
 			if fair := int64(1000 / (greedy + 1)); held < fair-1 || held > fair+1 {
 				t.Errorf("of %d parties one holds %d of 1000", greedy, held)
 			}
@@ -232,7 +232,7 @@ func TestConnectionsOfStrangers(t *testing.T) {
 		for n := range c.mu.connections {
 			_ = n.Close() // frees the pipe
 		}
-		if len(c.mu.connections)+len(c.mu.strangers)+len(c.tenants.of) != 0 {
+		if len(c.mu.connections)+len(c.mu.strangers)+len(c.tenants.held) != 0 {
 			t.Error("closed connections are still counted")
 		}
 	})
@@ -402,7 +402,7 @@ func TestReadsOfLargeValuesAreChargedInAdvance(t *testing.T) {
 	call := Call{Method: vipkvpb.KV_Get_FullMethodName, Credential: "tenant 1", From: n}
 	read := func(answer int) (refused error) {
 		return c.Do(t.Context(), call, func(_ context.Context, s *Share) error {
-			if err := s.ExpectUsual(); err != nil {
+			if err := s.ExpectPredicted(); err != nil {
 				return err
 			}
 			a, err := s.Answer(answer)
@@ -416,7 +416,7 @@ func TestReadsOfLargeValuesAreChargedInAdvance(t *testing.T) {
 		var nest func(left int)
 		nest = func(left int) { // reads in progress at the same time
 			_ = c.Do(t.Context(), call, func(_ context.Context, s *Share) error {
-				if s.ExpectUsual() == nil && left > 1 {
+				if s.ExpectPredicted() == nil && left > 1 {
 					begun++
 					nest(left - 1)
 				}
@@ -456,7 +456,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 			go func() {
 				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: tenant}
 				err := c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
-					if err := errors.Join(s.Receive(size), s.Begin(ctx)); err != nil {
+					if err := errors.Join(s.Receive(size), s.WaitForTurn(ctx)); err != nil {
 						return err
 					}
 					begun[tenant].Add(1)

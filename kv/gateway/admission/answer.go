@@ -6,18 +6,18 @@ import "time"
 // it is sent or its connection ends.
 type Answer struct {
 	owner
-	bytes int64
-	from  *Connection
-	moved time.Time // when a part of it was last sent; guarded by from.mu
+	bytes        int64
+	conn         *Connection
+	lastProgress time.Time // when a part of it was last sent; guarded by from.mu
 }
 
-// wait registers the answer, which is already charged, with its connection. If the connection has ended, wait
+// register attaches the answer, which is already charged, to its connection. If the connection has ended, it
 // releases the charge.
-func (a *Answer) wait() {
-	a.from.mu.Lock()
-	a.moved, a.from.mu.answers[a] = time.Now(), struct{}{}
-	ended := a.from.mu.closed
-	a.from.mu.Unlock()
+func (a *Answer) register() {
+	a.conn.mu.Lock()
+	a.lastProgress, a.conn.mu.answers[a] = time.Now(), struct{}{}
+	ended := a.conn.mu.closed
+	a.conn.mu.Unlock()
 	if ended {
 		a.Gone()
 	}
@@ -25,18 +25,18 @@ func (a *Answer) wait() {
 
 // Moved records that a part of the answer was sent.
 func (a *Answer) Moved() {
-	a.from.mu.Lock()
-	defer a.from.mu.Unlock()
-	a.moved = time.Now()
+	a.conn.mu.Lock()
+	defer a.conn.mu.Unlock()
+	a.lastProgress = time.Now()
 }
 
 // Gone releases the charge, because the answer was sent or dropped. It is idempotent.
 func (a *Answer) Gone() {
-	a.from.mu.Lock()
-	_, waits := a.from.mu.answers[a]
-	delete(a.from.mu.answers, a)
-	a.from.mu.Unlock()
-	if waits {
+	a.conn.mu.Lock()
+	_, charged := a.conn.mu.answers[a]
+	delete(a.conn.mu.answers, a)
+	a.conn.mu.Unlock()
+	if charged {
 		a.pool.add(a.party, unsent, -a.bytes)
 	}
 }

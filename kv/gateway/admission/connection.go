@@ -36,17 +36,17 @@ func (l *listener) Accept() (net.Conn, error) {
 // strangers from one address is limited, and so is the rate at which they may send.
 type Connection struct {
 	net.Conn
-	control *Control
-	address string    // see AddressOf
-	since   time.Time // when it was accepted
+	control    *Control
+	address    string    // see AddressOf
+	acceptedAt time.Time // when it was accepted
 
 	owner atomic.Pointer[owner] // nil until authenticated; Close sets an empty owner
-	// writing is the start of the write in progress, in nanoseconds since 1970, or 0.
-	writing atomic.Int64
-	closed  chan struct{} // closed by Close
-	once    sync.Once
+	// writeStartNs is the start of the write in progress, in nanoseconds since 1970, or 0.
+	writeStartNs atomic.Int64
+	closed       chan struct{} // closed by Close
+	once         sync.Once
 
-	bytes int64 // bytes read before authentication; used only by Read
+	strangerBytesRead int64 // bytes read before authentication; used only by Read
 
 	mu struct {
 		sync.Mutex
@@ -100,14 +100,14 @@ func AddressOf(a net.Addr) string {
 // closes the oldest to make room. But if the oldest is younger than strangerGrace, connect closes the new connection
 // instead and returns nil.
 func (c *Control) connect(conn net.Conn) *Connection {
-	n := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()), since: time.Now(),
-		closed: make(chan struct{})}
+	n := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()),
+		acceptedAt: time.Now(), closed: make(chan struct{})}
 	n.mu.answers = map[*Answer]struct{}{}
 	c.mu.Lock()
 	strangers := c.mu.strangers[n.address]
 	var oldest *Connection
 	if len(strangers) >= strangersMax {
-		if oldest = strangers[0]; n.since.Sub(oldest.since) < strangerGrace {
+		if oldest = strangers[0]; n.acceptedAt.Sub(oldest.acceptedAt) < strangerGrace {
 			c.mu.Unlock()
 			c.refused.WithLabelValues(connections.String()).Inc()
 			_ = conn.Close() // nothing was sent on it
@@ -139,9 +139,9 @@ func (c *Control) leaveStrangersLocked(n *Connection) {
 	c.mu.strangers[n.address] = left
 }
 
-// authenticated sets the owner of the connection, after its first call with a valid credential. It returns false if the
+// setOwner sets the owner of the connection, after its first call with a valid credential. It returns false if the
 // owner's party has too many connections.
-func (c *Connection) authenticated(by owner) bool {
+func (c *Connection) setOwner(by owner) bool {
 	if !by.pool.take(by.party, connections, 1) {
 		return false
 	}
@@ -196,7 +196,7 @@ func (c *Connection) Read(b []byte) (int, error) {
 	}
 	n, err := c.Conn.Read(b)
 	if c.owner.Load() == nil {
-		c.bytes += int64(n)
+		c.strangerBytesRead += int64(n)
 	}
 	return n, err
 }
@@ -206,31 +206,31 @@ func (c *Connection) Read(b []byte) (int, error) {
 //     the refusal, so reading more calls would pile up data.
 //   - The connection is unauthenticated and has used up its allowance: strangerBytes, plus strangerRate per second.
 func (c *Connection) mayRead() bool {
-	if began := c.writing.Load(); began != 0 && time.Since(time.Unix(0, began)) > slowWrite {
+	if began := c.writeStartNs.Load(); began != 0 && time.Since(time.Unix(0, began)) > slowWrite {
 		return false
 	}
 	if c.owner.Load() != nil {
 		return true
 	}
-	return c.bytes < strangerBytes+int64(time.Since(c.since).Seconds()*strangerRate)
+	return c.strangerBytesRead < strangerBytes+int64(time.Since(c.acceptedAt).Seconds()*strangerRate)
 }
 
 // Write implements net.Conn.
 func (c *Connection) Write(b []byte) (int, error) {
-	c.writing.Store(time.Now().UnixNano())
-	defer c.writing.Store(0)
+	c.writeStartNs.Store(time.Now().UnixNano())
+	defer c.writeStartNs.Store(0)
 	return c.Conn.Write(b)
 }
 
 // stalled reports whether a write or an answer has made no progress since the given time.
 func (c *Connection) stalled(before time.Time) bool {
-	if began := c.writing.Load(); began != 0 && time.Unix(0, began).Before(before) {
+	if began := c.writeStartNs.Load(); began != 0 && time.Unix(0, began).Before(before) {
 		return true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for a := range c.mu.answers {
-		if a.moved.Before(before) {
+		if a.lastProgress.Before(before) {
 			return true
 		}
 	}

@@ -36,11 +36,11 @@ const (
 	largeBytes       = 128 << 10
 	// ReceiveTimeout bounds the time that one message may take to arrive.
 	ReceiveTimeout = 20 * time.Second
-	// callsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024
+	// pipeCallsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024
 	// calls in progress, and may cancel each once.
-	callsMax = 2 << 10
-	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers up to 64 KiB for each pipe
-	// that is not charged to any party. A client that is refused a pipe makes ordinary unary calls.
+	pipeCallsMax = 2 << 10
+	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers up to 64 KiB for each pipe,
+	// and this memory is not charged to any party. A client that is refused a pipe makes ordinary unary calls.
 	pipesMax = 2048
 	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close it before then.
 	PipeIdleMax = 5 * time.Minute
@@ -160,7 +160,7 @@ func (c *Control) gauge(r resource) prometheus.Collector {
 }
 
 func (c *Control) held(r resource) int64 {
-	return c.tenants.holds(r) + c.operators.holds(r) + c.strangers.holds(r)
+	return c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.strangers.totalHeld(r)
 }
 
 // Held returns the bytes charged for requests in progress and for answers not yet sent.
@@ -202,10 +202,10 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		ctx = limited
 	}
 	if err := s.enter(ctx); err != nil {
-		return c.outward(s, err)
+		return c.errorForCaller(s, err)
 	}
 	if err = work(ctx, s); err != nil {
-		err = c.outward(s, err)
+		err = c.errorForCaller(s, err)
 	}
 	if s.Rule.Manages {
 		c.audit(s, err)
@@ -216,7 +216,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	return err
 }
 
-// throttled returns the error for a party that has used up its share of r, and counts the refusal in the metrics.
+// throttled returns the error for a party that has used up its quota of r, and counts the refusal in the metrics.
 func (c *Control) throttled(r resource) error {
 	c.refused.WithLabelValues(r.String()).Inc()
 	switch r {

@@ -8,7 +8,7 @@
 //   - A party is the unit to which limits apply: a tenant or, for unauthenticated callers, a network address.
 //   - A pool is a budget of calls, bytes and connections that several parties share.
 //   - To charge a resource is to count it as held by a party until it is released.
-//   - A place is the charge for one call in progress. A Share records all charges of one call.
+//   - A place is a slot in a pool for one call in progress. A Share records all charges of one call.
 //   - A stranger is a caller or connection that has not authenticated. An operator is a caller with the admin role.
 //   - A pipe is a gRPC stream that carries many calls (see package pipe).
 //
@@ -18,15 +18,15 @@
 //     cached.
 //  3. Package authz decides whether the caller's role may call the method.
 //  4. The call takes a place in its party's pool.
-//  5. Share.Receive charges the request before it is read. If the request is large, Share.Begin waits for the party's
-//     other large requests. Share.Unpack charges the memory needed to decode it.
+//  5. Share.Receive charges the request before it is read. If the request is large, Share.WaitForTurn waits for the
+//     party's other large requests. Share.ChargeDecoding charges the memory needed to decode it.
 //  6. After the call has executed, Share.Answer charges the answer until it is sent.
 //  7. Do releases the place and the request's charge, logs administrative calls, and updates the metrics. It removes
 //     internal details from the error that the caller gets.
 //
 // Tenants, operators and strangers have separate pools, so tenants cannot lock out an operator or a health check. A
-// party may hold no more of a pool than remains free. So one greedy tenant gets half of the pool, and two get a third
-// each.
+// party may hold no more of a pool than remains free; this limit is its quota. So one greedy tenant gets half of the
+// pool, and two get a third each.
 //
 // Invariants:
 //

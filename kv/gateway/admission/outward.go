@@ -10,10 +10,10 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// outward returns the error that the caller may see (I4). Operators see the whole text. For other callers, an rpcerr
-// error is stripped of its wrapping context, and other errors from inside the cluster get a generic text. The original
-// text could name other tenants' ranges or the addresses of nodes. Internal errors are logged.
-func (c *Control) outward(s *Share, err error) error {
+// errorForCaller returns the error that the caller may see (I4). Operators see the whole text. For other callers, an
+// rpcerr error is stripped of its wrapping context, and other errors from inside the cluster get a generic text. The
+// original text could name other tenants' ranges or the addresses of nodes. Internal errors are logged.
+func (c *Control) errorForCaller(s *Share, err error) error {
 	var typed rpcerr.Error
 	switch {
 	case s.Principal.Role() == authz.RoleAdmin:
@@ -21,11 +21,11 @@ func (c *Control) outward(s *Share, err error) error {
 	case errors.As(err, &typed):
 		return rpcerr.Encode(typed)
 	}
-	told := rpcerr.Encode(err)
-	code := status.Code(told)
+	encoded := rpcerr.Encode(err)
+	code := status.Code(encoded)
 	text := genericText(code)
 	if text == "" {
-		return told
+		return encoded
 	}
 	if code == codes.Internal || code == codes.Unknown {
 		c.cfg.Logger.Error("a request failed", "method", s.call.Method, "error", err)

@@ -23,7 +23,7 @@ const (
 	pipes                        // streams that carry other calls
 	firstLocks                   // calls that wait for the first advisory lock of a transaction
 	furtherLocks                 // calls that wait for a lock while they hold others
-	resources
+	resourceCount
 )
 
 // String names the resource in metrics.
@@ -44,7 +44,7 @@ func (r resource) String() string {
 }
 
 // amounts holds a number for each resource.
-type amounts [resources]int64
+type amounts [resourceCount]int64
 
 // pool divides resources among parties. A party gets more of a resource only if it then holds no more than remains
 // free. So n greedy parties hold 1/(n+1) of it each, and the same amount is free for the next party.
@@ -53,49 +53,50 @@ type pool struct {
 
 	mu   sync.Mutex
 	used amounts
-	of   map[party]*amounts // parties that hold something
-	// answers predicts the size of each party's next answer to a read. After each answer, the prediction becomes that
-	// answer's size or half of the old prediction, whichever is larger. Predictions up to usualMin are not stored.
-	answers map[party]int
+	held map[party]*amounts // parties that hold something
+	// predictions predicts the size of each party's next answer to a read. After each answer, the prediction becomes
+	// that answer's size or half of the old prediction, whichever is larger. Predictions up to predictionMin are not
+	// stored.
+	predictions map[party]int
 }
 
 const (
-	usualMin       = 32 << 10 // the smallest expected size of an answer, in bytes
-	predictionsMax = 10_000   // pool.answers is cleared when it has this many parties
+	predictionMin  = 32 << 10 // the smallest expected size of an answer, in bytes
+	predictionsMax = 10_000   // pool.predictions is cleared when it has this many parties
 )
 
 func newPool(total amounts) *pool {
-	return &pool{total: total, of: map[party]*amounts{}, answers: map[party]int{}}
+	return &pool{total: total, held: map[party]*amounts{}, predictions: map[party]int{}}
 }
 
-// usual returns the expected size of the next answer to a read of the party, in bytes.
-func (p *pool) usual(who party) int {
+// predictedBytes returns the expected size of the next answer to a read of the party, in bytes.
+func (p *pool) predictedBytes(who party) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(p.answers[who], usualMin)
+	return max(p.predictions[who], predictionMin)
 }
 
-// read updates the expected size after an answer of n bytes to a read.
-func (p *pool) read(who party, n int) {
+// observeAnswer updates the expected size after an answer of n bytes to a read.
+func (p *pool) observeAnswer(who party, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n = max(n, p.answers[who]/2); n <= usualMin {
-		delete(p.answers, who)
+	if n = max(n, p.predictions[who]/2); n <= predictionMin {
+		delete(p.predictions, who)
 		return
 	}
-	if len(p.answers) >= predictionsMax {
-		clear(p.answers)
+	if len(p.predictions) >= predictionsMax {
+		clear(p.predictions)
 	}
-	p.answers[who] = n
+	p.predictions[who] = n
 }
 
-// take charges n units to the party if its share allows it, and reports whether it did. With n = 0, it reports
-// whether the party is within its share.
+// take charges n units to the party if its quota allows it, and reports whether it did. With n = 0, it reports
+// whether the party is within its quota.
 func (p *pool) take(by party, r resource, n int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var held int64
-	if h := p.of[by]; h != nil {
+	if h := p.held[by]; h != nil {
 		held = h[r]
 	}
 	if held+n > p.total[r]-p.used[r]-n {
@@ -110,13 +111,13 @@ func (p *pool) room(by party, r resource) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var held int64
-	if h := p.of[by]; h != nil {
+	if h := p.held[by]; h != nil {
 		held = h[r]
 	}
 	return max(0, (p.total[r]-p.used[r]-held)/2)
 }
 
-// add changes the amount that the party holds by n, without checking its share.
+// add changes the amount that the party holds by n, without checking its quota.
 func (p *pool) add(by party, r resource, n int64) {
 	if n == 0 {
 		return // skip the lock in this common case
@@ -130,20 +131,20 @@ func (p *pool) addLocked(by party, r resource, n int64) {
 	if n == 0 {
 		return
 	}
-	held := p.of[by]
+	held := p.held[by]
 	if held == nil {
 		held = new(amounts)
-		p.of[by] = held
+		p.held[by] = held
 	}
 	held[r] += n
 	p.used[r] += n
 	if *held == (amounts{}) {
-		delete(p.of, by)
+		delete(p.held, by)
 	}
 }
 
-// holds returns the amount of a resource that all parties hold together.
-func (p *pool) holds(r resource) int64 {
+// totalHeld returns the amount of a resource that all parties hold together.
+func (p *pool) totalHeld(r resource) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.used[r]

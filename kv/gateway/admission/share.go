@@ -21,14 +21,14 @@ type Share struct {
 	// Rule is the authorisation rule of the called method.
 	Rule authz.Rule
 
-	owner            // the party that pays for the call, and its pool
-	entered bool     // the call holds a place
-	place   resource // the resource that the call counts as: places, pipes, or a wait for a lock
-	message int64    // bytes charged for the newest message received
-	turn    bool     // the call holds one of its party's turns (see Begin)
+	owner                  // the party that pays for the call, and its pool
+	entered       bool     // the call holds a place
+	place         resource // what the call counts as: places, pipes, or a wait for a lock
+	requestCharge int64    // bytes charged for the newest message received
+	holdsTurn     bool     // the call holds one of its party's turns (see WaitForTurn)
 
-	unsized  bool  // expected is an estimate made by ExpectUsual
-	expected int64 // bytes charged by Expect, until the answer is ready
+	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
+	answerCharge int64 // bytes charged by Expect, until the answer is ready
 
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
 }
@@ -37,7 +37,7 @@ type Share struct {
 func (s *Share) enter(ctx context.Context) error {
 	c := s.control
 	if s.Rule.Public {
-		return s.takePlace(c.stranger(s.call.From))
+		return s.takePlace(c.strangerOwner(s.call.From))
 	}
 	p, err, known := c.cfg.Authenticator.AuthenticateCached(s.call.Credential)
 	if !known {
@@ -50,14 +50,14 @@ func (s *Share) enter(ctx context.Context) error {
 	if err := s.Rule.Check(p, s.call.Method); err != nil {
 		return err
 	}
-	pays := owner{c.tenants, party{tenant: p.Tenant()}}
+	payer := owner{c.tenants, party{tenant: p.Tenant()}}
 	if p.Role() != authz.RoleTenant {
-		pays.pool = c.operators
+		payer.pool = c.operators
 	}
-	if from := s.call.From; from != nil && from.owner.Load() == nil && !from.authenticated(pays) {
+	if from := s.call.From; from != nil && from.owner.Load() == nil && !from.setOwner(payer) {
 		return c.throttled(connections)
 	}
-	if err := s.takePlace(pays); err != nil {
+	if err := s.takePlace(payer); err != nil {
 		return err
 	}
 	if p.Role() == authz.RoleTenant {
@@ -66,27 +66,28 @@ func (s *Share) enter(ctx context.Context) error {
 	return nil
 }
 
-// stranger returns the owner that pays for a call without a principal: the address of the caller, which is empty for
-// a caller in this process.
-func (c *Control) stranger(from *Connection) owner {
+// strangerOwner returns the owner that pays for a call without a principal: the address of the caller, which is empty
+// for a caller in this process.
+func (c *Control) strangerOwner(from *Connection) owner {
 	if from == nil {
 		return owner{pool: c.strangers}
 	}
 	return owner{c.strangers, party{address: from.address}}
 }
 
-// lookUp authenticates a credential that is not cached. Meanwhile the call holds a place of its address.
+// lookUp authenticates a credential that is not cached. Meanwhile the call holds a place in the strangers' pool,
+// charged to the caller's address.
 func (c *Control) lookUp(ctx context.Context, call Call) (authz.Principal, error) {
-	waits := Share{control: c, call: call}
-	defer waits.end()
-	if err := waits.takePlace(c.stranger(call.From)); err != nil {
+	share := Share{control: c, call: call}
+	defer share.end()
+	if err := share.takePlace(c.strangerOwner(call.From)); err != nil {
 		return authz.Principal{}, err
 	}
 	return c.cfg.Authenticator.Authenticate(ctx, call.Credential)
 }
 
 // takePlace counts the call as in progress for the owner. A pipe counts towards pipes instead of places, because it may
-// stay open without a call in progress. takePlace also refuses the call if the party's unsent answers exceed its share.
+// stay open without a call in progress. takePlace also refuses the call if the party's unsent answers exceed its quota.
 func (s *Share) takePlace(by owner) error {
 	if s.Rule.Carries {
 		s.place = pipes
@@ -120,17 +121,17 @@ func (s *Share) WaitForLock(holdsOthers bool) error {
 // end releases everything that the call holds, except its answers: they stay charged until they are sent.
 func (s *Share) end() {
 	if s.entered {
-		s.Received()
-		s.pool.add(s.party, unsent, -s.expected)
+		s.ReleaseRequest()
+		s.pool.add(s.party, unsent, -s.answerCharge)
 		s.pool.add(s.party, s.place, -1)
 		s.entered = false
 	}
 }
 
-// Receive charges a message of n bytes before it is read. The charge is released by Received, by the next Receive, or
-// at the end of the call.
+// Receive charges a message of n bytes before it is read. The charge is released by ReleaseRequest, by the next
+// Receive, or at the end of the call.
 func (s *Share) Receive(n int) error {
-	s.Received()
+	s.ReleaseRequest()
 	limit := RequestBytesMax
 	if s.Principal == (authz.Principal{}) {
 		limit = publicBytesMax
@@ -143,19 +144,19 @@ func (s *Share) Receive(n int) error {
 	if !s.pool.take(s.party, received, int64(n)) {
 		return s.control.throttled(received)
 	}
-	s.message = int64(n)
+	s.requestCharge = int64(n)
 	s.receivedBytes += n
 	return nil
 }
 
 // ReceiveCalls is like Receive for a message on a pipe. Refusing such a message would end the whole pipe, so if the
-// party's share is used up, ReceiveCalls waits instead. It fails only if the message is too large, the credential is no
+// party's quota is used up, ReceiveCalls waits instead. It fails only if the message is too large, the credential is no
 // longer valid, or ctx ends.
 //
-// The charge includes the memory for decoding, which Unpack charges separately for other messages. With two separate
-// charges, pipes could deadlock, each holding the first charge while waiting for the second.
+// The charge includes the memory for decoding, which ChargeDecoding charges separately for other messages. With two
+// separate charges, pipes could deadlock, each holding the first charge while waiting for the second.
 func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
-	s.Received()
+	s.ReleaseRequest()
 	if n > RequestBytesMax {
 		return rpcerr.TooLarge("request", n, RequestBytesMax)
 	}
@@ -163,37 +164,37 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if known && err != nil {
 		return err
 	}
-	charge := int64(n) + int64(min(n/2, callsMax))*partBytes // each call takes at least two bytes
+	charge := int64(n) + int64(min(n/2, pipeCallsMax))*partBytes // a call takes at least 2 bytes
 	for !s.pool.take(s.party, received, charge) {
 		if err := s.control.cfg.Wait.Sleep(ctx, readPause); err != nil {
 			return err
 		}
 	}
-	s.message = charge
+	s.requestCharge = charge
 	return nil
 }
 
-// Begin must be called before a message is processed. If the message is large, Begin waits for a turn: each party may
-// have only largeRequestsMax large messages in progress. The turn ends when the message's charge is released. A pipe's
-// messages need no turn.
-func (s *Share) Begin(ctx context.Context) error {
-	if s.message < largeBytes || s.Rule.Carries {
+// WaitForTurn must be called before a message is processed. If the message is large, it waits for a turn: each party
+// may have only largeRequestsMax large messages in progress. The turn ends when the message's charge is released. A
+// pipe's messages need no turn.
+func (s *Share) WaitForTurn(ctx context.Context) error {
+	if s.requestCharge < largeBytes || s.Rule.Carries {
 		return nil
 	}
 	if err := s.control.turns.Take(ctx, s.party); err != nil {
 		return fmt.Errorf("wait for other large requests of the caller: %w", err)
 	}
-	s.turn = true
+	s.holdsTurn = true
 	return nil
 }
 
-// Unpack charges the extra memory for decoding a message with this many parts (nested messages and list elements). The
-// encoded size does not cover that memory: an empty part has only two bytes on the wire. The charge is released
-// together with the message's charge.
-func (s *Share) Unpack(parts int) error {
+// ChargeDecoding charges the extra memory for decoding a message with this many parts (nested messages and list
+// elements). The encoded size does not cover that memory: an empty part has only two bytes on the wire. The charge is
+// released together with the message's charge.
+func (s *Share) ChargeDecoding(parts int) error {
 	if s.Rule.Carries { // charged by ReceiveCalls
-		if parts > callsMax {
-			return rpcerr.TooLarge("calls of a message", parts, callsMax)
+		if parts > pipeCallsMax {
+			return rpcerr.TooLarge("calls of a message", parts, pipeCallsMax)
 		}
 		return nil
 	}
@@ -204,18 +205,18 @@ func (s *Share) Unpack(parts int) error {
 	if !s.pool.take(s.party, received, n) {
 		return s.control.throttled(received)
 	}
-	s.message += n
+	s.requestCharge += n
 	return nil
 }
 
-// Received releases the charge of the newest message.
-func (s *Share) Received() {
-	if s.turn {
+// ReleaseRequest releases the charge of the newest message.
+func (s *Share) ReleaseRequest() {
+	if s.holdsTurn {
 		s.control.turns.Give(s.party)
-		s.turn = false
+		s.holdsTurn = false
 	}
-	s.pool.add(s.party, received, -s.message)
-	s.message = 0
+	s.pool.add(s.party, received, -s.requestCharge)
+	s.requestCharge = 0
 }
 
 // Expect charges an answer of n bytes before the work on it begins, so that the node does not prepare many answers
@@ -224,39 +225,40 @@ func (s *Share) Expect(n int) error {
 	if !s.pool.take(s.party, unsent, int64(n)) {
 		return s.control.throttled(unsent)
 	}
-	s.expected += int64(n)
+	s.answerCharge += int64(n)
 	return nil
 }
 
-// ExpectUsual is Expect for an answer of unknown size. It estimates the size from the party's last answers to reads.
-func (s *Share) ExpectUsual() error {
-	s.unsized = true
-	return s.Expect(s.pool.usual(s.party))
+// ExpectPredicted is Expect for an answer of unknown size. It estimates the size from the party's last answers to
+// reads.
+func (s *Share) ExpectPredicted() error {
+	s.predicted = true
+	return s.Expect(s.pool.predictedBytes(s.party))
 }
 
-// Page is Expect for an answer whose size can be chosen. It returns the allowed size: at most n, and less when many
-// answers of the party are in progress.
-func (s *Share) Page(n int) (int, error) {
+// ExpectPage is Expect for an answer whose size can be chosen. It returns the allowed size: at most n, and less when
+// many answers of the party are in progress.
+func (s *Share) ExpectPage(n int) (int, error) {
 	n = min(n, max(pageBytesMin, int(s.pool.room(s.party, unsent)/pagesAtATime)))
 	return n, s.Expect(n)
 }
 
-// Answer charges an answer of n bytes. If the party's share does not allow it, the answer to a read is refused; the
+// Answer charges an answer of n bytes. If the party's quota does not allow it, the answer to a read is refused; the
 // answer to a write is always sent (I2).
 func (s *Share) Answer(n int) (*Answer, error) {
-	if s.unsized {
-		s.pool.read(s.party, n)
-		s.unsized = false
+	if s.predicted {
+		s.pool.observeAnswer(s.party, n)
+		s.predicted = false
 	}
-	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, from: s.call.From}
-	switch more := a.bytes - s.expected; {
+	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, conn: s.call.From}
+	switch more := a.bytes - s.answerCharge; {
 	case s.Rule.Writes:
 		a.pool.add(a.party, unsent, more)
 	case !a.pool.take(a.party, unsent, more):
 		return nil, s.control.throttled(unsent)
 	}
-	s.expected = 0
-	a.wait()
+	s.answerCharge = 0
+	a.register()
 	s.sentBytes += n
 	return a, nil
 }

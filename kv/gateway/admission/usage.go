@@ -32,17 +32,17 @@ type usage struct {
 	requests, received, sent *prometheus.Desc
 
 	mu      sync.Mutex
-	tenants map[proto.TenantID]*use
+	tenants map[proto.TenantID]*tenantUsage
 }
 
-// use holds the counters of one tenant.
-type use struct {
+// tenantUsage holds the counters of one tenant.
+type tenantUsage struct {
 	tenant                   proto.TenantID
 	requests, received, sent uint64
-	// minute is the current minute, counted from 1970, as of the last call of roll. now is the tenant's weight in that
-	// minute, and before is its weight in the previous minute.
-	minute      int64
-	now, before uint64
+	// minute is the current minute, counted from 1970, as of the last call of roll. weight belongs to that minute, and
+	// prevWeight to the previous one.
+	minute             int64
+	weight, prevWeight uint64
 }
 
 func newUsage() *usage {
@@ -50,7 +50,7 @@ func newUsage() *usage {
 		return prometheus.NewDesc("vipkv_tenant_"+name+"_total",
 			help+" Only the 20 largest tenants of the last minutes are shown.", []string{"tenant"}, nil)
 	}
-	return &usage{tenants: map[proto.TenantID]*use{},
+	return &usage{tenants: map[proto.TenantID]*tenantUsage{},
 		requests: desc("requests", "Requests of a tenant to this node, by the tenant's number."),
 		received: desc("received_bytes", "Bytes of these requests."),
 		sent:     desc("sent_bytes", "Bytes of the answers."),
@@ -67,30 +67,30 @@ func (u *usage) add(now time.Time, t proto.TenantID, received, sent int) {
 		if len(u.tenants) >= usageMax {
 			u.forgetLocked(minute)
 		}
-		one = &use{tenant: t}
+		one = &tenantUsage{tenant: t}
 		u.tenants[t] = one
 	}
 	one.requests++
 	one.received += uint64(received)
 	one.sent += uint64(sent)
 	one.roll(minute)
-	one.now += usageRequestBytes + uint64(received+sent)
+	one.weight += usageRequestBytes + uint64(received+sent)
 }
 
 // roll advances the counters to minute and returns the weight of the last one to two minutes.
-func (o *use) roll(minute int64) uint64 {
+func (o *tenantUsage) roll(minute int64) uint64 {
 	switch {
 	case minute == o.minute+1:
-		o.before, o.now, o.minute = o.now, 0, minute
+		o.prevWeight, o.weight, o.minute = o.weight, 0, minute
 	case minute > o.minute:
-		o.before, o.now, o.minute = 0, 0, minute
+		o.prevWeight, o.weight, o.minute = 0, 0, minute
 	}
-	return o.before + o.now
+	return o.prevWeight + o.weight
 }
 
 // forgetLocked evicts the tenant with the lowest weight among a sample of usageSample.
 func (u *usage) forgetLocked(minute int64) {
-	var smallest *use
+	var smallest *tenantUsage
 	seen := 0
 	for _, one := range u.tenants {
 		if smallest == nil || one.roll(minute) < smallest.roll(minute) {
@@ -104,17 +104,18 @@ func (u *usage) forgetLocked(minute int64) {
 }
 
 // largest returns copies of the counters of the usageShown tenants with the highest weight.
-func (u *usage) largest(now time.Time) []use {
+func (u *usage) largest(now time.Time) []tenantUsage {
 	minute := now.UnixMilli() / minuteMs
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	all := make([]use, 0, len(u.tenants))
+	all := make([]tenantUsage, 0, len(u.tenants))
 	for _, one := range u.tenants {
 		one.roll(minute)
 		all = append(all, *one)
 	}
-	slices.SortFunc(all, func(a, b use) int {
-		return cmp.Or(cmp.Compare(b.before+b.now, a.before+a.now), cmp.Compare(a.tenant, b.tenant))
+	slices.SortFunc(all, func(a, b tenantUsage) int {
+		return cmp.Or(cmp.Compare(b.prevWeight+b.weight, a.prevWeight+a.weight),
+			cmp.Compare(a.tenant, b.tenant))
 	})
 	return all[:min(len(all), usageShown)]
 }
