@@ -23,9 +23,9 @@ import (
 // clientAuthorityKey is the key of the ClientAuthorityRecord.
 const clientAuthorityKey = "client-authority"
 
-// authoritySettle is how long new credentials still name the old authority after a replacement. By then all nodes
+// authoritySwitchDelay is how long new credentials still name the old authority after a replacement. By then all nodes
 // have a certificate from the new one.
-const authoritySettle = 2 * time.Minute
+const authoritySwitchDelay = 2 * time.Minute
 
 // clientAuthority manages the certificate authority that signs the certificates which nodes present to clients. It
 // implements gateway.Authorities.
@@ -39,42 +39,42 @@ type clientAuthority struct {
 	now      func() time.Time // the cluster's time
 }
 
-// signing is the authority that currently signs the nodes' certificates for clients.
-type signing struct {
+// activeCA is the authority that currently signs the nodes' certificates for clients.
+type activeCA struct {
 	*authority.Authority
-	// before lets clients that trust the previous authority verify this one. After Replace, it holds this authority's
-	// certificate cross-signed by the previous authority, followed by the previous authority's certificate. End clears
-	// it.
-	before  [][]byte
-	created time.Time
-	version uint64 // version of the stored record; 0 if the authority was never replaced
+	// crossChain lets clients that trust the previous authority verify this one. After Replace, it holds this
+	// authority's certificate cross-signed by the previous authority, followed by the previous authority's certificate.
+	// End clears it.
+	crossChain [][]byte
+	created    time.Time
+	version    uint64 // version of the stored record; 0 if the authority was never replaced
 }
 
 // chain returns the certificates that a node sends after its own.
-func (s signing) chain() [][]byte { return append([][]byte{s.Certificate()}, s.before...) }
+func (s activeCA) chain() [][]byte { return append([][]byte{s.Certificate()}, s.crossChain...) }
 
 // fingerprints returns the fingerprints of the authority and of the previous one. old is "" if there is no previous
 // authority, or End has retired it.
-func (s signing) fingerprints() (fingerprint, old string, err error) {
-	now, err := x509.ParseCertificate(s.Certificate())
+func (s activeCA) fingerprints() (fingerprint, old string, err error) {
+	current, err := x509.ParseCertificate(s.Certificate())
 	if err != nil {
 		return "", "", err
 	}
-	if len(s.before) == 0 {
-		return credential.Fingerprint(now), "", nil
+	if len(s.crossChain) == 0 {
+		return credential.Fingerprint(current), "", nil
 	}
-	before, err := x509.ParseCertificate(s.before[len(s.before)-1])
+	before, err := x509.ParseCertificate(s.crossChain[len(s.crossChain)-1])
 	if err != nil {
 		return "", "", err
 	}
-	return credential.Fingerprint(now), credential.Fingerprint(before), nil
+	return credential.Fingerprint(current), credential.Fingerprint(before), nil
 }
 
-// loadSigning reads the authority for clients. get returns the value and the version of a plain key of the system
+// loadActiveCA reads the authority for clients. get returns the value and the version of a plain key of the system
 // tenant, or nil if the key does not exist.
-func loadSigning(
+func loadActiveCA(
 	ctx context.Context, get func(context.Context, string) ([]byte, uint64, error),
-) (s signing, err error) {
+) (s activeCA, err error) {
 	v, version, err := get(ctx, clientAuthorityKey)
 	if err != nil {
 		return s, err
@@ -90,7 +90,7 @@ func loadSigning(
 	if err := gproto.Unmarshal(v, rec); err != nil {
 		return s, fmt.Errorf("decode the authority for clients: %w", err)
 	}
-	s = signing{before: rec.Before, created: time.UnixMilli(rec.CreatedMs), version: version}
+	s = activeCA{crossChain: rec.Before, created: time.UnixMilli(rec.CreatedMs), version: version}
 	s.Authority, err = authority.Open(rec.Certificate, rec.Key)
 	return s, err
 }
@@ -98,7 +98,7 @@ func loadSigning(
 // signServer signs a certificate for the client port of a node. It implements member.Config.SignServer.
 func signServer(ctx context.Context, get func(context.Context, string) ([]byte, error),
 	req *internalpb.ServerCertificateRequest, now time.Time) ([][]byte, error) {
-	signer, err := loadSigning(ctx, func(ctx context.Context, key string) ([]byte, uint64, error) {
+	signer, err := loadActiveCA(ctx, func(ctx context.Context, key string) ([]byte, uint64, error) {
 		v, err := get(ctx, key)
 		return v, 0, err
 	})
@@ -112,8 +112,8 @@ func signServer(ctx context.Context, get func(context.Context, string) ([]byte, 
 	return append([][]byte{leaf}, signer.chain()...), nil
 }
 
-func (a *clientAuthority) load(ctx context.Context) (signing, error) {
-	return loadSigning(ctx, func(ctx context.Context, key string) ([]byte, uint64, error) {
+func (a *clientAuthority) load(ctx context.Context) (activeCA, error) {
+	return loadActiveCA(ctx, func(ctx context.Context, key string) ([]byte, uint64, error) {
 		v, version, _, err := a.kv.Get(ctx, key)
 		return v, version, err
 	})
@@ -125,11 +125,11 @@ func (a *clientAuthority) fingerprint(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	now, old, err := s.fingerprints()
-	if err == nil && old != "" && a.now().Sub(s.created) < authoritySettle {
+	current, old, err := s.fingerprints()
+	if err == nil && old != "" && a.now().Sub(s.created) < authoritySwitchDelay {
 		return old, nil
 	}
-	return now, err
+	return current, err
 }
 
 // signers implements serverCertificate.signers.
@@ -142,13 +142,14 @@ func (a *clientAuthority) signers(ctx context.Context) ([][]byte, error) {
 }
 
 // save writes the authority for clients. It fails if another call has replaced the record since it was read.
-func (a *clientAuthority) save(ctx context.Context, s signing) error {
+func (a *clientAuthority) save(ctx context.Context, s activeCA) error {
 	key, err := s.Key()
 	if err != nil {
 		return err
 	}
 	v, err := gproto.Marshal(&internalpb.ClientAuthorityRecord{
-		Certificate: s.Certificate(), Key: key, Before: s.before, CreatedMs: s.created.UnixMilli()})
+		Certificate: s.Certificate(), Key: key, Before: s.crossChain,
+		CreatedMs: s.created.UnixMilli()})
 	if err != nil {
 		return fmt.Errorf("encode the authority for clients: %w", err)
 	}
@@ -157,7 +158,7 @@ func (a *clientAuthority) save(ctx context.Context, s signing) error {
 }
 
 // describe returns the authority's description for administrators.
-func (a *clientAuthority) describe(ctx context.Context, s signing) (*vipkvpb.Authority, error) {
+func (a *clientAuthority) describe(ctx context.Context, s activeCA) (*vipkvpb.Authority, error) {
 	out := &vipkvpb.Authority{}
 	var err error
 	out.Fingerprint, out.OldFingerprint, err = s.fingerprints()
@@ -184,11 +185,11 @@ func (a *clientAuthority) Replace(ctx context.Context) (*vipkvpb.Authority, erro
 	if err != nil {
 		return nil, err
 	}
-	if len(old.before) > 0 {
+	if len(old.crossChain) > 0 {
 		return nil, status.Error(codes.FailedPrecondition, "the authority was replaced before, "+
 			"and the old one was not ended yet: vipkv cluster authority end")
 	}
-	next := signing{created: a.now(), version: old.version}
+	next := activeCA{created: a.now(), version: old.version}
 	if next.Authority, err = authority.New(); err != nil {
 		return nil, err
 	}
@@ -196,7 +197,7 @@ func (a *clientAuthority) Replace(ctx context.Context) (*vipkvpb.Authority, erro
 	if err != nil {
 		return nil, err
 	}
-	next.before = [][]byte{endorsement, old.Certificate()}
+	next.crossChain = [][]byte{endorsement, old.Certificate()}
 	if err := a.save(ctx, next); err != nil {
 		return nil, fmt.Errorf("replace the authority: %w", err)
 	}
@@ -209,8 +210,8 @@ func (a *clientAuthority) End(ctx context.Context) (*vipkvpb.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(s.before) > 0 {
-		s.before = nil
+	if len(s.crossChain) > 0 {
+		s.crossChain = nil
 		if err := a.save(ctx, s); err != nil {
 			return nil, fmt.Errorf("end the old authority: %w", err)
 		}

@@ -180,8 +180,8 @@ func SettingNames() (names []string) {
 	return names
 }
 
-// unreachableAfter returns how long a node may be silent before it counts as unreachable. It starts from usual, the
-// driver's default. It raises that to at least three heartbeat intervals, so that the normal gap between heartbeats
+// unreachableAfter returns how long a node may be silent before it counts as unreachable. The argument is the driver's
+// default. unreachableAfter raises it to at least three heartbeat intervals, so that the normal gap between heartbeats
 // does not count, and caps the result at LostAfter.
 func (t *Tunables) unreachableAfter(usual time.Duration) time.Duration {
 	return min(max(usual, 3*t.HeartbeatInterval), t.LostAfter)

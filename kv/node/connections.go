@@ -31,20 +31,20 @@ type connections struct {
 	handshaker *peering.Handshaker
 
 	mu     sync.Mutex
-	open   map[member.Place]*pipe.Conn
+	open   map[member.Target]*pipe.Conn
 	closed bool
 }
 
 func newConnections(network Network) *connections {
-	return &connections{net: network, open: map[member.Place]*pipe.Conn{}}
+	return &connections{net: network, open: map[member.Target]*pipe.Conn{}}
 }
 
 // errClosed means that this node is stopping.
 var errClosed = errors.New("the connections to other nodes are closed")
 
-// dial returns the connection to another node. Connections are made when they are needed, and stay until close or
-// forget.
-func (c *connections) dial(to member.Place) (grpc.ClientConnInterface, error) {
+// dial returns the connection to another node. Connections are made when they are needed, and stay open until
+// connections.close or connections.forget is called.
+func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if conn := c.open[to]; conn != nil {
@@ -97,9 +97,10 @@ func (c *connections) close() {
 	clear(c.open)
 }
 
-// ask connects to a node, performs only the handshake (see gate.probe and gate.checkIn), and closes the connection.
-func (c *connections) ask(
-	ctx context.Context, to member.Place, purpose internalpb.Purpose,
+// handshake connects to a node, performs only the handshake (see gate.probe and gate.checkIn), and closes the
+// connection.
+func (c *connections) handshake(
+	ctx context.Context, to member.Target, purpose internalpb.Purpose,
 ) (peering.Peer, error) {
 	raw, err := dialRaw(ctx, c.net, to.Addr)
 	if err != nil {

@@ -14,11 +14,11 @@ import (
 func TestNoConnectionIsMadeAfterTheEnd(t *testing.T) {
 	c := newConnections(nil)
 	c.handshaker = peering.New(peering.Config{})
-	if _, err := c.dial(member.Place{Addr: "127.0.0.1:1"}); err != nil {
+	if _, err := c.dial(member.Target{Addr: "127.0.0.1:1"}); err != nil {
 		t.Fatal(err)
 	}
 	c.close()
-	if _, err := c.dial(member.Place{Addr: "127.0.0.1:1"}); !errors.Is(err, errClosed) {
+	if _, err := c.dial(member.Target{Addr: "127.0.0.1:1"}); !errors.Is(err, errClosed) {
 		t.Errorf("a connection after the end: %v", err)
 	}
 }

@@ -14,8 +14,8 @@
 // The life of a node (Run):
 //
 //  1. open listens on the ports, loads the keyfile and checks the directories.
-//  2. identify calls settle, which returns once the node is a member. If necessary, settle creates a cluster, joins
-//     one, or waits for an order. Then checkIn asks the other members whether they admit this process.
+//  2. identify calls becomeMember, which returns once the node is a member. If necessary, becomeMember creates a
+//     cluster, joins one, or waits for an order. Then checkIn asks the other members whether they admit this process.
 //  3. assemble builds the components, such as the raftstore and the gateway.
 //  4. serve runs them until the context ends or the store fails.
 //  5. close frees them in the opposite order.
@@ -30,9 +30,9 @@
 //	I3. The client port uses TLS or is on loopback. The private key of its certificate is sealed in the store.
 //	I4. A new cluster is made only on an operator's order, and only if the machine has no sign of an earlier membership
 //	    (situation.next).
-//	I5. For each store, the node exchanges messages only with the process that gate has admitted.
+//	I5. For each store, the node exchanges messages only with the process that the gate has admitted.
 //	I6. After this node becomes leader of the system range, it reads which root key is active before it returns a
-//	    timestamp (elected). So no record is sealed with an old root key after the Resealer has rewritten it.
+//	    timestamp (onElected). So no record is sealed with an old root key after the Resealer has rewritten it.
 //
 // Goroutines: serve runs the components in an errgroup and waits for them. The listeners (see door) and the HTTP server
 // start before the group, and end when Run returns. No lock is held across a call or I/O.

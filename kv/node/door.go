@@ -14,9 +14,9 @@ import (
 )
 
 // door is a listener for a server that starts later. A node listens on its ports first, and may then wait a long time
-// before it belongs to a cluster. Until open is called, the door passes connections to greet, which closes them by
-// default. The door also limits the number of connections. A connection that has not authenticated yet is called a
-// stranger. At the limit, a stranger is closed to make room for a new connection.
+// before it belongs to a cluster. Until open is called, the door passes connections to its greeter function, which
+// closes them by default. The door also limits the number of connections. A connection that has not authenticated yet
+// is called a stranger. At the limit, a stranger is closed to make room for a new connection.
 type door struct {
 	net.Listener
 	limit int           // maximum number of open connections; see admit
@@ -25,8 +25,8 @@ type door struct {
 
 	mu struct {
 		sync.Mutex
-		count     int                 // open connections, including strangers
-		strangers map[string][]*guest // unauthenticated, by remote address, oldest first
+		count     int                    // open connections, including strangers
+		strangers map[string][]*doorConn // unauthenticated, by remote address, oldest first
 	}
 
 	once   sync.Once
@@ -42,14 +42,14 @@ type accepted struct {
 // listener is closed.
 func newDoor(l net.Listener, limit int) *door {
 	d := &door{Listener: l, limit: limit, conns: make(chan accepted), closed: make(chan struct{})}
-	d.mu.strangers = map[string][]*guest{}
-	d.answer(func(c net.Conn) { _ = c.Close() })
+	d.mu.strangers = map[string][]*doorConn{}
+	d.setGreeter(func(c net.Conn) { _ = c.Close() })
 	go d.run()
 	return d
 }
 
-// answer sets greet, which gets all connections until the door is opened. greet must not block for long.
-func (d *door) answer(greet func(net.Conn)) { d.greet.Store(&greet) }
+// setGreeter sets the function that gets all connections until the door is opened. It must not block for long.
+func (d *door) setGreeter(greet func(net.Conn)) { d.greet.Store(&greet) }
 
 // open passes connections to the server from now on.
 func (d *door) open() { d.greet.Store(nil) }
@@ -85,11 +85,11 @@ func (d *door) run() {
 // make room: the oldest from the address with the most strangers. So a flood from some addresses does not keep out
 // callers from others. If there is no stranger, admit closes the new connection and returns nil.
 func (d *door) admit(c net.Conn) net.Conn {
-	n := &guest{Conn: c, door: d, address: admission.AddressOf(c.RemoteAddr())}
+	n := &doorConn{Conn: c, door: d, address: admission.AddressOf(c.RemoteAddr())}
 	d.mu.Lock()
-	var leaves *guest
+	var victim *doorConn
 	if d.mu.count >= d.limit {
-		if leaves = d.evictionVictimLocked(); leaves == nil {
+		if victim = d.evictionVictimLocked(); victim == nil {
 			d.mu.Unlock()
 			_ = c.Close() // nothing was sent on it
 			return nil
@@ -98,15 +98,15 @@ func (d *door) admit(c net.Conn) net.Conn {
 	d.mu.count++
 	d.mu.strangers[n.address] = append(d.mu.strangers[n.address], n)
 	d.mu.Unlock()
-	if leaves != nil {
-		_ = leaves.Close() // best effort
+	if victim != nil {
+		_ = victim.Close() // best effort
 	}
 	return n
 }
 
 // evictionVictimLocked returns the unauthenticated connection that admit should evict, or nil if there is none.
-func (d *door) evictionVictimLocked() *guest {
-	var most []*guest
+func (d *door) evictionVictimLocked() *doorConn {
+	var most []*doorConn
 	for _, of := range d.mu.strangers {
 		if len(of) > len(most) {
 			most = of
@@ -118,8 +118,8 @@ func (d *door) evictionVictimLocked() *guest {
 	return most[0]
 }
 
-// guest is an open connection of a door. It counts as unauthenticated until Keep is called.
-type guest struct {
+// doorConn is an open connection of a door. It counts as unauthenticated until Keep is called.
+type doorConn struct {
 	net.Conn
 	door    *door
 	address string
@@ -127,26 +127,26 @@ type guest struct {
 }
 
 // Keep records that the caller has authenticated. From now on its connection is never closed to make room for another.
-func (g *guest) Keep() {
+func (g *doorConn) Keep() {
 	g.door.mu.Lock()
 	defer g.door.mu.Unlock()
-	g.keepLocked()
+	g.removeStrangerLocked()
 }
 
-func (g *guest) keepLocked() {
+func (g *doorConn) removeStrangerLocked() {
 	strangers := g.door.mu.strangers
-	left := slices.DeleteFunc(strangers[g.address], func(other *guest) bool { return other == g })
+	left := slices.DeleteFunc(strangers[g.address], func(other *doorConn) bool { return other == g })
 	if strangers[g.address] = left; len(left) == 0 {
 		delete(strangers, g.address)
 	}
 }
 
 // Close implements net.Conn.
-func (g *guest) Close() error {
+func (g *doorConn) Close() error {
 	g.once.Do(func() {
 		g.door.mu.Lock()
 		defer g.door.mu.Unlock()
-		g.keepLocked()
+		g.removeStrangerLocked()
 		g.door.mu.count--
 	})
 	return g.Conn.Close()

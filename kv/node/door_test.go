@@ -25,12 +25,12 @@ func (v *visitor) Close() error {
 }
 
 // visit connects to the door. It returns nil if the door does not let the connection in.
-func visit(d *door, from string) *guest {
-	g, _ := d.admit(&visitor{from: from}).(*guest)
+func visit(d *door, from string) *doorConn {
+	g, _ := d.admit(&visitor{from: from}).(*doorConn)
 	return g
 }
 
-func ended(g *guest) bool { return g.Conn.(*visitor).ended }
+func ended(g *doorConn) bool { return g.Conn.(*visitor).ended }
 
 func testDoor(t *testing.T, most int) *door {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -48,7 +48,7 @@ func TestStrangersDoNotShutTheDoor(t *testing.T) {
 	proved := visit(d, "10.0.0.1")
 	proved.Keep()
 	honest := visit(d, "10.0.0.2")
-	var silent []*guest
+	var silent []*doorConn
 	for range 50 { // each that is ended is opened again at once
 		c := visit(d, "10.0.0.1")
 		if c == nil {

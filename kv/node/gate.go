@@ -23,33 +23,33 @@ const probeTimeout = time.Second
 
 // checkInTimeout bounds how long a starting node waits for the other members to admit or refuse it. The node must be
 // able to start without them, because all may be down after a power cut. This is safe: a member that would have refused
-// the node still refuses its connections later. The operator only misses a clear message at startup.
+// the node still refuses its connections later. The only cost is that the operator gets no clear message at startup.
 const checkInTimeout = 500 * time.Millisecond
 
 // gate decides which processes this node talks to. For each store it admits one process. The process must belong to a
 // member that was not removed, have the member's newest certificate, and not run on an old copy of the data
 // directory. gate implements peering.Gate.
 type gate struct {
-	self  authority.Member
-	boot  [16]byte // the id of this process
-	peers *member.Peers
-	conns *connections
+	self   authority.Member
+	bootID [16]byte // the id of this process
+	peers  *member.Peers
+	conns  *connections
 
 	mu struct { // never held across a call
 		sync.Mutex
-		boots map[proto.StoreID][16]byte // the admitted process of each store
+		bootIDs map[proto.StoreID][16]byte // the admitted process of each store
 	}
 }
 
 func newGate(self authority.Member, boot [16]byte, p *member.Peers, conns *connections) *gate {
-	g := &gate{self: self, boot: boot, peers: p, conns: conns}
-	g.mu.boots = map[proto.StoreID][16]byte{}
+	g := &gate{self: self, bootID: boot, peers: p, conns: conns}
+	g.mu.bootIDs = map[proto.StoreID][16]byte{}
 	return g
 }
 
 // Admit implements peering.Gate.
 func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Process) error {
-	if member.Store == g.self.Store && p.Boot != g.boot {
+	if member.Store == g.self.Store && p.Boot != g.bootID {
 		return peering.Refuse("node %d is already running: two processes must not run with copies "+
 			"of one directory", member.Node)
 	}
@@ -57,9 +57,9 @@ func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Pro
 		return err
 	}
 	g.mu.Lock()
-	known, met := g.mu.boots[member.Store]
+	known, met := g.mu.bootIDs[member.Store]
 	if !met {
-		g.mu.boots[member.Store] = p.Boot
+		g.mu.bootIDs[member.Store] = p.Boot
 	}
 	g.mu.Unlock()
 	if !met || known == p.Boot {
@@ -70,7 +70,7 @@ func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Pro
 			"processes must not run with copies of one directory", member.Node)
 	}
 	g.mu.Lock()
-	g.mu.boots[member.Store] = p.Boot
+	g.mu.bootIDs[member.Store] = p.Boot
 	g.mu.Unlock()
 	g.conns.forget(member.Node)
 	return g.peers.Learn(member.Node, p.Node)
@@ -98,13 +98,13 @@ func (g *gate) checkMember(member authority.Member, p peering.Process) error {
 
 // probe asks which process answers at a member's last known address.
 func (g *gate) probe(ctx context.Context, member authority.Member) (peering.Process, error) {
-	to, err := g.peers.PlaceOf(member.Store)
+	to, err := g.peers.TargetOf(member.Store)
 	if err != nil {
 		return peering.Process{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	p, err := g.conns.ask(ctx, to, internalpb.Purpose_PROBE)
+	p, err := g.conns.handshake(ctx, to, internalpb.Purpose_PROBE)
 	return p.Process, err
 }
 
@@ -116,7 +116,7 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	defer cancel()
 	places := g.peers.Others(g.self.Node)
 	for _, addr := range seeds {
-		places = append(places, member.Place{Addr: addr})
+		places = append(places, member.Target{Addr: addr})
 	}
 	type answer struct {
 		by  authority.Member
@@ -125,7 +125,7 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	answers := make(chan answer, len(places))
 	for _, to := range places {
 		go func() { // ends with ctx
-			other, err := g.conns.ask(ctx, to, internalpb.Purpose_CHECK_IN)
+			other, err := g.conns.handshake(ctx, to, internalpb.Purpose_CHECK_IN)
 			if err == nil {
 				err = g.peers.Learn(other.Member.Node, other.Process.Node)
 			}
@@ -145,9 +145,9 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	return refusal
 }
 
-// current fails unless the caller is the admitted process of its store. A process that was paused while another one
+// checkCaller fails unless the caller is the admitted process of its store. A process that was paused while another one
 // took over may still have open connections.
-func (g *gate) current(ctx context.Context) error {
+func (g *gate) checkCaller(ctx context.Context) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
 		return status.Error(codes.Unauthenticated, "not a node of this cluster")
@@ -157,7 +157,7 @@ func (g *gate) current(ctx context.Context) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mu.boots[from.Member.Store] != from.Process.Boot {
+	if g.mu.bootIDs[from.Member.Store] != from.Process.Boot {
 		return status.Errorf(codes.Unavailable, "another process runs as node %d now",
 			from.Member.Node)
 	}
@@ -167,7 +167,7 @@ func (g *gate) current(ctx context.Context) error {
 func (g *gate) unary(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
 ) (any, error) {
-	if err := g.current(ctx); err != nil {
+	if err := g.checkCaller(ctx); err != nil {
 		return nil, err
 	}
 	return h(ctx, req)
@@ -190,5 +190,5 @@ func (s gatedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	return s.gate.current(s.Context())
+	return s.gate.checkCaller(s.Context())
 }

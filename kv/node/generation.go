@@ -34,7 +34,7 @@ var ErrOldCopy = errors.New("the data directory is an old copy")
 // beginGeneration adds this process to the history of the data directory and raises the generation, before the
 // process contacts another node.
 func (n *Node) beginGeneration() error {
-	next, err := nextProcess(n.engine, n.boot)
+	next, err := nextProcess(n.engine, n.bootID)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func nextProcess(e engine.Engine, boot [16]byte) (p peering.Process, err error) 
 // must stay in the data directory's history (see peering.AddToHistory).
 func (n *Node) beginReports() error {
 	var b storage.Batch
-	b.Set(keys.Store(reportedRecord), n.boot[:])
+	b.Set(keys.Store(reportedRecord), n.bootID[:])
 	if err := n.engine.Commit(&b, true); err != nil {
 		return fmt.Errorf("write the store's history: %w", err)
 	}
@@ -84,24 +84,24 @@ func (n *Node) nextGeneration() error {
 	if err != nil {
 		return err
 	}
-	newest, err := n.home.Generation()
+	newest, err := n.identityDir.Generation()
 	if err != nil {
 		return err
 	}
 	if here < newest {
 		return fmt.Errorf("%w: its generation is %d, this node has run on generation %d: use the newer "+
 			"directory, or empty this one and the identity directory %s and let the node join anew",
-			ErrOldCopy, here, newest, n.home)
+			ErrOldCopy, here, newest, n.identityDir)
 	}
 	if err := writeNumber(n.engine, generationRecord, here+1); err != nil {
 		return err
 	}
 	n.generation.Store(here + 1)
-	return n.home.SetGeneration(here + 1)
+	return n.identityDir.SetGeneration(here + 1)
 }
 
-// countGenerations raises the generation regularly while the node runs.
-func (n *Node) countGenerations(ctx context.Context) error {
+// raiseGenerations raises the generation regularly while the node runs.
+func (n *Node) raiseGenerations(ctx context.Context) error {
 	for w := (wait.Real{}); w.Sleep(ctx, generationEvery) == nil; {
 		err := n.nextGeneration()
 		switch {
@@ -116,12 +116,12 @@ func (n *Node) countGenerations(ctx context.Context) error {
 
 // process describes this process for other nodes.
 func (n *Node) process() peering.Process {
-	return peering.Process{Boot: n.boot, Generation: n.generation.Load(), History: n.history,
+	return peering.Process{Boot: n.bootID, Generation: n.generation.Load(), History: n.history,
 		Node: n.self()}
 }
 
 func (n *Node) storeInfo() member.StoreInfo {
 	m := n.id.Member
-	return member.StoreInfo{Boot: n.boots, Process: n.process, Issue: m.Issue,
+	return member.StoreInfo{BootCount: n.bootCount, Process: n.process, Issue: m.Issue,
 		Identity: engine.Identity{ClusterID: m.Cluster, StoreID: m.Store, NodeID: m.Node}}
 }

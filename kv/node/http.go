@@ -11,12 +11,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// httpServer serves /metrics, /healthz (the process is alive) and /readyz (ready returns nil).
+// httpServer serves /metrics, /healthz (the process is alive) and /readyz (the given readiness check passes).
 func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(r, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { answer(w, nil) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answer(w, ready()) })
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		writeHealth(w, nil)
+	})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		writeHealth(w, ready())
+	})
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, MaxHeaderBytes: 16 << 10}
 	// At its limit the door evicts the oldest connections first, so a reused connection could be closed during a
 	// request.
@@ -24,7 +28,7 @@ func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
 	return s
 }
 
-func answer(w http.ResponseWriter, err error) {
+func writeHealth(w http.ResponseWriter, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	body := map[string]string{"status": "ok"}
 	if err != nil {
@@ -60,13 +64,13 @@ func (n *Node) startHTTP() (stop func()) {
 
 // ready returns nil if the node serves clients, and otherwise the reason.
 func (n *Node) ready() error {
-	if why := n.waiting.Load(); why != nil {
+	if why := n.waitReason.Load(); why != nil {
 		return errors.New(*why)
 	}
 	if !n.serving.Load() {
 		return errors.New("the node is starting")
 	}
-	if !n.cfg.Plaintext && n.certificate.shown() == nil {
+	if !n.cfg.Plaintext && n.certificate.current() == nil {
 		return errors.New("the node has no certificate for clients yet")
 	}
 	return n.member.Ready()

@@ -46,8 +46,8 @@ const (
 	drainTimeout    = 5 * time.Second
 	// requestTimeMax bounds each request of a client.
 	requestTimeMax = time.Minute
-	// strangersMax bounds the join requests that are served at a time.
-	strangersMax = 16
+	// joinRequestsMax bounds the join requests that are served at a time.
+	joinRequestsMax = 16
 )
 
 // Node is one process of a cluster. Its fields are set by Run, open, identify and assemble, in this order.
@@ -63,21 +63,21 @@ type Node struct {
 	engine                engine.Engine // see openEngine
 	fatal                 chan error    // capacity 1: the first error that ends the node
 
-	home       identity.Dir // the identity directory
-	serving    atomic.Bool
-	waiting    atomic.Pointer[string] // why the node is waiting, or nil
-	id         *peering.Identity      // set by settle
-	boot       [16]byte               // random id of this process
-	boots      uint64                 // number of the store's starts, including this one
-	generation atomic.Uint64          // of the data directory
-	history    string                 // see peering.Process.History
-	gate       *gate
+	identityDir identity.Dir // the identity directory
+	serving     atomic.Bool
+	waitReason  atomic.Pointer[string] // why the node is waiting, or nil
+	id          *peering.Identity      // set by becomeMember
+	bootID      [16]byte               // random id of this process
+	bootCount   uint64                 // number of the store's starts, including this one
+	generation  atomic.Uint64          // of the data directory
+	history     string                 // see peering.Process.History
+	gate        *gate
 
 	conns     *connections
 	transport *transport.Transport
 	store     *raftstore.Store
 	member    *member.Member
-	keys      *sealers
+	sealers   *sealers
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
 	gateway   *gateway.Gateway
@@ -97,11 +97,11 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger, reg: prometheus.NewRegistry(), fatal: make(chan error, 1),
-		home: identity.Dir(cfg.Identity)}
+		identityDir: identity.Dir(cfg.Identity)}
 	if cfg.Identity == "" {
-		n.home = identity.DirFor(cfg.DataDir)
+		n.identityDir = identity.DirFor(cfg.DataDir)
 	}
-	_, _ = rand.Read(n.boot[:]) // never fails
+	_, _ = rand.Read(n.bootID[:]) // never fails
 	n.reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	defer n.close()
 	if err := n.open(); err != nil {
@@ -146,7 +146,7 @@ func (n *Node) open() (err error) {
 	if err := encryption.CheckSecretPlace("keyfile", n.cfg.Keyfile, n.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := encryption.CheckSecretPlace("identity directory", string(n.home),
+	if err := encryption.CheckSecretPlace("identity directory", string(n.identityDir),
 		n.cfg.DataDir); err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (n *Node) self() *internalpb.NodeInfo {
 	info := &internalpb.NodeInfo{ClientAddress: advertised(n.cfg.Advertise, n.clientL),
 		PeerAddress: advertised(n.cfg.AdvertisePeer, n.peerL),
 		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.httpL),
-		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.boots}
+		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.bootCount}
 	if n.id != nil {
 		info.NodeId = uint64(n.id.Member.Node)
 	}
@@ -213,23 +213,23 @@ func advertised(configured string, l net.Listener) string {
 
 // identify makes the node a member, and checks that the other members still accept its identity.
 func (n *Node) identify(ctx context.Context) (err error) {
-	if err := n.settle(ctx); err != nil {
+	if err := n.becomeMember(ctx); err != nil {
 		return err
 	}
 	if err := n.beginGeneration(); err != nil {
 		return err
 	}
-	if n.boots, err = nextBoot(n.engine); err != nil {
+	if n.bootCount, err = nextBoot(n.engine); err != nil {
 		return err
 	}
-	n.conns, n.keys = newConnections(n.cfg.Net), &sealers{system: n.system}
+	n.conns, n.sealers = newConnections(n.cfg.Net), &sealers{system: n.system}
 	if n.member, err = member.Open(n.memberConfig()); err != nil {
 		return err
 	}
-	n.gate = newGate(n.id.Member, n.boot, n.member.Peers(), n.conns)
+	n.gate = newGate(n.id.Member, n.bootID, n.member.Peers(), n.conns)
 	n.conns.handshaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
-		Self: n.process, Gate: n.gate, Join: n.admit, StrangersMax: strangersMax})
-	n.peerDoor.answer(n.conns.handshaker.Greet)
+		Self: n.process, Gate: n.gate, Join: n.handleJoin, StrangersMax: joinRequestsMax})
+	n.peerDoor.setGreeter(n.conns.handshaker.Greet)
 	if err := n.checkIn(ctx); err != nil {
 		return err
 	}
@@ -241,10 +241,10 @@ func (n *Node) checkIn(ctx context.Context) error {
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		err := n.gate.checkIn(ctx, n.cfg.Join)
 		if err == nil {
-			n.waiting.Store(nil)
+			n.waitReason.Store(nil)
 			return ctx.Err()
 		}
-		n.waitFor(fmt.Sprintf("the cluster does not let it in: %v", err))
+		n.setWaitReason(fmt.Sprintf("the cluster does not let it in: %v", err))
 		if err := (wait.Real{}).Sleep(ctx, pause); err != nil {
 			return err
 		}
@@ -279,7 +279,7 @@ func (n *Node) assemble() (err error) {
 		Load: n.registry.KeysOf, Service: n.keyfile, System: n.system}); err != nil {
 		return err
 	}
-	n.keys.keyring = n.keyring
+	n.sealers.keyring = n.keyring
 	return n.openGateway(router)
 }
 
@@ -292,14 +292,14 @@ func (n *Node) memberConfig() member.Config {
 	}
 	began := time.Now()
 	c := member.Config{Engine: n.engine, Address: n.self().PeerAddress, Seeds: n.cfg.Join,
-		Connect: n.conns.dial, Removed: n.conns.forget,
+		Connect: n.conns.dial, OnRemoved: n.conns.forget,
 		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
 		NewestBytes: min(newestBytesMax, n.cfg.cacheBytes()/4),
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
-		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.keys.forTenant,
+		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealers.forTenant,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: 100, Logger: n.log,
-		Elected: n.elected, SignServer: signServer}
+		OnElected: n.onElected, SignServer: signServer}
 	c.Placement.LostAfter = n.cfg.LostAfter
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
 	return c
@@ -323,7 +323,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 		return err
 	}
 	ac := admission.DefaultConfig()
-	ac.Authenticator, ac.Active, ac.Logger, ac.Registerer = n.auth, n.active, n.log, n.reg
+	ac.Authenticator, ac.Active, ac.Logger, ac.Registerer = n.auth, n.checkTenant, n.log, n.reg
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
 	ac.ConnectionsMax = min(ac.ConnectionsMax, int(connectionsMax())) // the door's own limit
 	n.admission = admission.New(ac)
@@ -333,17 +333,18 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	return nil
 }
 
-// active fails unless the tenant may be served. The keyring returns an error for a tenant that is suspended or deleted.
-func (n *Node) active(ctx context.Context, t proto.TenantID) error {
+// checkTenant fails unless the tenant may be served. The keyring returns an error for a tenant that is suspended or
+// deleted.
+func (n *Node) checkTenant(ctx context.Context, t proto.TenantID) error {
 	_, err := n.keyring.Domain(ctx, t)
 	return err
 }
 
-// serve runs all components until the context stop is cancelled or one of them fails. After a cancellation, they keep
+// serve runs all components until stopCtx is cancelled or one of them fails. After a cancellation, they keep
 // running while the node hands over its leaderships and completes its requests.
-func (n *Node) serve(stop context.Context) error {
+func (n *Node) serve(stopCtx context.Context) error {
 	clientS, peerS, healthS := n.servers()
-	live, end := context.WithCancel(context.WithoutCancel(stop))
+	live, end := context.WithCancel(context.WithoutCancel(stopCtx))
 	defer end()
 	g, ctx := errgroup.WithContext(live)
 	run := func(f func(context.Context) error) {
@@ -364,8 +365,8 @@ func (n *Node) serve(stop context.Context) error {
 		run(loop)
 	}
 	run(n.writeAdminCredential)
-	run(n.countGenerations)
-	run(n.retainStreams)
+	run(n.raiseGenerations)
+	run(n.enforceRetention)
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
@@ -387,7 +388,7 @@ func (n *Node) serve(stop context.Context) error {
 		defer peerS.Stop()
 		defer end()
 		select {
-		case <-stop.Done():
+		case <-stopCtx.Done():
 		case <-ctx.Done():
 		}
 		healthS.Shutdown()
@@ -409,18 +410,18 @@ func (n *Node) serve(stop context.Context) error {
 // lost. This grants no new access: starting a node requires the keyfile, which already decrypts all data.
 func (n *Node) writeAdminCredential(ctx context.Context) error {
 	path := n.cfg.AdminCredentialOut
-	order, err := n.home.Order()
+	order, err := n.identityDir.Order()
 	if err != nil {
 		return err
 	}
 	if path == "" && order.Init {
-		path = n.home.AdminCredentialPath()
+		path = n.identityDir.AdminCredentialPath()
 	}
 	if path == "" {
 		return nil
 	}
 	if _, err := os.Stat(path); err == nil {
-		return n.home.ClearOrder()
+		return n.identityDir.ClearOrder()
 	}
 	for {
 		c, err := n.registry.BootstrapAdmin(ctx)
@@ -429,7 +430,7 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 				return fmt.Errorf("write the admin credential: %w", err)
 			}
 			n.log.Info("admin credential written", "file", path)
-			return n.home.ClearOrder()
+			return n.identityDir.ClearOrder()
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -37,15 +37,16 @@ type Restored struct {
 	Member   authority.Member
 }
 
-// opened is a copy with its store open.
-type opened struct {
+// openedCopy is a copy with its store open.
+type openedCopy struct {
 	Copy
 	store engine.Engine
 	id    engine.Identity // in the old cluster
-	// into is the id of the new cluster if an earlier restoration of these copies was interrupted; otherwise zero.
-	into  [16]byte
-	boots uint64 // how often the store has been started
-	issue uint64 // number of the node's newest certificate in the old cluster
+	// newClusterID is the id of the new cluster if an earlier restoration of these copies was interrupted; otherwise
+	// zero.
+	newClusterID [16]byte
+	bootCount    uint64 // how often the store has been started
+	issue        uint64 // number of the node's newest certificate in the old cluster
 }
 
 // restoringRecord exists in a store while it is being restored. It has the ids of the new cluster and of the old one.
@@ -69,7 +70,7 @@ func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 		return nil, err
 	}
 	defer system.Close()
-	var stores []*opened
+	var stores []*openedCopy
 	defer func() {
 		for _, o := range stores {
 			err = errors.Join(err, o.store.Close())
@@ -82,27 +83,27 @@ func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 		}
 		stores = append(stores, o)
 	}
-	if err := sameCluster(stores); err != nil {
+	if err := checkSameCluster(stores); err != nil {
 		return nil, err
 	}
-	if err := sameMoment(stores); err != nil {
+	if err := checkNoStaleCopy(stores); err != nil {
 		return nil, err
 	}
 	found, err := findRanges(stores)
 	if err != nil {
 		return nil, err
 	}
-	if err := found.whole(); err != nil {
+	if err := found.checkComplete(); err != nil {
 		return nil, err
 	}
-	signer, err := found.records(system, stores)
+	signer, err := found.readRecords(system, stores)
 	if err != nil {
 		return nil, err
 	}
-	return rename(stores, k, signer)
+	return formNewCluster(stores, k, signer)
 }
 
-func openCopy(c Copy, k *encryption.Keyfile) (*opened, error) {
+func openCopy(c Copy, k *encryption.Keyfile) (*openedCopy, error) {
 	fs := engine.DefaultFS()
 	there, err := engine.IsStore(fs, c.DataDir)
 	if err == nil && !there {
@@ -118,7 +119,7 @@ func openCopy(c Copy, k *encryption.Keyfile) (*opened, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &opened{Copy: c, store: e}
+	o := &openedCopy{Copy: c, store: e}
 	o.id, err = engine.ReadIdentity(e)
 	if err == nil {
 		err = checkKeyfile(e, k)
@@ -127,7 +128,7 @@ func openCopy(c Copy, k *encryption.Keyfile) (*opened, error) {
 		err = o.readRestoring()
 	}
 	if err == nil {
-		o.boots, err = readNumber(e, bootRecord)
+		o.bootCount, err = readNumber(e, bootRecord)
 	}
 	if err != nil {
 		return nil, errors.Join(err, e.Close())
@@ -137,11 +138,11 @@ func openCopy(c Copy, k *encryption.Keyfile) (*opened, error) {
 
 // readRestoring reads the record of an interrupted restoration. If there is no such record, it checks that no member
 // identity lies beside the data directory, because Restore would overwrite it.
-func (o *opened) readRestoring() error {
+func (o *openedCopy) readRestoring() error {
 	v, err := o.store.Get(keys.Store(restoringRecord))
-	if err == nil && len(v) == 2*len(o.into) {
-		copy(o.into[:], v)
-		copy(o.id.ClusterID[:], v[len(o.into):])
+	if err == nil && len(v) == 2*len(o.newClusterID) {
+		copy(o.newClusterID[:], v)
+		copy(o.id.ClusterID[:], v[len(o.newClusterID):])
 		return nil
 	}
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
@@ -155,9 +156,9 @@ func (o *opened) readRestoring() error {
 	return nil
 }
 
-// sameMoment checks that no node kept running after its data directory was copied. Such a copy would lack entries that
-// the node has acknowledged. The check compares each copy with the address books in the other copies.
-func sameMoment(stores []*opened) error {
+// checkNoStaleCopy checks that no node kept running after its data directory was copied. Such a copy would lack entries
+// that the node has acknowledged. The check compares each copy with the address books in the other copies.
+func checkNoStaleCopy(stores []*openedCopy) error {
 	for _, o := range stores {
 		known, err := member.OpenPeers(o.store)
 		if err != nil {
@@ -182,7 +183,7 @@ func sameMoment(stores []*opened) error {
 	return nil
 }
 
-func sameCluster(stores []*opened) error {
+func checkSameCluster(stores []*openedCopy) error {
 	if len(stores) == 0 {
 		return errors.New("no data directory was given")
 	}
@@ -205,12 +206,12 @@ type ranges map[proto.RangeID]*heldRange
 
 // heldRange is a range in the copies.
 type heldRange struct {
-	newest  *internalpb.RangeState // state of the replica with the highest applied index
-	on      *opened                // the copy with that replica
-	holders map[proto.StoreID]bool // all stores with a replica
+	newest     *internalpb.RangeState // state of the replica with the highest applied index
+	newestCopy *openedCopy            // the copy with that replica
+	holders    map[proto.StoreID]bool // all stores with a replica
 }
 
-func findRanges(stores []*opened) (ranges, error) {
+func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
 	for _, o := range stores {
 		ids, err := replica.Ranges(o.store)
@@ -229,22 +230,22 @@ func findRanges(stores []*opened) (ranges, error) {
 			}
 			h.holders[o.id.StoreID] = true
 			if h.newest == nil || state.AppliedIndex > h.newest.AppliedIndex {
-				h.newest, h.on = state, o
+				h.newest, h.newestCopy = state, o
 			}
 		}
 	}
 	return out, nil
 }
 
-// whole checks that the ranges cover all keys and that each range has a quorum.
-func (r ranges) whole() error {
+// checkComplete checks that the ranges cover all keys and that each range has a quorum.
+func (r ranges) checkComplete() error {
 	all := make([]*internalpb.Descriptor, 0, len(r))
 	for _, h := range r {
 		all = append(all, h.newest.Desc)
-		if !quorum(h.newest.Desc, h.holders) {
+		if !hasQuorum(h.newest.Desc, h.holders) {
 			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
 				"the copies are of %s",
-				h.newest.Desc.RangeId, storesOf(h.newest.Desc), keysOf(h.holders))
+				h.newest.Desc.RangeId, storesOf(h.newest.Desc), formatIDs(h.holders))
 		}
 	}
 	slices.SortFunc(all, func(a, b *internalpb.Descriptor) int {
@@ -267,9 +268,9 @@ func (r ranges) whole() error {
 	return fmt.Errorf("no copy holds the keys from %x on: copies of more nodes are needed", reached)
 }
 
-// quorum reports whether the given stores hold a majority of the range's voters. In a joint configuration, they must
+// hasQuorum reports whether the given stores hold a majority of the range's voters. In a joint configuration, they must
 // hold a majority of both the old and the new voters.
-func quorum(d *internalpb.Descriptor, there map[proto.StoreID]bool) bool {
+func hasQuorum(d *internalpb.Descriptor, there map[proto.StoreID]bool) bool {
 	var voters, present [2]int // before the change, after it
 	for _, rep := range d.Replicas {
 		for half, absent := range [2]internalpb.ReplicaRole{
@@ -291,10 +292,10 @@ func storesOf(d *internalpb.Descriptor) string {
 	for _, r := range d.Replicas {
 		ids[proto.StoreID(r.StoreId)] = true
 	}
-	return keysOf(ids)
+	return formatIDs(ids)
 }
 
-func keysOf(ids map[proto.StoreID]bool) string {
+func formatIDs(ids map[proto.StoreID]bool) string {
 	var out []proto.StoreID
 	for id := range ids {
 		out = append(out, id)
@@ -303,11 +304,13 @@ func keysOf(ids map[proto.StoreID]bool) string {
 	return fmt.Sprint(out)
 }
 
-// records reads the certificate authority, and the number of each node's newest certificate, from the system range.
-func (r ranges) records(system *encryption.Domain, stores []*opened) (*authority.Authority, error) {
+// readRecords reads the certificate authority, and the number of each node's newest certificate, from the system range.
+func (r ranges) readRecords(
+	system *encryption.Domain, stores []*openedCopy,
+) (*authority.Authority, error) {
 	h := r[proto.SystemRange]
 	get := func(key string, into gproto.Message) error {
-		res, err := member.EvaluateOffline(h.on.store, system, h.newest.Desc,
+		res, err := member.EvaluateOffline(h.newestCopy.store, system, h.newest.Desc,
 			&vipkvpb.GetRequest{Key: []byte(key)})
 		if err == nil {
 			answer := mvcc.AnswerOf[*vipkvpb.GetResponse](res.Response)
@@ -334,12 +337,12 @@ func (r ranges) records(system *encryption.Domain, stores []*opened) (*authority
 	return authority.Open(rec.Certificate, rec.Key)
 }
 
-// rename makes the stores members of a new cluster: it writes the new cluster id, an address book with the new
+// formNewCluster makes the stores members of a new cluster: it writes the new cluster id, an address book with the new
 // addresses, and new identities for the nodes.
-func rename(
-	stores []*opened, k *encryption.Keyfile, signer *authority.Authority,
+func formNewCluster(
+	stores []*openedCopy, k *encryption.Keyfile, signer *authority.Authority,
 ) (out []Restored, err error) {
-	cluster, err := begin(stores)
+	cluster, err := markRestoring(stores)
 	if err != nil {
 		return nil, err
 	}
@@ -347,13 +350,13 @@ func rename(
 	for _, o := range stores {
 		// The system range still has the old addresses. The higher boot epoch makes the new ones win.
 		book.Nodes = append(book.Nodes, &internalpb.NodeInfo{
-			NodeId: uint64(o.id.NodeID), PeerAddress: o.PeerAddress, BootEpoch: o.boots + 1})
+			NodeId: uint64(o.id.NodeID), PeerAddress: o.PeerAddress, BootEpoch: o.bootCount + 1})
 		book.NodeOfStore = append(book.NodeOfStore, uint64(o.id.StoreID), uint64(o.id.NodeID))
 	}
 	for _, o := range stores {
 		r := Restored{Copy: o.Copy, Identity: identity.DirFor(o.DataDir), Member: authority.Member{
 			Cluster: cluster, Node: o.id.NodeID, Store: o.id.StoreID, Issue: o.issue + 1}}
-		if err := o.rename(r, k, signer, book); err != nil {
+		if err := o.moveToCluster(r, k, signer, book); err != nil {
 			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
 		}
 		out = append(out, r)
@@ -368,13 +371,13 @@ func rename(
 	return out, nil
 }
 
-// begin marks the stores as being restored, and returns the id of the new cluster. If an earlier restoration was
-// interrupted, begin reuses the id chosen then.
-func begin(stores []*opened) (cluster [16]byte, err error) {
+// markRestoring marks the stores as being restored, and returns the id of the new cluster. If an earlier restoration
+// was interrupted, it reuses the id chosen then.
+func markRestoring(stores []*openedCopy) (cluster [16]byte, err error) {
 	_, _ = rand.Read(cluster[:]) // never fails
 	for _, o := range stores {
-		if o.into != [16]byte{} {
-			cluster = o.into
+		if o.newClusterID != [16]byte{} {
+			cluster = o.newClusterID
 		}
 	}
 	for _, o := range stores {
@@ -387,7 +390,7 @@ func begin(stores []*opened) (cluster [16]byte, err error) {
 	return cluster, nil
 }
 
-func (o *opened) rename(r Restored, k *encryption.Keyfile, signer *authority.Authority,
+func (o *openedCopy) moveToCluster(r Restored, k *encryption.Keyfile, signer *authority.Authority,
 	book *internalpb.AddressBook) error {
 	id, err := r.Identity.EnsurePending()
 	if err != nil {

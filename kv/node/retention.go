@@ -12,9 +12,9 @@ import (
 // retentionEvery is the time between two searches for expired records of streams.
 const retentionEvery = 30 * time.Minute
 
-// retainStreams truncates streams that limit the age of their records. Only the node that leads the system range does
-// it.
-func (n *Node) retainStreams(ctx context.Context) error {
+// enforceRetention truncates streams that limit the age of their records. Only the node that leads the system range
+// does it.
+func (n *Node) enforceRetention(ctx context.Context) error {
 	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs}
 	for (wait.Real{}).Sleep(ctx, retentionEvery) == nil {
 		if !n.member.Leads() {

@@ -25,9 +25,10 @@ const (
 	resealAfter = 30 * time.Second
 )
 
-// elected is called when this node becomes leader of the system range. It makes the node seal the system's records with
-// the active root key. If the keyfile lacks that key, the node stops, so that another one can lead the system range.
-func (n *Node) elected(
+// onElected is called when this node becomes leader of the system range. It makes the node seal the system's records
+// with the active root key. If the keyfile lacks that key, the node stops, so that another one can lead the system
+// range.
+func (n *Node) onElected(
 	ctx context.Context, get func(context.Context, string) ([]byte, error),
 ) error {
 	v, err := get(ctx, tenant.RootKeyRecordKey)
@@ -72,14 +73,14 @@ func (n *Node) watchRootKey(ctx context.Context) error {
 // newResealer returns the worker that seals the system's records again after a change of the root key, while this
 // node leads the system range.
 func (n *Node) newResealer() *tenant.Resealer {
-	settle := n.cfg.ResealAfter
-	if settle == 0 {
-		settle = resealAfter
+	delay := n.cfg.ResealAfter
+	if delay == 0 {
+		delay = resealAfter
 	}
 	return tenant.NewResealer(tenant.ResealerConfig{KV: n.member.SystemKV(), Service: n.keyfile,
 		Records:     n.member.SystemKV(),
 		IsLeader:    n.member.Leads,
 		SkipRewrite: func(key string) bool { return key == placement.OracleKey },
 		UseRootKey:  func(rootKey string) error { return encryption.UseRootKey(n.system, rootKey) },
-		DrainDelay:  settle, Logger: n.log})
+		DrainDelay:  delay, Logger: n.log})
 }

@@ -28,14 +28,14 @@ import (
 )
 
 const (
-	// certificateLeft is the remaining lifetime at which a certificate is renewed.
-	certificateLeft = authority.ServerLifetime / 3
-	// certificateGain is how much longer a new certificate must last to replace a valid one for the same names.
-	certificateGain = 24 * time.Hour
-	// certificateCheck is the time between two checks of the certificate's expiry and names.
-	certificateCheck = time.Minute
-	// certificateAttempt bounds one attempt to get a certificate; certificateRetry is the pause after a failed one.
-	certificateAttempt = 10 * time.Second
+	// renewBeforeExpiry is the remaining lifetime at which a certificate is renewed.
+	renewBeforeExpiry = authority.ServerLifetime / 3
+	// renewalGainMin is how much longer a new certificate must last to replace a valid one for the same names.
+	renewalGainMin = 24 * time.Hour
+	// certificateCheckEvery is the time between two checks of the certificate's expiry and names.
+	certificateCheckEvery = time.Minute
+	// certificateTimeout bounds one attempt to get a certificate; certificateRetry is the pause after a failed one.
+	certificateTimeout = 10 * time.Second
 	certificateRetry   = time.Second
 	// certificateWait is how long a handshake waits for the node's first certificate.
 	certificateWait = 5 * time.Second
@@ -54,13 +54,13 @@ type serverCertificate struct {
 	signers func(ctx context.Context) ([][]byte, error)
 	now     func() time.Time // the cluster's time
 	log     *slog.Logger
-	ready   chan struct{} // closed when shown is first set
+	ready   chan struct{} // closed when mu.current is first set
 
-	asked int // certificates signed since the start; owned by run
+	signedCount int // certificates signed since the start; owned by run
 
 	mu struct {
 		sync.Mutex
-		shown *tls.Certificate // nil until the node has loaded or obtained a valid certificate
+		current *tls.Certificate // nil until the node has loaded or obtained a valid certificate
 	}
 }
 
@@ -74,7 +74,7 @@ func (n *Node) openCertificate() error {
 	n.reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_client_certificate_end_seconds",
 		Help: "End of the certificate for clients, in seconds since 1970; 0: there is none.",
-	}, n.certificate.end))
+	}, n.certificate.expirySeconds))
 	return n.certificate.open()
 }
 
@@ -111,7 +111,7 @@ func (c *serverCertificate) open() error {
 		return err
 	}
 	if c.now().Before(cert.Leaf.NotAfter) {
-		c.show(cert)
+		c.setCurrent(cert)
 	}
 	return nil
 }
@@ -134,24 +134,24 @@ func tlsCertificate(chain [][]byte, key []byte) (*tls.Certificate, error) {
 	return &tls.Certificate{Certificate: chain, PrivateKey: private, Leaf: leaf}, nil
 }
 
-func (c *serverCertificate) show(cert *tls.Certificate) {
+func (c *serverCertificate) setCurrent(cert *tls.Certificate) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.shown == nil {
+	if c.mu.current == nil {
 		close(c.ready)
 	}
-	c.mu.shown = cert
+	c.mu.current = cert
 }
 
-func (c *serverCertificate) shown() *tls.Certificate {
+func (c *serverCertificate) current() *tls.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.shown
+	return c.mu.current
 }
 
-// end returns the certificate's expiry in seconds since 1970, or 0 if there is none.
-func (c *serverCertificate) end() float64 {
-	if cert := c.shown(); cert != nil {
+// expirySeconds returns the certificate's expiry in seconds since 1970, or 0 if there is none.
+func (c *serverCertificate) expirySeconds() float64 {
+	if cert := c.current(); cert != nil {
 		return float64(cert.Leaf.NotAfter.Unix())
 	}
 	return 0
@@ -161,31 +161,31 @@ func (c *serverCertificate) end() float64 {
 func (c *serverCertificate) run(ctx context.Context) error {
 	w := wait.Real{}
 	for pause := time.Duration(0); w.Sleep(ctx, pause) == nil; {
-		pause = certificateCheck
+		pause = certificateCheckEvery
 		if err := c.renew(ctx); err != nil && ctx.Err() == nil {
 			pause = certificateRetry
-			c.log.Warn("no new certificate for clients", "error", err, "has_one", c.shown() != nil)
+			c.log.Warn("no new certificate for clients", "error", err, "has_one", c.current() != nil)
 		}
 	}
 	return nil
 }
 
-// renew gets a new certificate if the node has none. It also replaces a certificate that expires soon, covers the wrong
+// renew obtains a certificate if the node has none. It also replaces a certificate that expires soon, covers the wrong
 // names, or comes from a replaced authority.
 func (c *serverCertificate) renew(ctx context.Context) error {
 	names, err := c.names()
 	if err != nil {
 		c.log.Warn("the certificate for clients may lack names; --names adds them", "error", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, certificateAttempt)
+	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
 	defer cancel()
-	old := c.shown()
-	same := old != nil && slices.Equal(namesIn(old.Leaf), names) && !c.replaced(ctx, old)
-	if same && c.asked >= 2 {
-		// Either the cluster's time or the machine's clock may be wrong, so renew if either says that it is time. After
-		// a long downtime both may be wrong, which is why the first two checks after a start always ask for a
-		// certificate. By the second check, the oracle has heard from the other nodes' clocks.
-		due := old.Leaf.NotAfter.Add(-certificateLeft)
+	old := c.current()
+	same := old != nil && slices.Equal(namesIn(old.Leaf), names) && !c.signersChanged(ctx, old)
+	if same && c.signedCount >= 2 {
+		// Either the cluster's time or the machine's clock may be wrong, so renew if either says that renewal is due.
+		// After a long downtime both may be wrong, which is why the first two checks after a start always ask for a
+		// certificate. By the second check, the other nodes have reported their clocks to the oracle.
+		due := old.Leaf.NotAfter.Add(-renewBeforeExpiry)
 		if c.now().Before(due) && time.Now().Before(due) {
 			return nil
 		}
@@ -206,31 +206,31 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("ask for a server certificate: %w", err)
 	}
-	c.asked++
+	c.signedCount++
 	cert, err := tlsCertificate(chain, key)
 	if err != nil {
 		return err
 	}
-	if same && cert.Leaf.NotAfter.Sub(old.Leaf.NotAfter) < certificateGain {
+	if same && cert.Leaf.NotAfter.Sub(old.Leaf.NotAfter) < renewalGainMin {
 		return nil // the new certificate lasts hardly longer, so keep the old one
 	}
-	if err := c.keep(chain, key); err != nil {
+	if err := c.save(chain, key); err != nil {
 		return err
 	}
-	c.show(cert)
+	c.setCurrent(cert)
 	c.log.Info("new certificate for clients", "names", names, "ends", cert.Leaf.NotAfter)
 	return nil
 }
 
-// replaced reports whether the authority was replaced, or the previous one ended, since the certificate was signed.
-// It is false while the signers cannot be read.
-func (c *serverCertificate) replaced(ctx context.Context, cert *tls.Certificate) bool {
+// signersChanged reports whether the authority was replaced, or the previous one ended, since the certificate was
+// signed. It is false while the signers cannot be read.
+func (c *serverCertificate) signersChanged(ctx context.Context, cert *tls.Certificate) bool {
 	signers, err := c.signers(ctx)
 	return err == nil && !slices.EqualFunc(cert.Certificate[1:], signers, bytes.Equal)
 }
 
-// keep writes the certificate to the store. Its private key is sealed, so a copy of the directory does not reveal it.
-func (c *serverCertificate) keep(chain [][]byte, key []byte) error {
+// save writes the certificate to the store. Its private key is sealed, so a copy of the directory does not reveal it.
+func (c *serverCertificate) save(chain [][]byte, key []byte) error {
 	sealed, err := c.system.Seal(nil, serverCertificateMeta(), key)
 	if err != nil {
 		return fmt.Errorf("seal the private key of the node's certificate: %w", err)
@@ -263,7 +263,7 @@ func (c *serverCertificate) tlsConfig() *tls.Config {
 func (c *serverCertificate) await(ctx context.Context) (*tls.Certificate, error) {
 	select {
 	case <-c.ready:
-		return c.shown(), nil
+		return c.current(), nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("the node has no certificate yet, because it has not reached "+
 			"the node that leads the system range: %w", ctx.Err())
@@ -271,10 +271,11 @@ func (c *serverCertificate) await(ctx context.Context) (*tls.Certificate, error)
 }
 
 // serverNames returns the hosts and IP addresses by which clients reach the node, sorted: the hosts of the given
-// addresses, the names in more, and the machine's name. It adds the names of loopback, or the addresses of all
-// interfaces, if the node listens there. If it cannot find some of the names, it returns the others and an error.
-func serverNames(addresses, more []string) (names []string, err error) {
-	all := slices.Clone(more)
+// addresses, extraNames, and the machine's name. If the node listens on loopback, it adds the loopback names. If the
+// node listens on all interfaces, it adds these names and the interfaces' addresses. If it cannot find some of the
+// names, it returns the others and an error.
+func serverNames(addresses, extraNames []string) (names []string, err error) {
+	all := slices.Clone(extraNames)
 	everywhere, loopback := false, false
 	for _, addr := range addresses {
 		host, _, bad := net.SplitHostPort(addr)

@@ -137,7 +137,7 @@ func TestServerCertificateIsRenewed(t *testing.T) {
 			t.Errorf("%d certificates in 60 days", n)
 		}
 		w.names.Store(&[]string{"127.0.0.1", "b.example"})
-		time.Sleep(2 * certificateCheck)
+		time.Sleep(2 * certificateCheckEvery)
 		if err := errors.Join(w.handshake(c, "b.example"), w.handshake(c, "127.0.0.1")); err != nil {
 			t.Error(err)
 		}
@@ -193,11 +193,11 @@ func TestServerKeyIsSealed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret, err := c.shown().PrivateKey.(*ecdsa.PrivateKey).Bytes()
+	secret, err := c.current().PrivateKey.(*ecdsa.PrivateKey).Bytes()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if bytes.Contains(stored, secret) || !bytes.Contains(stored, c.shown().Certificate[0]) {
+	if bytes.Contains(stored, secret) || !bytes.Contains(stored, c.current().Certificate[0]) {
 		t.Errorf("the store holds %x", stored)
 	}
 }

@@ -42,7 +42,7 @@ func (s *raftServer) Snapshot(stream internalpb.Raft_SnapshotServer) error {
 	return s.store.ReceiveSnapshot(stream)
 }
 
-// serverOptions returns the options that both gRPC servers share, with more appended.
+// serverOptions returns the options that both gRPC servers share, followed by the given ones.
 func serverOptions(more ...grpc.ServerOption) []grpc.ServerOption {
 	return append([]grpc.ServerOption{
 		grpc.MaxHeaderListSize(16 << 10), grpc.ConnectionTimeout(handshakeTimeout),
@@ -60,7 +60,7 @@ func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
 		options = append(options, grpc.Creds(credentials.NewTLS(n.certificate.tlsConfig())))
 	}
 	clientS = grpc.NewServer(options...)
-	n.services = gateway.Admitting(n.admission, clientS)
+	n.services = gateway.NewRegistrar(n.admission, clientS)
 	n.gateway.Register(n.services)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	healthS = health.NewServer()

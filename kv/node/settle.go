@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// lookEvery is the time between two checks of the node's directories while the node waits for an operator.
-	lookEvery = 200 * time.Millisecond
+	// orderPollInterval is the time between two checks of the node's directories while the node waits for an operator.
+	orderPollInterval = 200 * time.Millisecond
 	// retryMin and retryMax bound the pause after a failed attempt to join or to check in.
 	retryMin = 200 * time.Millisecond
 	retryMax = 15 * time.Second
@@ -37,9 +37,9 @@ type situation struct {
 	member  *peering.Identity // the node's identity; nil if it is not a member
 	pending *peering.Identity // the identity of a node that is joining; nil: none
 	order   identity.Order
-	// made is the path of the admin credential's file, or "" if the file does not exist. The file shows that this
-	// machine has made a cluster.
-	made string
+	// credentialFile is the path of the admin credential's file, or "" if the file does not exist. The file shows that
+	// this machine has made a cluster.
+	credentialFile string
 }
 
 // step is a node's next step on its way to membership.
@@ -54,17 +54,17 @@ const (
 	renew               // ask for a new certificate for the existing data
 )
 
-// next returns the next step. For idle, why explains the problem and its solution.
-func (s situation) next() (next step, why string) {
+// next returns the next step. If the step is idle, reason explains the problem and its solution.
+func (s situation) next() (next step, reason string) {
 	switch {
 	case s.store == nil && s.member != nil:
 		return idle, fmt.Sprintf("the data directory is empty, but this machine is %v: if its disk is "+
 			"not mounted, mount it; if the data is lost, remove the identity directory and let the node "+
 			"join anew", s.member.Member)
-	case s.store == nil && s.order.Init && s.made != "":
+	case s.store == nil && s.order.Init && s.credentialFile != "":
 		return idle, fmt.Sprintf("there is neither data nor an identity here, but %s shows that this "+
 			"machine has made a cluster before: if a disk is not mounted, mount it; to make another "+
-			"cluster, move that file away", s.made)
+			"cluster, move that file away", s.credentialFile)
 	case s.store == nil && s.order.Init:
 		return create, ""
 	case s.store == nil && s.order.Token != "":
@@ -100,8 +100,8 @@ func belongs(store *engine.Identity, id *peering.Identity) bool {
 	return store.ClusterID == m.Cluster && store.NodeID == m.Node && store.StoreID == m.Store
 }
 
-// look returns the current situation. It opens the store if there is one, and changes nothing.
-func (n *Node) look() (s situation, err error) {
+// readSituation returns the current situation. It opens the store if there is one, and changes nothing.
+func (n *Node) readSituation() (s situation, err error) {
 	if n.engine == nil {
 		there, err := engine.IsStore(n.cfg.FS, n.cfg.DataDir)
 		if err != nil {
@@ -125,27 +125,27 @@ func (n *Node) look() (s situation, err error) {
 			return s, err
 		}
 	}
-	if s.member, err = n.home.Member(); err != nil {
+	if s.member, err = n.identityDir.Member(); err != nil {
 		return s, err
 	}
-	if s.pending, err = n.home.Pending(); err != nil {
+	if s.pending, err = n.identityDir.Pending(); err != nil {
 		return s, err
 	}
-	if s.order, err = n.home.Order(); err == nil && !s.order.IsSet() {
+	if s.order, err = n.identityDir.Order(); err == nil && !s.order.IsSet() {
 		s.order = identity.Order{Init: n.cfg.Init, Join: n.cfg.Join, Token: n.cfg.JoinToken}
 		if _, err := os.Stat(n.cfg.AdminCredentialOut); err == nil {
-			s.made = n.cfg.AdminCredentialOut
+			s.credentialFile = n.cfg.AdminCredentialOut
 		}
 	}
 	return s, err
 }
 
-// settle returns when the node is a member of a cluster. It makes or joins a cluster if necessary, and waits for an
-// operator as long as it takes.
-func (n *Node) settle(ctx context.Context) error {
+// becomeMember returns when the node is a member of a cluster. It makes or joins a cluster if necessary, and waits for
+// an operator as long as it takes.
+func (n *Node) becomeMember(ctx context.Context) error {
 	pause := retryMin
 	for {
-		s, err := n.look()
+		s, err := n.readSituation()
 		if err != nil {
 			return err
 		}
@@ -156,9 +156,9 @@ func (n *Node) settle(ctx context.Context) error {
 			if s.order.Init {
 				return nil // writeAdminCredential removes the order later
 			}
-			return n.home.ClearOrder()
+			return n.identityDir.ClearOrder()
 		case confirm:
-			err = n.home.Confirm()
+			err = n.identityDir.Confirm()
 		case create:
 			err = n.createCluster()
 		case join, renew:
@@ -174,8 +174,8 @@ func (n *Node) settle(ctx context.Context) error {
 		if why == "" {
 			continue
 		}
-		n.waitFor(why)
-		d := lookEvery
+		n.setWaitReason(why)
+		d := orderPollInterval
 		if next != idle {
 			d, pause = pause, min(2*pause, retryMax)
 		}
@@ -185,9 +185,9 @@ func (n *Node) settle(ctx context.Context) error {
 	}
 }
 
-// waitFor reports why the node does not serve: once in the log, and in /readyz for as long as the node waits.
-func (n *Node) waitFor(why string) {
-	if old := n.waiting.Swap(&why); old == nil || *old != why {
+// setWaitReason reports why the node does not serve: once in the log, and in /readyz for as long as the node waits.
+func (n *Node) setWaitReason(why string) {
+	if old := n.waitReason.Swap(&why); old == nil || *old != why {
 		n.log.Warn("the node waits: " + why)
 	}
 }
@@ -198,7 +198,7 @@ func (n *Node) createCluster() error {
 	if err := n.openEngine(); err != nil {
 		return err
 	}
-	id, err := n.home.EnsurePending()
+	id, err := n.identityDir.EnsurePending()
 	if err != nil {
 		return err
 	}
@@ -214,14 +214,14 @@ func (n *Node) createCluster() error {
 	if err != nil {
 		return err
 	}
-	if _, err := n.home.Certify(cert, signer.Certificate()); err != nil {
+	if _, err := n.identityDir.Certify(cert, signer.Certificate()); err != nil {
 		return err
 	}
 	if err := writeIdentity(n.engine, n.keyfile, first); err != nil {
 		return err
 	}
 	n.log.Info("a new cluster was made", "cluster", fmt.Sprintf("%x", first.Cluster))
-	return n.home.Confirm()
+	return n.identityDir.Confirm()
 }
 
 // errNoAnswer means that no node answered an attempt to join.
@@ -233,7 +233,7 @@ func (n *Node) join(ctx context.Context, s situation) error {
 	if err != nil {
 		return &peering.RefusedError{Reason: err.Error()}
 	}
-	id, err := n.home.EnsurePending()
+	id, err := n.identityDir.EnsurePending()
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (n *Node) join(ctx context.Context, s situation) error {
 		req.Node.NodeId = uint64(s.store.NodeID)
 	}
 	hello := &internalpb.Hello{Join: req, Token: s.order.Token}
-	resp, err := n.ask(ctx, s.order.Join, func(ctx context.Context,
+	resp, err := n.joinAny(ctx, s.order.Join, func(ctx context.Context,
 		raw net.Conn) (*internalpb.JoinResponse, error) {
 		return peering.Join(ctx, raw, peering.Joiner{Fingerprint: token.Fingerprint, Key: id.Key,
 			Secrets: n.keyfile.PeerSecrets()}, hello)
@@ -253,11 +253,11 @@ func (n *Node) join(ctx context.Context, s situation) error {
 	if err != nil {
 		return err
 	}
-	return n.joined(s, resp)
+	return n.saveMembership(s, resp)
 }
 
-// ask sends the request to one address after the other until a node accepts it.
-func (n *Node) ask(
+// joinAny sends the request to one address after the other until a node accepts it.
+func (n *Node) joinAny(
 	ctx context.Context, addrs []string,
 	join func(context.Context, net.Conn) (*internalpb.JoinResponse, error),
 ) (*internalpb.JoinResponse, error) {
@@ -284,10 +284,10 @@ func (n *Node) ask(
 	return nil, fmt.Errorf("%w: %s", errNoAnswer, strings.Join(failed, "; "))
 }
 
-// joined stores the cluster's answer durably: first the certificate, then the addresses of the other nodes and the
-// store's identity, last the node's own identity.
-func (n *Node) joined(s situation, resp *internalpb.JoinResponse) error {
-	id, err := n.home.Certify(resp.Certificate, resp.Authority)
+// saveMembership stores the cluster's answer durably: first the certificate, then the addresses of the other nodes and
+// the store's identity, last the node's own identity.
+func (n *Node) saveMembership(s situation, resp *internalpb.JoinResponse) error {
+	id, err := n.identityDir.Certify(resp.Certificate, resp.Authority)
 	if err != nil {
 		return fmt.Errorf("join: the cluster's answer: %w", err)
 	}
@@ -314,7 +314,7 @@ func (n *Node) joined(s situation, resp *internalpb.JoinResponse) error {
 		return err
 	}
 	n.log.Info("this node is a member now", "node", uint64(id.Member.Node))
-	return n.home.Confirm()
+	return n.identityDir.Confirm()
 }
 
 // JoinToken makes a join token from a member's identity directory and the keyfile, without contacting any node.
@@ -340,22 +340,22 @@ func (n *Node) joinToken(of proto.NodeID, valid time.Duration) (token string, ex
 	return t.Sign(tokenSecrets(n.keyfile, n.id.Member.Cluster)[0]), t.Expires
 }
 
-// Invite orders a node on this machine to join a cluster. member is the identity directory of an existing member, and
-// guest is the identity directory of the node that should join. join lists peer addresses of the cluster. Invite does
-// nothing if the guest already belongs to a cluster.
-func Invite(keyfile string, member, guest identity.Dir, join []string) error {
-	if id, err := guest.Member(); id != nil || err != nil {
+// Invite orders a node on this machine to join a cluster. memberDir is the identity directory of an existing member,
+// and joinerDir is that of the joining node. seeds lists peer addresses of the cluster. Invite does nothing if the
+// joining node already belongs to a cluster.
+func Invite(keyfile string, memberDir, joinerDir identity.Dir, seeds []string) error {
+	if id, err := joinerDir.Member(); id != nil || err != nil {
 		return err
 	}
-	token, err := JoinToken(keyfile, member, peering.Token{Expires: time.Now().Add(time.Hour)})
+	token, err := JoinToken(keyfile, memberDir, peering.Token{Expires: time.Now().Add(time.Hour)})
 	if err != nil {
 		return err
 	}
-	return guest.SetOrder(identity.Order{Join: join, Token: token})
+	return joinerDir.SetOrder(identity.Order{Join: seeds, Token: token})
 }
 
-// admit answers a request to join, after checking its token.
-func (n *Node) admit(
+// handleJoin answers a request to join, after checking its token.
+func (n *Node) handleJoin(
 	ctx context.Context, token string, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {
 	t, err := peering.CheckToken(token, tokenSecrets(n.keyfile, n.id.Member.Cluster),
@@ -365,8 +365,8 @@ func (n *Node) admit(
 	}
 	if t.Node != proto.NodeID(req.GetNode().GetNodeId()) {
 		return nil, fmt.Errorf("the join token is for %s, the node that wants to join is %s",
-			describe(t.Node),
-			describe(proto.NodeID(req.GetNode().GetNodeId())))
+			describeNode(t.Node),
+			describeNode(proto.NodeID(req.GetNode().GetNodeId())))
 	}
 	if len(req.PublicKey) == 0 {
 		return nil, errors.New("a public key is needed to join")
@@ -385,7 +385,7 @@ func tokenSecrets(k *encryption.Keyfile, cluster [16]byte) [][]byte {
 	return secrets
 }
 
-func describe(id proto.NodeID) string {
+func describeNode(id proto.NodeID) string {
 	if id == 0 {
 		return "a new node"
 	}

@@ -42,7 +42,7 @@ func TestWhatANodeDoesNext(t *testing.T) {
 		{"nothing at all", situation{}, idle, "vipkv cluster init"},
 		{"ordered to make a cluster", situation{order: identity.Order{Init: true}}, create, ""},
 		{"ordered to make a cluster, and it has made one before", situation{order: identity.Order{Init: true},
-			made: "/etc/admin.credential"}, idle, "has made a cluster before"},
+			credentialFile: "/etc/admin.credential"}, idle, "has made a cluster before"},
 		{"making a cluster was cut short", situation{pending: id(own), order: identity.Order{Init: true}}, create, ""},
 		{"ordered to join", situation{order: identity.Order{Token: welcome}}, join, ""},
 		{"joining was cut short", situation{pending: id(own), order: identity.Order{Token: welcome}}, join, ""},
