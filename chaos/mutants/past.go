@@ -54,7 +54,7 @@ func ofPast() []Mutant {
 			Killers: []string{script},
 			Focus:   "barrier short-history",
 			Edits: []Edit{
-				{"kv/member.safePoints.of", "safe = min(safe, t.safe)",
+				{"kv/member.safePoints.forRange", "safe = min(safe, t.safe)",
 					"if !MUTANT { safe = min(safe, t.safe) }"},
 			},
 		},

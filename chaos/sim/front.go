@@ -75,15 +75,15 @@ func (f *front) memberConfig() member.Config {
 	s, o := f.s, &f.s.c.o.Upper
 	return member.Config{
 		Engine: s.engine, Address: address(s.port), Wait: f.proc, Oracle: o.oracle(), Placement: o.placement(),
-		Connect: func(to member.Place) (grpc.ClientConnInterface, error) {
+		Connect: func(to member.Target) (grpc.ClientConnInterface, error) {
 			return s.c.connect(f.proc, int(s.id), to.Addr)
 		},
-		Seeds: s.c.addresses(), NowMs: s.wallMs, Attempt: time.Duration(o.AttemptNS),
+		Seeds: s.c.addresses(), NowMs: s.wallMs, AttemptTimeout: time.Duration(o.AttemptNS),
 		MonotonicMs: func() int64 { return s.c.k.now / ms },
 		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
 		Draw:        f.draw, SealerFor: f.sealer,
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
-		Logger: f.log, Fetch: s.c.truth.fetch, History: time.Duration(o.HistoryNS),
+		Logger: f.log, WrapFetch: s.c.truth.fetch, History: time.Duration(o.HistoryNS),
 	}
 }
 
@@ -134,7 +134,7 @@ func (f *front) assemble(id engine.Identity) {
 	s := f.s
 	f.joined = true
 	s.c.joined = max(s.c.joined, s.id)
-	info := member.StoreInfo{Identity: id, Boot: uint64(s.boots)}
+	info := member.StoreInfo{Identity: id, BootCount: uint64(s.boots)}
 	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id, s.port)))
 	ac := admission.DefaultConfig()
 	ac.Authenticator, ac.Active = tenants{}, func(context.Context, proto.TenantID) error { return nil }

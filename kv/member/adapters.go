@@ -31,13 +31,13 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation,
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which
 // combines requests into shared calls to the node that runs the active oracle.
 type timestamps struct {
-	own     tso.Fetch
+	local   tso.Fetch
 	batcher *tso.Batcher
 }
 
 // Timestamps implements txn.Oracle.
 func (t *timestamps) Timestamps(ctx context.Context, count int) (proto.Timestamp, error) {
-	if first, err := t.own(ctx, uint32(count)); err == nil {
+	if first, err := t.local(ctx, uint32(count)); err == nil {
 		return first, nil
 	}
 	return t.batcher.Timestamps(ctx, count)
@@ -52,13 +52,13 @@ type systemRange struct {
 	term     uint64 // the only term in which the methods succeed; 0: any
 }
 
-// in returns a copy of s whose methods succeed only while this node leads the system range in the given term.
-func (s systemRange) in(term uint64) systemRange {
+// inTerm returns a copy of s whose methods succeed only while this node leads the system range in the given term.
+func (s systemRange) inTerm(term uint64) systemRange {
 	s.term = term
 	return s
 }
 
-// execute carries out a request. If at is not 0, a write uses it as its timestamp instead of asking the oracle.
+// execute carries out a request. If the given timestamp is not 0, a write uses it instead of asking the oracle.
 func (s systemRange) execute(
 	ctx context.Context, request gproto.Message, at proto.Timestamp,
 ) (*mvcc.Response, error) {

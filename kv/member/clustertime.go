@@ -23,10 +23,10 @@ type clusterTime struct {
 	}
 }
 
-// heard records the cluster's time from a heartbeat response. A time is provisional while it may still jump, and
-// certain afterwards (see tso.Oracle.Time). A provisional time never replaces a certain time, because it comes from a
-// new oracle, which will get the certain time from this node's next heartbeat.
-func (t *clusterTime) heard(resp *internalpb.HeartbeatResponse) {
+// observe records the cluster's time from a heartbeat response. A time is provisional while it may still jump, and
+// certain afterwards (see tso.Oracle.Time). A provisional time comes from a new oracle. If this node's estimate is
+// already certain, the node keeps it and sends it to that oracle in the next heartbeat.
+func (t *clusterTime) observe(resp *internalpb.HeartbeatResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if resp.ClusterMs == 0 || resp.ClusterMsProvisional && t.mu.certain {

@@ -9,8 +9,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// A node knows the cluster's time from the first answer on, monotonic if its wall clock jumps. It reports that time to the
-// oracle only if the answer was not provisional.
+// A node knows the cluster's time from the first answer on, even if its wall clock jumps. It reports that time to
+// the oracle only if the answer was not provisional.
 func TestClusterTimeIsRemembered(t *testing.T) {
 	wall, monotonic := int64(5_000_000), int64(100)
 	m := &Member{time: &clusterTime{wallMs: func() int64 { return wall }, monotonicMs: func() int64 { return monotonic }}}
@@ -29,7 +29,7 @@ func TestClusterTimeIsRemembered(t *testing.T) {
 		{"a new oracle that does not know the time", 2000, true, 9000, 9000},
 		{"a later answer", 9600, false, 9600, 9600},
 	} {
-		m.time.heard(&internalpb.HeartbeatResponse{ClusterMs: step.answer, ClusterMsProvisional: step.provisional})
+		m.time.observe(&internalpb.HeartbeatResponse{ClusterMs: step.answer, ClusterMsProvisional: step.provisional})
 		if now, r := m.ClusterMs(), m.time.reading(7); now != step.now ||
 			r != (tso.Reading{Node: 7, WallMs: wall, ClusterMs: step.known}) {
 			t.Errorf("%s: %d, reading %+v", step.what, now, r)

@@ -23,15 +23,15 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// These constants pace garbage collection. After a step that took time t, the collector sleeps for restNormal * t, so
-// it is busy 5% of the time. While disk space is low (see collector.low), it sleeps for only restLow * t and is busy
-// 50% of the time.
+// These constants pace garbage collection. After a batch of work that took time t, the collector sleeps for
+// restNormal * t, so it is busy 5% of the time. While disk space is low (see collector.diskIsLow), it sleeps for only
+// restLowDisk * t and is busy 50% of the time.
 const (
-	restNormal = 19
-	restLow    = 1
-	// The pause before a round is collector.history / roundsInHistory, but at most roundMax.
+	restNormal  = 19
+	restLowDisk = 1
+	// The pause before a round is collector.history / roundsInHistory, but at most roundPauseMax.
 	roundsInHistory = 15
-	roundMax        = time.Minute
+	roundPauseMax   = time.Minute
 )
 
 // collector removes garbage from the ranges that this node leads, one range at a time.
@@ -47,13 +47,13 @@ type collector struct {
 	monotonicMs func() int64 // a monotonic clock, in milliseconds
 	log         *slog.Logger
 
-	largest map[proto.RangeID]peak // each replica's peak size; see shrunk
-	removed atomic.Int64           // total bytes of removed keys and values
+	peaks        map[proto.RangeID]peak // each replica's peak size; see shrunkReplicas
+	removedBytes atomic.Int64           // total bytes of removed keys and values
 }
 
 // run collects the garbage of all ranges that this node leads, round after round, until ctx ends.
 func (c *collector) run(ctx context.Context) error {
-	for c.wait.Sleep(ctx, min(c.history/roundsInHistory, roundMax)) == nil {
+	for c.wait.Sleep(ctx, min(c.history/roundsInHistory, roundPauseMax)) == nil {
 		c.round(ctx)
 		if err := c.reclaim(ctx); err != nil && ctx.Err() == nil {
 			c.log.Warn("the space of deleted data was not freed", "error", err)
@@ -69,12 +69,12 @@ type peak struct{ bytes, epoch uint64 }
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
 const reclaimBytesMin = 4 << 20
 
-// shrunk returns the replicas that have lost half of their largest size, or an eighth while disk space is low.
-func (c *collector) shrunk() (shrunk []*replica.Status) {
-	low, largest := c.low(), map[proto.RangeID]peak{}
+// shrunkReplicas returns the replicas that have lost half of their largest size, or an eighth while disk space is low.
+func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
+	low, largest := c.diskIsLow(), map[proto.RangeID]peak{}
 	c.store.Statuses(func(st *replica.Status) bool {
-		was, epoch := max(c.largest[st.Range].bytes, st.Bytes), st.Descriptor.GetEpoch().GetVersion()
-		if !low && epoch != c.largest[st.Range].epoch {
+		was, epoch := max(c.peaks[st.Range].bytes, st.Bytes), st.Descriptor.GetEpoch().GetVersion()
+		if !low && epoch != c.peaks[st.Range].epoch {
 			was = st.Bytes // a split deletes nothing
 		}
 		largest[st.Range] = peak{was, epoch}
@@ -84,7 +84,7 @@ func (c *collector) shrunk() (shrunk []*replica.Status) {
 		}
 		return true
 	})
-	c.largest = largest
+	c.peaks = largest
 	slices.SortFunc(shrunk, byRange)
 	return shrunk
 }
@@ -92,38 +92,38 @@ func (c *collector) shrunk() (shrunk []*replica.Status) {
 // reclaim compacts the replicas that have shrunk, and their raft logs, which also held the data. This is needed because
 // the engine starts compactions only when new data arrives, and a node with a full disk accepts no new data.
 func (c *collector) reclaim(ctx context.Context) error {
-	for _, st := range c.shrunk() {
+	for _, st := range c.shrunkReplicas() {
 		begun := c.monotonicMs()
-		if c.fits(st.Bytes) {
+		if c.hasRoomFor(st.Bytes) {
 			lower, upper := keys.DataSpan(st.Descriptor.Start, st.Descriptor.End)
 			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
 				return err
 			}
-			c.largest[st.Range] = peak{st.Bytes, st.Descriptor.Epoch.Version}
+			c.peaks[st.Range] = peak{st.Bytes, st.Descriptor.Epoch.Version}
 		}
-		if c.fits(st.LogBytes) {
+		if c.hasRoomFor(st.LogBytes) {
 			lower, upper := keys.LocalSpan(st.Range)
 			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
 				return err
 			}
 		}
-		if err := c.wait.Sleep(ctx, min(c.rest(c.monotonicMs()-begun), roundMax)); err != nil {
+		if err := c.wait.Sleep(ctx, min(c.rest(c.monotonicMs()-begun), roundPauseMax)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// fits reports whether the disk has room for a compaction that writes this many bytes. It returns true if the size of
-// the disk is unknown.
-func (c *collector) fits(bytes uint64) bool {
+// hasRoomFor reports whether the disk has room for a compaction that writes this many bytes. It returns true if the
+// size of the disk is unknown.
+func (c *collector) hasRoomFor(bytes uint64) bool {
 	disk := c.store.Space()
 	return disk.TotalBytes == 0 || disk.FreeBytes >= bytes+disk.ReserveBytes/8
 }
 
-// low reports whether the free disk space is less than twice the reserve, the level at which the store stops accepting
-// new data.
-func (c *collector) low() bool {
+// diskIsLow reports whether the free disk space is less than twice the reserve. The reserve is the level at which the
+// store stops accepting new data.
+func (c *collector) diskIsLow() bool {
 	disk := c.store.Space()
 	return disk.FreeBytes < 2*disk.ReserveBytes
 }
@@ -135,8 +135,8 @@ func transient(err error) bool {
 	return errors.As(err, &e) && !errors.As(err, &damaged)
 }
 
-// led returns the ranges that this node leads, in the order of their ids.
-func (c *collector) led() (led []*replica.Status) {
+// ledRanges returns the ranges that this node leads, in the order of their ids.
+func (c *collector) ledRanges() (led []*replica.Status) {
 	c.store.Statuses(func(st *replica.Status) bool {
 		if st.Leads && st.Descriptor != nil {
 			led = append(led, st)
@@ -161,10 +161,11 @@ func (c *collector) round(ctx context.Context) {
 		c.warn(ctx, "garbage collection cannot read the barriers", proto.SystemRange, err)
 		return
 	}
-	for _, st := range c.led() {
-		safe, border := points.of(st.Descriptor) // still valid after a split, which only shrinks the span
-		if border != nil {
-			_, err := c.ranges.split(ctx, st.Range, border)
+	for _, st := range c.ledRanges() {
+		// The safe point stays valid after a split, which only shrinks the span.
+		safe, splitKey := points.forRange(st.Descriptor)
+		if splitKey != nil {
+			_, err := c.ranges.split(ctx, st.Range, splitKey)
 			c.warn(ctx, "a tenant with a barrier did not get ranges of its own", st.Range, err)
 		}
 		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, safe))
@@ -178,61 +179,63 @@ func (c *collector) warn(ctx context.Context, message string, id proto.RangeID, 
 	}
 }
 
-// walk removes from one range the versions that no read at or above safe sees.
-func (c *collector) walk(ctx context.Context, id proto.RangeID, safe proto.Timestamp) (err error) {
-	w := mvcc.NewWalk(safe)
+// walk removes from one range the versions that no read at or above safePoint can see.
+func (c *collector) walk(
+	ctx context.Context, id proto.RangeID, safePoint proto.Timestamp,
+) (err error) {
+	w := mvcc.NewWalk(safePoint)
 	for done := false; !done; {
 		begun, before := c.monotonicMs(), w.Removed()
 		if done, err = c.executor.Collect(ctx, id, w); err != nil {
 			return err
 		}
-		c.removed.Add(w.Removed() - before)
-		took := c.monotonicMs() - begun
-		if !c.truncate(ctx, id, w.Truncations()) { // not counted in took, because it mostly waits
+		c.removedBytes.Add(w.Removed() - before)
+		tookMs := c.monotonicMs() - begun
+		if !c.truncate(ctx, id, w.Truncations()) { // not counted in tookMs, because it mostly waits
 			w.Unfinished()
 		}
-		if done && took == 0 {
+		if done && tookMs == 0 {
 			break // the range was idle, so there is no need to rest
 		}
-		if err := c.wait.Sleep(ctx, c.rest(took)); err != nil {
+		if err := c.wait.Sleep(ctx, c.rest(tookMs)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// truncate removes the garbage of the streams that a step has found, and reports whether all of it is gone. If a
-// stream's tail fails, truncate leaves that tenant's other streams to the next round. A failure in a range with older
-// records concerns only one stream.
+// truncate removes the garbage of the streams that Executor.Collect has found, and reports whether all of it is gone. A
+// truncation first raises the stream's floor, and then deletes records in other ranges. If raising the floor fails, the
+// tenant's other streams are left to the next round. A later failure skips only that stream.
 func (c *collector) truncate(
 	ctx context.Context, id proto.RangeID, plans []*mvcc.TruncatePlan,
 ) (finished bool) {
 	finished = true
-	failed := proto.SystemTenant // means none: the system tenant has no streams
+	failedTenant := proto.SystemTenant // means none: the system tenant has no streams
 	for _, plan := range plans {
 		first, _ := plan.Next()
-		if first.Request.Tenant == failed {
+		if first.Request.Tenant == failedTenant {
 			continue
 		}
 		if err := c.runTruncation(ctx, plan); err != nil {
 			c.warn(ctx, "the garbage of a stream was not removed", id, err)
 			if finished = false; !plan.FloorMoved() {
-				failed = first.Request.Tenant
+				failedTenant = first.Request.Tenant
 			}
 		}
 	}
 	return finished
 }
 
-// truncatePatience bounds each command of a truncation. The command may go to a range without a quorum, and all other
-// garbage of this node waits meanwhile.
-const truncatePatience = time.Second
+// truncateTimeout bounds each command of a truncation. The command may go to a range without a quorum, and blocks this
+// node's garbage collection while it waits.
+const truncateTimeout = time.Second
 
 // runTruncation sends the commands of a plan, each with a time limit of its own.
 func (c *collector) runTruncation(ctx context.Context, plan *mvcc.TruncatePlan) (err error) {
 	for _, more := plan.Next(); more && err == nil; _, more = plan.Next() {
-		limited, cancel := c.wait.WithTimeout(ctx, truncatePatience)
-		err = c.system.router.Run(limited, &nextCommand{Plan: plan}, route.Own)
+		limited, cancel := c.wait.WithTimeout(ctx, truncateTimeout)
+		err = c.system.router.Run(limited, &nextCommand{Plan: plan}, route.AllowAll)
 		cancel()
 	}
 	return err
@@ -253,13 +256,13 @@ func (p *nextCommand) Next() (mvcc.Step, bool) {
 	return p.Plan.Next()
 }
 
-// rest returns how long the collector rests after a step that took this many milliseconds.
-func (c *collector) rest(took int64) time.Duration {
+// rest returns how long the collector rests after a batch of work that took this many milliseconds.
+func (c *collector) rest(tookMs int64) time.Duration {
 	factor := int64(restNormal)
-	if c.low() {
-		factor = restLow
+	if c.diskIsLow() {
+		factor = restLowDisk
 	}
-	return time.Duration(max(1, took)*factor) * time.Millisecond
+	return time.Duration(max(1, tookMs)*factor) * time.Millisecond
 }
 
 // register adds the collector's metric.
@@ -267,5 +270,5 @@ func (c *collector) register(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_gc_removed_bytes_total",
 		Help: "Keys and values of old versions that were removed from ranges that this node leads.",
-	}, func() float64 { return float64(c.removed.Load()) }))
+	}, func() float64 { return float64(c.removedBytes.Load()) }))
 }

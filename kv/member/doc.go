@@ -9,7 +9,8 @@
 // Terms:
 //   - The system range holds the cluster's metadata. Its leader runs the placement driver, which decides where replicas
 //     live, and the timestamp oracle.
-//   - A step is one change to a range: a split, a leadership transfer, or a change of its replicas.
+//   - A scheduling step, or step, is one change to a range: a split, a leadership transfer, or a change of its
+//     replicas.
 //   - A peer address is the address at which a node accepts other nodes. The address book (Peers) lists them.
 //   - A tenant's safe point is the oldest timestamp that it can still read at. A barrier holds the safe point back.
 //
@@ -29,20 +30,20 @@
 // Invariants:
 //
 //	I1. The placement driver is active only in a term in which this node leads the system range, and all its writes are
-//	    evaluated in that same term (systemRange.in).
+//	    evaluated in that same term (systemRange.inTerm).
 //	I2. A timestamp is returned only after raftstore has confirmed that this node led the system range at a moment after
 //	    the timestamp was taken (Timestamps): by a lease, or by a quorum round.
 //	I3. A change of replicas carries the range epoch for which it was decided.
-//	I4. Replication, elections and catching up need neither the placement driver nor a tenant's key. The addresses of the
-//	    other nodes are in the store (Peers).
+//	I4. Replication, elections and catching up need neither the placement driver nor a tenant's key. The addresses of
+//	    the other nodes are in the store (Peers).
 //	I5. A call to another node is relayed at most once, by a third node, and only while the direct connection is lost.
 //	    Raft messages and range snapshots are never relayed, so leadership does not depend on relays.
-//	I6. Request ids made by a member carry the cluster's time (ClusterMs). Until the placement driver has first
-//	    answered, they carry the time of the local wall clock.
-//	I7. After this node becomes leader of the system range, Config.Elected succeeds before a timestamp is returned.
+//	I6. Request ids made by a member carry the cluster's time (ClusterMs). Until the placement driver's first answer,
+//	    they carry the time of the local wall clock.
+//	I7. After this node becomes leader of the system range, Config.OnElected succeeds before a timestamp is returned.
 //
 // Goroutines: the caller runs Loops, which end with their context. Each step runs in its own goroutine with a timeout,
-// and reporter.run waits for them. Locks: Peers.saving is held while the address book is written. No other lock is held
+// and reporter.run waits for them. Locks: Peers.saveMu is held while the address book is written. No other lock is held
 // across a call or I/O.
 //
 // How to test it: `go test ./kv/member`; `go test ./chaos/sim` runs whole clusters of members. ADR 0008 (timestamps),

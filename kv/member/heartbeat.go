@@ -21,21 +21,21 @@ const stepsMax = 16
 
 // reporter sends heartbeats to the placement driver and carries out the scheduling steps in the answers.
 type reporter struct {
-	store    *raftstore.Calls
-	engine   engine.Engine
-	ranges   *rangesServer
-	client   *placementClient
-	peers    *Peers
-	links    *links
-	interval time.Duration
-	orphan   int // see Config.OrphanTicks
-	self     *internalpb.NodeInfo
-	info     StoreInfo
-	log      *slog.Logger
-	wait     wait.Scheduler
-	nowMs    func() int64
-	time     *clusterTime
-	ended    chan struct{} // capacity 1: signals that a step has ended
+	store       *raftstore.Calls
+	engine      engine.Engine
+	ranges      *rangesServer
+	client      *placementClient
+	peers       *Peers
+	links       *links
+	interval    time.Duration
+	orphanTicks int // see Config.OrphanTicks
+	self        *internalpb.NodeInfo
+	info        StoreInfo
+	log         *slog.Logger
+	wait        wait.Scheduler
+	monotonicMs func() int64
+	time        *clusterTime
+	stepEnded   chan struct{} // capacity 1: signals that a step has ended
 
 	retiring  atomic.Bool   // this node is stopping
 	wake      chan struct{} // capacity 1: requests a heartbeat at once
@@ -44,12 +44,13 @@ type reporter struct {
 	reported  bool          // the driver has accepted the previous heartbeat; owned by run
 
 	mu sync.Mutex
-	// running is the set of ranges with a step in progress. It contains the special key allRanges while leaveDisk runs.
-	running map[proto.RangeID]bool
-	heard   bool                      // the driver has answered at least one heartbeat
-	last    int64                     // time of the driver's last answer, if heard
-	failure error                     // the error of the newest heartbeat, or nil
-	health  *internalpb.ClusterHealth // from the driver's last answer
+	// running is the set of ranges with a step in progress. It contains the special key allRanges while shedLeaders
+	// runs.
+	running      map[proto.RangeID]bool
+	everAnswered bool                      // the driver has answered at least one heartbeat
+	lastAnswerMs int64                     // time of the driver's last answer, if everAnswered
+	failure      error                     // the error of the newest heartbeat, or nil
+	health       *internalpb.ClusterHealth // from the driver's last answer
 }
 
 // run sends heartbeats until ctx ends, then waits for the steps that it started.
@@ -95,15 +96,15 @@ func (r *reporter) retire(ctx context.Context) {
 func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	beatCtx, cancel := r.wait.WithTimeout(ctx, 4*r.interval+time.Second)
 	defer cancel()
-	req, err := r.store.Report(beatCtx, r.orphan, r.reported)
+	req, err := r.store.Report(beatCtx, r.orphanTicks, r.reported)
 	r.reported = false
 	if err != nil {
 		return err
 	}
-	wasSlow := r.slow.is
+	wasSlow := r.slow.isSlow
 	slow := r.slowDisk()
 	if slow && !wasSlow {
-		r.leaveDisk(ctx)
+		r.shedLeaders(ctx)
 	}
 	disk := r.store.Space()
 	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
@@ -124,7 +125,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	if err := r.client.call(beatCtx, send); err != nil {
 		return err
 	}
-	r.time.heard(resp)
+	r.time.observe(resp)
 	if resp.WantsAll {
 		return r.beat(ctx, sequence)
 	}
@@ -133,21 +134,21 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		wait.Signal(r.announced)
 	}
 	r.mu.Lock()
-	r.heard, r.last, r.health = true, r.nowMs(), resp.Health
+	r.everAnswered, r.lastAnswerMs, r.health = true, r.monotonicMs(), resp.Health
 	r.mu.Unlock()
 	for _, o := range resp.Gone {
 		r.store.Gone(proto.RangeID(o.RangeId), proto.ReplicaID(o.ReplicaId))
 	}
 	for _, step := range resp.Steps {
-		r.start(ctx, step)
+		r.startStep(ctx, step)
 	}
 	return r.peers.Update(resp)
 }
 
 // slowDisk reports whether this store's disk was slow recently, and logs changes.
 func (r *reporter) slowDisk() bool {
-	before := r.slow.is
-	if r.slow.recentlySlow(r.store.SlowDisk(), r.nowMs()) == before {
+	before := r.slow.isSlow
+	if r.slow.recentlySlow(r.store.SlowDisk(), r.monotonicMs()) == before {
 		return before
 	}
 	if before {
@@ -156,7 +157,7 @@ func (r *reporter) slowDisk() bool {
 	} else {
 		r.log.Warn("the disk is slower than on other nodes: this node leads no ranges for now")
 	}
-	return r.slow.is
+	return r.slow.isSlow
 }
 
 // slowDiskFor is how long a store avoids leadership after its disk was found to be slow. A disk is slow if a quorum of
@@ -165,24 +166,24 @@ const slowDiskFor = 30 * time.Second
 
 // slowDisk remembers when the disk was last found to be slow.
 type slowDisk struct {
-	count uint64 // the argument of the last call of recentlySlow
-	at    int64  // when count last changed, in milliseconds of the monotonic clock
-	is    bool   // the result of the last call of recentlySlow
+	count     uint64 // slow ticks, as of the last call of recentlySlow
+	changedMs int64  // when count last changed, in milliseconds of the monotonic clock
+	isSlow    bool   // the result of the last call of recentlySlow
 }
 
 // recentlySlow reports whether the disk was slow within the last slowDiskFor. count is the number of Raft ticks in
 // which the store has found its disk slow.
 func (s *slowDisk) recentlySlow(count uint64, nowMs int64) bool {
 	if count != s.count {
-		s.count, s.at = count, nowMs
+		s.count, s.changedMs = count, nowMs
 	}
-	s.is = s.count > 0 && nowMs-s.at < slowDiskFor.Milliseconds()
-	return s.is
+	s.isSlow = s.count > 0 && nowMs-s.changedMs < slowDiskFor.Milliseconds()
+	return s.isSlow
 }
 
-// start carries out a step in the background, unless another step of its range is in progress. A stale change of
+// startStep carries out a step in the background, unless another step of its range is in progress. A stale change of
 // replicas is harmless: it carries the epoch for which it was decided, and fails if the range has changed since.
-func (r *reporter) start(ctx context.Context, step *internalpb.AdminRangeRequest) {
+func (r *reporter) startStep(ctx context.Context, step *internalpb.AdminRangeRequest) {
 	id := proto.RangeID(step.RangeId)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,18 +205,18 @@ func (r *reporter) beginLocked(id proto.RangeID, f func()) {
 		r.mu.Lock()
 		delete(r.running, id)
 		r.mu.Unlock()
-		wait.Signal(r.ended)
+		wait.Signal(r.stepEnded)
 	})
 }
 
-// allRanges is the key in running of a step that concerns all ranges of this store.
+// allRanges is the key in reporter.running for a step that concerns all ranges of this store.
 const allRanges proto.RangeID = 0
 
-// leaveDisk transfers the leadership of all ranges in the background, because the disk is slow. Without this, the store
-// would keep leading an idle range until the disk delays a write of that range too, or until the driver moves the
+// shedLeaders transfers the leadership of all ranges in the background, because the disk is slow. Without this, the
+// store would keep leading an idle range until the disk delays a write of that range too, or until the driver moves the
 // leader. This matters most for the system range, which is often idle, but whose leader issues the timestamps for all
 // writes.
-func (r *reporter) leaveDisk(ctx context.Context) {
+func (r *reporter) shedLeaders(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.running[allRanges] {
@@ -232,19 +233,19 @@ func (r *reporter) drain() {
 		if n == 0 {
 			return
 		}
-		_ = r.wait.Await(context.Background(), r.ended) // a step always ends
+		_ = r.wait.Await(context.Background(), r.stepEnded) // a step always ends
 	}
 }
 
-// silence returns the time since the driver last answered, and the error of the latest heartbeat. The time is
+// sinceLastAnswer returns the time since the driver last answered, and the error of the latest heartbeat. The time is
 // math.MaxInt64 if the driver has never answered.
-func (r *reporter) silence() (time.Duration, error) {
+func (r *reporter) sinceLastAnswer() (time.Duration, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.heard {
+	if !r.everAnswered {
 		return math.MaxInt64, r.failure
 	}
-	return time.Duration(r.nowMs()-r.last) * time.Millisecond, r.failure
+	return time.Duration(r.monotonicMs()-r.lastAnswerMs) * time.Millisecond, r.failure
 }
 
 // clusterHealth returns the cluster's health from the driver's last answer. ok is false before the first answer.

@@ -30,7 +30,7 @@ const (
 type links struct {
 	peers *Peers
 	// dial returns the direct connection to another node.
-	dial func(to Place) (grpc.ClientConnInterface, error)
+	dial func(to Target) (grpc.ClientConnInterface, error)
 	self string // this node's peer address
 	wait wait.Scheduler
 	log  *slog.Logger
@@ -43,7 +43,7 @@ type links struct {
 
 // link is the state of this node's calls to another node.
 type link struct {
-	Place
+	Target
 	state linkState
 	// reaches has the ids of the nodes that the other node can reach according to its last ping response, in ascending
 	// order.
@@ -81,13 +81,13 @@ func (l *links) refresh() []*link {
 	for _, n := range l.peers.known() {
 		if n.PeerAddress != l.self && n.PeerAddress != "" {
 			// If two nodes have the same address, the one with the higher id has taken it over.
-			at[n.PeerAddress] = &link{Place: Place{n.PeerAddress, proto.NodeID(n.NodeId)}}
+			at[n.PeerAddress] = &link{Target: Target{n.PeerAddress, proto.NodeID(n.NodeId)}}
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.nodes {
-		if n := at[k.Addr]; n != nil && n.Place == k.Place {
+		if n := at[k.Addr]; n != nil && n.Target == k.Target {
 			at[k.Addr] = k
 		}
 	}
@@ -98,7 +98,7 @@ func (l *links) refresh() []*link {
 }
 
 // sendPing pings a node directly and returns its answer.
-func (l *links) sendPing(ctx context.Context, to Place) (*internalpb.PingResponse, error) {
+func (l *links) sendPing(ctx context.Context, to Target) (*internalpb.PingResponse, error) {
 	ctx, cancel := l.wait.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	conn, err := l.dial(to)
@@ -110,7 +110,7 @@ func (l *links) sendPing(ctx context.Context, to Place) (*internalpb.PingRespons
 
 // ping pings another node and updates the state of its link.
 func (l *links) ping(ctx context.Context, k *link) {
-	resp, err := l.sendPing(ctx, k.Place)
+	resp, err := l.sendPing(ctx, k.Target)
 	if ctx.Err() != nil {
 		return // this node stops
 	}
@@ -158,8 +158,8 @@ func (l *links) unreached() (ids []uint64) {
 	return ids
 }
 
-// answers reports whether another node answers a ping now.
-func (l *links) answers(ctx context.Context, id proto.NodeID) bool {
+// answersPing reports whether another node answers a ping now.
+func (l *links) answersPing(ctx context.Context, id proto.NodeID) bool {
 	to, ok := l.find(id)
 	if !ok {
 		return false
@@ -168,9 +168,9 @@ func (l *links) answers(ctx context.Context, id proto.NodeID) bool {
 	return err == nil
 }
 
-// detour returns a third node that can relay calls to the target, and the target's node id. through is nil if the
+// findRelay returns a third node that can relay calls to the target, and the target's node id. relay is nil if the
 // direct connection works, or if no third node reaches the target.
-func (l *links) detour(to Place) (through *link, target proto.NodeID) {
+func (l *links) findRelay(to Target) (relay *link, target proto.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i := slices.IndexFunc(l.nodes, func(k *link) bool {
@@ -188,14 +188,14 @@ func (l *links) detour(to Place) (through *link, target proto.NodeID) {
 	return nil, 0
 }
 
-// find returns the place of another node. ok is false if the node is unknown.
-func (l *links) find(id proto.NodeID) (at Place, ok bool) {
+// find returns the Target for another node. ok is false if the node is unknown.
+func (l *links) find(id proto.NodeID) (at Target, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.nodes {
 		if k.Node == id {
-			return k.Place, true
+			return k.Target, true
 		}
 	}
-	return Place{}, false
+	return Target{}, false
 }

@@ -34,14 +34,14 @@ type Config struct {
 	Address string
 	Seeds   []string
 	// Connect returns a connection to another node, without waiting for it to be established.
-	Connect func(to Place) (grpc.ClientConnInterface, error)
-	// Removed, if set, is called when the membership of another node has ended.
-	Removed func(proto.NodeID)
-	Wait    wait.Scheduler
+	Connect func(to Target) (grpc.ClientConnInterface, error)
+	// OnRemoved, if set, is called when the membership of another node has ended.
+	OnRemoved func(proto.NodeID)
+	Wait      wait.Scheduler
 	// NowMs is the wall clock, MonotonicMs a monotonic clock, both in milliseconds.
 	NowMs, MonotonicMs func() int64
-	// Attempt bounds one attempt of the router. 0: the router's default.
-	Attempt time.Duration
+	// AttemptTimeout bounds one attempt of the router. 0: the router's default.
+	AttemptTimeout time.Duration
 	// Jitter randomises the router's pauses.
 	Jitter func(d time.Duration) time.Duration
 	// Draw fills b with random bytes from a cryptographic source.
@@ -63,17 +63,17 @@ type Config struct {
 	HeartbeatInterval time.Duration
 	OrphanTicks       int
 	Logger            *slog.Logger
-	// Elected, if set, is called when this node becomes leader of the system range, before the oracle hands out the
+	// OnElected, if set, is called when this node becomes leader of the system range, before the oracle hands out the
 	// timestamps that writes need. get reads a plain key of the system tenant, or returns nil if the key does not
 	// exist.
-	Elected func(ctx context.Context, get func(context.Context, string) ([]byte, error)) error
-	// SignServer signs the certificate that another node shows to its clients. The certificate's lifetime counts from
-	// now. SignServer reads the certificate authority with get, which works as described for Elected. In a simulation
-	// SignServer is nil, since no node asks for a certificate.
+	OnElected func(ctx context.Context, get func(context.Context, string) ([]byte, error)) error
+	// SignServer signs the certificate that another node shows to its clients. The certificate's lifetime starts at the
+	// given time. SignServer reads the certificate authority with get, which works as described for OnElected. In a
+	// simulation SignServer is nil, since no node asks for a certificate.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
-	// Fetch, if set, wraps the calls to the timestamp oracle.
-	Fetch func(tso.Fetch) tso.Fetch
+	// WrapFetch, if set, wraps the calls to the timestamp oracle.
+	WrapFetch func(tso.Fetch) tso.Fetch
 }
 
 // Member is a node's part in a cluster. It executes commands on the ranges that it leads, routes commands for other
@@ -102,8 +102,8 @@ type Member struct {
 // StoreInfo describes a member's store in heartbeats.
 type StoreInfo struct {
 	engine.Identity
-	// Boot is the number of the store's starts.
-	Boot uint64
+	// BootCount is how often the store has been started.
+	BootCount uint64
 	// Issue is the sequence number of the node's member certificate (see authority.Member).
 	Issue uint64
 	// Process describes the running process. If it is nil, heartbeats carry neither a boot id nor a generation.
@@ -111,8 +111,8 @@ type StoreInfo struct {
 }
 
 func (s StoreInfo) report() *internalpb.StoreInfo {
-	r := &internalpb.StoreInfo{StoreId: uint64(s.StoreID), NodeId: uint64(s.NodeID), BootEpoch: s.Boot,
-		Issue: s.Issue}
+	r := &internalpb.StoreInfo{StoreId: uint64(s.StoreID), NodeId: uint64(s.NodeID),
+		BootEpoch: s.BootCount, Issue: s.Issue}
 	if s.Process != nil {
 		p := s.Process()
 		r.Generation, r.Boot = p.Generation, p.Boot[:]
@@ -127,11 +127,11 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Removed != nil {
-		p.removed = cfg.Removed
+	if cfg.OnRemoved != nil {
+		p.onRemoved = cfg.OnRemoved
 	}
-	if cfg.Fetch == nil {
-		cfg.Fetch = func(f tso.Fetch) tso.Fetch { return f }
+	if cfg.WrapFetch == nil {
+		cfg.WrapFetch = func(f tso.Fetch) tso.Fetch { return f }
 	}
 	cfg.Wait = wait.Or(cfg.Wait)
 	l := &links{peers: p, dial: cfg.Connect, self: cfg.Address, wait: cfg.Wait, log: cfg.Logger}
@@ -207,23 +207,23 @@ func (m *Member) Assemble(
 		links: m.links, placement: m.client}
 	rc.Ranges, rc.Self = m.rangeClient, id.StoreID
 	rc.Wait, rc.Jitter, rc.MonotonicMs = m.cfg.Wait, m.cfg.Jitter, m.cfg.MonotonicMs
-	if m.cfg.Attempt > 0 {
-		rc.Attempt = m.cfg.Attempt
+	if m.cfg.AttemptTimeout > 0 {
+		rc.AttemptTimeout = m.cfg.AttemptTimeout
 	}
 	m.router = route.New(rc)
 	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine, oracle: ec.Oracle,
 		ranges: m.ranges, system: m.SystemKV(),
 		history: ec.History, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
-	calls.OnLeader(m.heard)
+	calls.OnLeader(m.leaderChanged)
 	cc := coordinator.DefaultConfig()
 	cc.Ranges, cc.Oracle, cc.Wait, cc.Jitter = m.router, ec.Oracle, m.cfg.Wait, m.cfg.Jitter
 	m.commits = coordinator.New(cc)
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
 		peers: m.peers, links: m.links, self: self,
-		interval: m.cfg.HeartbeatInterval, orphan: m.cfg.OrphanTicks,
-		log: m.cfg.Logger, wait: m.cfg.Wait, nowMs: m.cfg.MonotonicMs, time: m.time,
-		running: map[proto.RangeID]bool{},
-		ended:   make(chan struct{}, 1), wake: make(chan struct{}, 1),
+		interval: m.cfg.HeartbeatInterval, orphanTicks: m.cfg.OrphanTicks,
+		log: m.cfg.Logger, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, time: m.time,
+		running:   map[proto.RangeID]bool{},
+		stepEnded: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		announced: make(chan struct{}, 1), info: store}
 	return nil
 }
@@ -233,11 +233,11 @@ func (m *Member) send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 	return m.router.Send(ctx, cmd)
 }
 
-// heard is called when a range with a replica on this node has a new leader.
-func (m *Member) heard(d *internalpb.Descriptor, leader proto.StoreID) {
-	m.router.Heard(d, leader)
+// leaderChanged is called when a range with a replica on this node has a new leader.
+func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
+	m.router.LeaderChanged(d, leader)
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
-		m.client.heard(m.peers.nodeOf(leader).GetPeerAddress())
+		m.client.leaderChanged(m.peers.nodeOf(leader).GetPeerAddress())
 		m.server.pauses.GiveUp(func(struct{}) bool { return true })
 	}
 }
@@ -255,7 +255,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	if m.server.oracle, err = tso.New(oc, oracleState{system}); err != nil {
 		return err
 	}
-	m.stamps.own = m.cfg.Fetch(m.server.oracle.Timestamps)
+	m.stamps.local = m.cfg.WrapFetch(m.server.oracle.Timestamps)
 	pc := m.cfg.Placement
 	pc.NodeID, pc.ClusterID, pc.Logger, pc.Wait = id.NodeID, id.ClusterID[:], m.cfg.Logger, m.cfg.Wait
 	pc.NowMs, pc.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
@@ -268,9 +268,9 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 
 // Loops returns the functions that must run while the member is in use. Each returns nil when its context ends.
 func (m *Member) Loops() []func(context.Context) error {
-	fetch := m.cfg.Fetch(m.client.timestamps)
-	answer := func(ctx context.Context) error { return m.stamps.batcher.Run(ctx, fetch) }
-	return []func(context.Context) error{answer, m.server.oracle.Run, m.server.driver.Run,
+	fetch := m.cfg.WrapFetch(m.client.timestamps)
+	runBatcher := func(ctx context.Context) error { return m.stamps.batcher.Run(ctx, fetch) }
+	return []func(context.Context) error{runBatcher, m.server.oracle.Run, m.server.driver.Run,
 		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run}
 }
 
@@ -297,7 +297,7 @@ func (m *Member) Cluster() gateway.Cluster { return m.client }
 func (m *Member) Steps() gateway.RangeSteps { return m.rangeClient }
 
 // Leads reports whether this node leads the system range.
-func (m *Member) Leads() bool { return m.server.leading() != 0 }
+func (m *Member) Leads() bool { return m.server.leaderTerm() != 0 }
 
 // SystemKV provides access to the system tenant's keys.
 func (m *Member) SystemKV() SystemKV { return SystemKV{m.router, m.ClusterMs} }
@@ -329,21 +329,22 @@ func (m *Member) Close() {
 	}
 }
 
-// errNoReport is the reason that Ready gives if the latest heartbeat has neither failed nor been answered.
-var errNoReport = errors.New("a heartbeat is under way")
+// errHeartbeatPending is the reason that Ready gives if the latest heartbeat has neither failed nor been answered.
+var errHeartbeatPending = errors.New("a heartbeat is under way")
 
 // Ready returns nil if the node is not stopping and the placement driver has answered recently.
 func (m *Member) Ready() error {
 	if m.reporter.retiring.Load() {
 		return wait.ErrStopping
 	}
-	silence, failure := m.reporter.silence()
+	silence, failure := m.reporter.sinceLastAnswer()
 	if silence == math.MaxInt64 {
-		return fmt.Errorf("the placement driver has not answered yet: %w", cmp.Or(failure, errNoReport))
+		return fmt.Errorf("the placement driver has not answered yet: %w",
+			cmp.Or(failure, errHeartbeatPending))
 	}
 	if silence > 4*m.cfg.HeartbeatInterval+2*time.Second {
 		return fmt.Errorf("the placement driver has not answered for %s: %w", silence.Round(time.Second),
-			cmp.Or(failure, errNoReport))
+			cmp.Or(failure, errHeartbeatPending))
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 		Name: "vipkv_cluster_report_age_seconds",
 		Help: "Time since the placement driver last answered: the age of the vipkv_cluster metrics.",
 	}, func() float64 {
-		silence, _ := m.reporter.silence()
+		silence, _ := m.reporter.sinceLastAnswer()
 		return silence.Seconds()
 	}))
 	size := func(name, help string, read func(engine.Metrics) uint64) gauge[engine.Metrics] {

@@ -21,10 +21,10 @@ import (
 // placement driver when all of them restart at once.
 type Peers struct {
 	engine engine.Engine
-	// removed is called with mu held when a node's membership has ended.
-	removed func(proto.NodeID)
+	// onRemoved is called with mu held when a node's membership has ended.
+	onRemoved func(proto.NodeID)
 
-	saving sync.Mutex // serialises writes of the book; taken before mu
+	saveMu sync.Mutex // serialises writes of the book; taken before mu
 
 	mu    sync.Mutex
 	book  *internalpb.AddressBook
@@ -34,8 +34,8 @@ type Peers struct {
 	states map[uint64]*internalpb.MemberState // by node id
 }
 
-// Place is the target of a connection: one node or, if Node is 0, any member of the cluster at the address.
-type Place struct {
+// Target says whom to connect to: one node or, if Node is 0, any member of the cluster at the address.
+type Target struct {
 	Addr string
 	Node proto.NodeID
 }
@@ -44,7 +44,7 @@ func peersKey() []byte { return keys.Store("peers") }
 
 // OpenPeers reads the address book of a store.
 func OpenPeers(e engine.Engine) (*Peers, error) {
-	p := &Peers{engine: e, removed: func(proto.NodeID) {},
+	p := &Peers{engine: e, onRemoved: func(proto.NodeID) {},
 		nodes:  map[uint64]*internalpb.NodeInfo{},
 		stores: map[proto.StoreID]uint64{}, states: map[uint64]*internalpb.MemberState{}}
 	v, err := e.Get(peersKey())
@@ -101,13 +101,13 @@ func (p *Peers) Update(t nodeList) error {
 	}
 	book.Members = p.book.GetMembers()
 	if h, ok := t.(*internalpb.HeartbeatResponse); ok {
-		book.Members = p.newestLocked(h.Members)
+		book.Members = p.mergeStatesLocked(h.Members)
 	}
 	same := p.book != nil && gproto.Equal(p.book, book)
 	if !same {
 		for _, m := range book.Members {
 			if m.Removed && !p.states[m.NodeId].GetRemoved() {
-				p.removed(proto.NodeID(m.NodeId))
+				p.onRemoved(proto.NodeID(m.NodeId))
 			}
 		}
 		p.setLocked(book)
@@ -121,8 +121,8 @@ func (p *Peers) Update(t nodeList) error {
 
 // save writes the address book to the store. One call writes at a time, so an older book never replaces a newer one.
 func (p *Peers) save() error {
-	p.saving.Lock()
-	defer p.saving.Unlock()
+	p.saveMu.Lock()
+	defer p.saveMu.Unlock()
 	p.mu.Lock()
 	book := p.book
 	p.mu.Unlock()
@@ -168,9 +168,11 @@ func (p *Peers) Learn(id proto.NodeID, n *internalpb.NodeInfo) error {
 	return p.save()
 }
 
-// newestLocked merges the driver's member states with the known ones. A member's certificate number and generation
+// mergeStatesLocked merges the driver's member states with the known ones. A member's certificate number and generation
 // never decrease, and a removed member stays removed.
-func (p *Peers) newestLocked(members []*internalpb.MemberState) (out []*internalpb.MemberState) {
+func (p *Peers) mergeStatesLocked(
+	members []*internalpb.MemberState,
+) (out []*internalpb.MemberState) {
 	for _, m := range members {
 		known := p.states[m.NodeId]
 		merged := &internalpb.MemberState{NodeId: m.NodeId, Removed: m.Removed || known.GetRemoved(),
@@ -196,23 +198,23 @@ func (p *Peers) nodeOf(store proto.StoreID) *internalpb.NodeInfo {
 	return p.nodes[p.stores[store]]
 }
 
-// PlaceOf returns the place of the node that has the given store.
-func (p *Peers) PlaceOf(store proto.StoreID) (Place, error) {
+// TargetOf returns the Target for the node that has the given store.
+func (p *Peers) TargetOf(store proto.StoreID) (Target, error) {
 	n := p.nodeOf(store)
 	if n.GetPeerAddress() == "" {
-		return Place{}, fmt.Errorf("the address of store %d is not known", store)
+		return Target{}, fmt.Errorf("the address of store %d is not known", store)
 	}
-	return Place{n.PeerAddress, proto.NodeID(n.NodeId)}, nil
+	return Target{n.PeerAddress, proto.NodeID(n.NodeId)}, nil
 }
 
-// Others returns the places of the other members, without removed ones.
-func (p *Peers) Others(self proto.NodeID) (out []Place) {
+// Others returns a Target for each other member, without removed ones.
+func (p *Peers) Others(self proto.NodeID) (out []Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.book.GetNodes() {
 		if id := proto.NodeID(n.NodeId); id != self && n.PeerAddress != "" &&
 			!p.states[n.NodeId].GetRemoved() {
-			out = append(out, Place{n.PeerAddress, id})
+			out = append(out, Target{n.PeerAddress, id})
 		}
 	}
 	return out

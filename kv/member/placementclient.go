@@ -16,8 +16,8 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// placementAttempt bounds one attempt to reach the placement driver.
-const placementAttempt = time.Second
+// placementAttemptTimeout bounds one attempt to reach the placement driver.
+const placementAttemptTimeout = time.Second
 
 // placementClient calls the placement driver on the node that runs it. It tries the node that answered last, follows
 // hints to the leader, and otherwise tries one node after the other.
@@ -76,12 +76,12 @@ func (c *placementClient) call(
 // try calls f on one node. hint is the peer address of the leader if the node names another one.
 func (c *placementClient) try(ctx context.Context, addr string,
 	f func(context.Context, internalpb.PlacementClient) error) (hint string, err error) {
-	ctx, cancel := c.wait.WithTimeout(ctx, placementAttempt)
+	ctx, cancel := c.wait.WithTimeout(ctx, placementAttemptTimeout)
 	defer cancel()
 	var client internalpb.PlacementClient
 	if addr != c.addr {
 		defer c.tries.Begin(addr, cancel)()
-		conn, err := c.links.connect(Place{Addr: addr})
+		conn, err := c.links.connect(Target{Addr: addr})
 		if err != nil {
 			return "", err
 		}
@@ -105,9 +105,9 @@ func (c *placementClient) try(ctx context.Context, addr string,
 	return hint, err
 }
 
-// heard records that the placement driver now runs at the peer address addr. It cancels the calls in flight to all
-// other nodes, which may be stopped or cut off.
-func (c *placementClient) heard(addr string) {
+// leaderChanged records that the placement driver now runs at the peer address addr. It cancels the calls in flight to
+// all other nodes, which may be stopped or cut off.
+func (c *placementClient) leaderChanged(addr string) {
 	if addr == "" {
 		return
 	}
@@ -194,15 +194,15 @@ func (c *placementClient) View(ctx context.Context) (*internalpb.ClusterViewResp
 		internalpb.PlacementServer.ClusterView, &internalpb.ClusterViewRequest{})
 }
 
-// Neighbours implements gateway.Cluster.
-func (c *placementClient) Neighbours(ctx context.Context) []*internalpb.StoreStatus {
+// PingAll implements gateway.Cluster.
+func (c *placementClient) PingAll(ctx context.Context) []*internalpb.StoreStatus {
 	nodes := c.peers.known()
 	out := make([]*internalpb.StoreStatus, len(nodes))
 	pings := make([]func(), len(nodes))
 	for i, n := range nodes {
 		out[i] = &internalpb.StoreStatus{Node: n, State: vipkvpb.NodeState_NODE_STATE_LIVE}
 		pings[i] = func() {
-			to := Place{n.PeerAddress, proto.NodeID(n.NodeId)}
+			to := Target{n.PeerAddress, proto.NodeID(n.NodeId)}
 			if to.Addr == c.links.self {
 				return
 			}

@@ -24,12 +24,12 @@ import (
 
 // Timing of the tasks that run on the leader of the system range (see leaderTask). activationTimeout bounds the start
 // of a task, and activationRetry is the pause after a failed start. While a task is due to start or stop, leadership is
-// checked at intervals of leadershipEvery, and otherwise at intervals of settledEvery.
+// checked at intervals of leaderPollFast, and otherwise at intervals of leaderPollSlow.
 const (
 	activationRetry   = 500 * time.Millisecond
 	activationTimeout = 10 * time.Second
-	leadershipEvery   = 20 * time.Millisecond
-	settledEvery      = 500 * time.Millisecond
+	leaderPollFast    = 20 * time.Millisecond
+	leaderPollSlow    = 500 * time.Millisecond
 )
 
 // placementServer serves the placement driver and the timestamp oracle while this node leads the system range.
@@ -47,9 +47,9 @@ type placementServer struct {
 	pauses wait.Attempts[struct{}]
 }
 
-// leading returns the term in which this node leads the system range, or 0. It returns the term only after the node
+// leaderTerm returns the term in which this node leads the system range, or 0. It returns the term only after the node
 // has applied an entry of that term.
-func (s *placementServer) leading() uint64 {
+func (s *placementServer) leaderTerm() uint64 {
 	led, err := s.store.Begin(proto.SystemRange)
 	if err != nil {
 		return 0
@@ -69,14 +69,15 @@ type leaderTask struct {
 // because writes need only the oracle.
 func (s *placementServer) runOracle(ctx context.Context) error {
 	start := func(ctx context.Context, term uint64) error {
-		if s.cfg.Elected != nil {
-			if err := s.cfg.Elected(ctx, s.system.in(term).get); err != nil {
+		if s.cfg.OnElected != nil {
+			if err := s.cfg.OnElected(ctx, s.system.inTerm(term).get); err != nil {
 				return err
 			}
 		}
 		return s.oracle.Start(ctx, term)
 	}
-	return s.runWhileLeading(ctx, &leaderTask{"timestamp oracle", s.leading, start, s.oracle.Stop})
+	oracle := &leaderTask{"timestamp oracle", s.leaderTerm, start, s.oracle.Stop}
+	return s.runWhileLeading(ctx, oracle)
 }
 
 // runDriver runs the placement driver while the oracle serves, because the driver needs timestamps to read its
@@ -84,7 +85,7 @@ func (s *placementServer) runOracle(ctx context.Context) error {
 func (s *placementServer) runDriver(ctx context.Context) error {
 	serving := func() uint64 {
 		term, ok := s.oracle.Serving()
-		if !ok || term != s.leading() {
+		if !ok || term != s.leaderTerm() {
 			return 0
 		}
 		return term
@@ -127,7 +128,7 @@ func (s *placementServer) runWhileLeading(ctx context.Context, t *leaderTask) er
 
 // pause waits until the next check of a task. active is the term in which the task runs, or 0.
 func (s *placementServer) pause(ctx context.Context, active uint64) error {
-	pause, end := s.cfg.Wait.WithTimeout(ctx, settledEvery)
+	pause, end := s.cfg.Wait.WithTimeout(ctx, leaderPollSlow)
 	defer end()
 	defer s.pauses.Begin(struct{}{}, end)()
 	var term uint64
@@ -135,7 +136,7 @@ func (s *placementServer) pause(ctx context.Context, active uint64) error {
 		term = st.Term
 	}
 	if term != active {
-		return s.cfg.Wait.Sleep(ctx, leadershipEvery)
+		return s.cfg.Wait.Sleep(ctx, leaderPollFast)
 	}
 	_ = s.cfg.Wait.Await(pause, nil) // returns when pause ends
 	return ctx.Err()
@@ -165,8 +166,8 @@ func (s *placementServer) redirect() error {
 	return &rpcerr.NotLeaderError{NotLeader: nl}
 }
 
-// outcome encodes an error of the driver or the oracle. If they are not active here, the error names the leader.
-func (s *placementServer) outcome(err error) error {
+// encodeError encodes an error of the driver or the oracle. If they are not active here, the error names the leader.
+func (s *placementServer) encodeError(err error) error {
 	var nl *rpcerr.NotLeaderError
 	if errors.Is(err, tso.ErrNotServing) || errors.As(err, &nl) && nl.LeaderStore == 0 {
 		err = s.redirect()
@@ -183,7 +184,7 @@ func (s *placementServer) Join(
 		resp.Certificate, resp.Authority, err = s.certify(ctx, req.PublicKey, resp)
 	}
 	if err != nil {
-		return nil, s.outcome(err)
+		return nil, s.encodeError(err)
 	}
 	return resp, nil
 }
@@ -203,12 +204,13 @@ func (s *placementServer) certify(
 	return certificate, signer.Certificate(), err
 }
 
-// attest prevents one node from speaking for another. It refuses a heartbeat that names a node other than the caller.
+// verifySender prevents one node from speaking for another. It refuses a heartbeat that names a node other than the
+// caller.
 //
 // A heartbeat also reports the node's certificate number, process and addresses. A forged report could lock the real
-// node out, because members accept only the newest reported certificate and process. So attest trusts these fields only
-// on a direct connection, and clears them in a relayed heartbeat.
-func attest(ctx context.Context, req *internalpb.HeartbeatRequest) error {
+// node out, because members accept only the newest reported certificate and process. So verifySender trusts these
+// fields only on a direct connection, and clears them in a relayed heartbeat.
+func verifySender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
 		return nil // from this node itself, or in a simulation
@@ -229,7 +231,7 @@ func attest(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 func (s *placementServer) Heartbeat(
 	ctx context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
-	if err := attest(ctx, req); err != nil {
+	if err := verifySender(ctx, req); err != nil {
 		return nil, err
 	}
 	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()),
@@ -238,7 +240,7 @@ func (s *placementServer) Heartbeat(
 	if now, certain, ok := s.oracle.Time(); ok && err == nil {
 		resp.ClusterMs, resp.ClusterMsProvisional = now, !certain
 	}
-	return resp, s.outcome(err)
+	return resp, s.encodeError(err)
 }
 
 // Timestamps implements internalpb.PlacementServer.
@@ -247,7 +249,7 @@ func (s *placementServer) Timestamps(
 ) (*internalpb.TimestampsResponse, error) {
 	first, err := s.oracle.Timestamps(ctx, req.Count)
 	if err != nil {
-		return nil, s.outcome(err)
+		return nil, s.encodeError(err)
 	}
 	return &internalpb.TimestampsResponse{First: uint64(first)}, nil
 }
@@ -257,7 +259,7 @@ func (s *placementServer) Lookup(
 	ctx context.Context, req *internalpb.LookupRequest,
 ) (*internalpb.LookupResponse, error) {
 	resp, err := s.driver.Lookup(ctx, req)
-	return resp, s.outcome(err)
+	return resp, s.encodeError(err)
 }
 
 // AllocateIds implements internalpb.PlacementServer.
@@ -265,7 +267,7 @@ func (s *placementServer) AllocateIds(
 	ctx context.Context, req *internalpb.AllocateIdsRequest,
 ) (*internalpb.AllocateIdsResponse, error) {
 	resp, err := s.driver.AllocateIDs(ctx, req)
-	return resp, s.outcome(err)
+	return resp, s.encodeError(err)
 }
 
 // ClusterView implements internalpb.PlacementServer.
@@ -273,7 +275,7 @@ func (s *placementServer) ClusterView(
 	ctx context.Context, req *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {
 	resp, err := s.driver.ClusterView(ctx, req)
-	return resp, s.outcome(err)
+	return resp, s.encodeError(err)
 }
 
 // CorrectClock implements internalpb.PlacementServer.
@@ -285,7 +287,7 @@ func (s *placementServer) CorrectClock(
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if err != nil {
-		return nil, s.outcome(err)
+		return nil, s.encodeError(err)
 	}
 	return &vipkvpb.CorrectClockResponse{
 		FromMs: c.FromMs, ToMs: c.ToMs, AheadMs: c.AheadMs, DriftMs: c.CatchUpMs,
@@ -297,7 +299,7 @@ func (s *placementServer) RemoveNode(
 	ctx context.Context, req *vipkvpb.RemoveNodeRequest,
 ) (*vipkvpb.RemoveNodeResponse, error) {
 	id := proto.NodeID(req.NodeId)
-	if _, active := s.driver.Active(); active && s.links.answers(ctx, id) {
+	if _, active := s.driver.Active(); active && s.links.answersPing(ctx, id) {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %d %v: it answers. Stop it first", id,
 			placement.ErrNotRemovable)
 	}
@@ -306,7 +308,7 @@ func (s *placementServer) RemoveNode(
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if err != nil {
-		return nil, s.outcome(err)
+		return nil, s.encodeError(err)
 	}
 	// Other nodes learn of the removal from their next heartbeat's answer. This node refuses the removed one from now
 	// on.
@@ -320,16 +322,17 @@ func (s *placementServer) RemoveNode(
 func (s *placementServer) ServerCertificate(
 	ctx context.Context, req *internalpb.ServerCertificateRequest,
 ) (*internalpb.ServerCertificateResponse, error) {
-	term := s.leading()
+	term := s.leaderTerm()
 	// Signing needs the cluster's time, because this node's clock may be wrong. Refuse until the oracle knows it.
 	if _, _, ok := s.oracle.Time(); !ok || term == 0 {
 		return nil, rpcerr.Encode(s.redirect())
 	}
 	// Clients check the certificate's expiry against their own clocks, and the cluster's time may lag behind those.
-	// Latest is an upper bound on the true time, so the certificate does not expire early.
-	chain, err := s.cfg.SignServer(ctx, s.system.in(term).get, req, time.UnixMilli(s.oracle.Latest()))
+	// Oracle.Latest is an upper bound on the true time, so the certificate does not expire early.
+	chain, err := s.cfg.SignServer(ctx, s.system.inTerm(term).get, req,
+		time.UnixMilli(s.oracle.Latest()))
 	if err != nil {
-		return nil, s.outcome(err)
+		return nil, s.encodeError(err)
 	}
 	return &internalpb.ServerCertificateResponse{Chain: chain}, nil
 }
@@ -339,7 +342,7 @@ func (s *placementServer) DrainNode(
 	ctx context.Context, req *vipkvpb.DrainNodeRequest,
 ) (*vipkvpb.DrainNodeResponse, error) {
 	if err := s.driver.Drain(ctx, req); err != nil {
-		return nil, s.outcome(err)
+		return nil, s.encodeError(err)
 	}
 	return &vipkvpb.DrainNodeResponse{}, nil
 }
@@ -349,7 +352,7 @@ type driverState struct{ system systemRange }
 
 // Load implements placement.State.
 func (d driverState) Load(ctx context.Context, term uint64, prefix string) ([]placement.KV, error) {
-	items, err := d.system.in(term).scan(ctx, prefix)
+	items, err := d.system.inTerm(term).scan(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -371,7 +374,7 @@ func (d driverState) Save(
 	for _, k := range deletes {
 		mutations = append(mutations, &vipkvpb.Mutation{Key: k, Delete: true})
 	}
-	return d.system.in(term).commit(ctx, mutations)
+	return d.system.inTerm(term).commit(ctx, mutations)
 }
 
 // oracleState stores the upper bound of the oracle's timestamps in the system range. It implements tso.Saver.
@@ -379,7 +382,7 @@ type oracleState struct{ system systemRange }
 
 // LoadBound implements tso.Saver.
 func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, error) {
-	v, err := o.system.in(term).get(ctx, placement.OracleKey)
+	v, err := o.system.inTerm(term).get(ctx, placement.OracleKey)
 	if err != nil || v == nil {
 		return tso.Bound{}, err
 	}
@@ -406,5 +409,5 @@ func (o oracleState) SaveBound(
 	if err != nil {
 		return fmt.Errorf("encode the oracle's bound: %w", err)
 	}
-	return o.system.in(term).putAt(ctx, placement.OracleKey, v, at)
+	return o.system.inTerm(term).putAt(ctx, placement.OracleKey, v, at)
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// runMember runs a Member on store 1 until the test ends. Its placement driver does not start, because it has no records.
+// runMember runs a Member on store 1 until the test ends. Its placement driver does not start, because it has no
+// records.
 func runMember(t *testing.T, c *raftstoretest.Cluster) *Member {
 	t.Helper()
 	began := time.Now()
@@ -37,7 +38,7 @@ func runMember(t *testing.T, c *raftstoretest.Cluster) *Member {
 	}
 	self := &internalpb.NodeInfo{NodeId: 1, PeerAddress: "node1"}
 	if err := m.Assemble(c.Node(1).Store().Calls, StoreInfo{Identity: engine.Identity{StoreID: 1, NodeID: 1},
-		Boot: 1}, self); err != nil {
+		BootCount: 1}, self); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

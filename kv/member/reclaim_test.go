@@ -48,7 +48,7 @@ func TestReclaimDoesNotFillTheDisk(t *testing.T) {
 		dispatch(calls, &replica.Effects{Statuses: []replica.Status{{Range: 2, Bytes: tc.left << 20, LogBytes: tc.log << 20,
 			Descriptor: &internalpb.Descriptor{Epoch: &internalpb.Epoch{Version: tc.epoch}}}}})
 		c := &collector{store: calls, engine: e, wait: wait.Real{}, monotonicMs: func() int64 { return 0 },
-			largest: map[proto.RangeID]peak{2: {100 << 20, 1}}}
+			peaks: map[proto.RangeID]peak{2: {100 << 20, 1}}}
 		if err := c.reclaim(t.Context()); err != nil || strings.Join(e.of, " ") != tc.want {
 			t.Errorf("%+v: compacted %q, %v", tc, e.of, err)
 		}

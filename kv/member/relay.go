@@ -25,12 +25,12 @@ const onBehalfHeader = "vipkv-on-behalf-of"
 // node. Streams carry raft messages and range snapshots, and always go directly.
 type conn struct {
 	grpc.ClientConnInterface // the direct one
-	to                       Place
+	to                       Target
 	links                    *links
 }
 
 // connect returns the connection to another node.
-func (l *links) connect(to Place) (grpc.ClientConnInterface, error) {
+func (l *links) connect(to Target) (grpc.ClientConnInterface, error) {
 	direct, err := l.dial(to)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (l *links) connect(to Place) (grpc.ClientConnInterface, error) {
 
 // connectStore returns the connection to the node that has the given store.
 func (l *links) connectStore(store proto.StoreID) (grpc.ClientConnInterface, error) {
-	to, err := l.peers.PlaceOf(store)
+	to, err := l.peers.TargetOf(store)
 	if err != nil {
 		return nil, err
 	}
@@ -52,11 +52,11 @@ func (l *links) connectStore(store proto.StoreID) (grpc.ClientConnInterface, err
 func (c *conn) Invoke(
 	ctx context.Context, method string, args, reply any, opts ...grpc.CallOption,
 ) error {
-	through, to := c.links.detour(c.to)
-	if through == nil || !relayed(method) {
+	via, to := c.links.findRelay(c.to)
+	if via == nil || !canRelay(method) {
 		return c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 	}
-	relay, err := c.links.dial(through.Place)
+	relay, err := c.links.dial(via.Target)
 	if err != nil {
 		return err
 	}
@@ -76,9 +76,9 @@ func (c *conn) Invoke(
 	return nil
 }
 
-// relayed reports whether calls of a method may go through a third node. Only calls to the placement driver and to
+// canRelay reports whether calls of a method may go through a third node. Only calls to the placement driver and to
 // ranges may. The relay's own calls may not, so a call is relayed at most once.
-func relayed(method string) bool {
+func canRelay(method string) bool {
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	switch service {
 	case internalpb.Placement_ServiceDesc.ServiceName, internalpb.Ranges_ServiceDesc.ServiceName:
@@ -106,7 +106,7 @@ func (s *relayServer) Forward(
 	ctx context.Context, req *internalpb.ForwardRequest,
 ) (*internalpb.ForwardResponse, error) {
 	caller := callerOf(ctx)
-	if caller == 0 || !relayed(req.Method) {
+	if caller == 0 || !canRelay(req.Method) {
 		return nil, status.Errorf(codes.PermissionDenied, "node %d may not call %s through another node",
 			caller, req.Method)
 	}

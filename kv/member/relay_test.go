@@ -86,7 +86,7 @@ func testLinks(t *testing.T, shaker *peering.Handshaker, self string) *links {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dial := func(to Place) (grpc.ClientConnInterface, error) {
+	dial := func(to Target) (grpc.ClientConnInterface, error) {
 		c, err := grpc.NewClient("passthrough:///"+to.Addr, grpc.WithTransportCredentials(shaker.Client(to.Node)))
 		if err == nil {
 			t.Cleanup(func() { _ = c.Close() })
@@ -120,7 +120,7 @@ func threeNodes(t *testing.T) (nodes [4]*callee) {
 			t.Fatal(err)
 		}
 		dial := n.links.dial
-		n.links.dial = func(to Place) (grpc.ClientConnInterface, error) {
+		n.links.dial = func(to Target) (grpc.ClientConnInterface, error) {
 			c, err := dial(to)
 			if n.lost[to.Addr] {
 				return unreachable{c}, err
@@ -186,7 +186,7 @@ func TestCallsGoAroundACut(t *testing.T) {
 	for _, cut := range []bool{false, true, false} {
 		loseEachOther(one, two, cut)
 		pingAll(nodes)
-		if through, _ := one.links.detour(Place{Addr: two.links.self}); cut != (through != nil && through.Node == 3) {
+		if through, _ := one.links.findRelay(Target{Addr: two.links.self}); cut != (through != nil && through.Node == 3) {
 			t.Errorf("cut %v: calls go through %v", cut, through)
 		}
 		resp, err := execute(t, one, 2, time.Minute)
@@ -231,7 +231,7 @@ func TestRelayedCallEndsWithItsCaller(t *testing.T) {
 func TestRelayRefuses(t *testing.T) {
 	nodes := threeNodes(t)
 	pingAll(nodes)
-	conn, err := nodes[1].links.dial(Place{Addr: nodes[3].links.self})
+	conn, err := nodes[1].links.dial(Target{Addr: nodes[3].links.self})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 
 // safePoints are the safe points of all tenants at one timestamp.
 type safePoints struct {
-	usual proto.Timestamp // the safe point of all tenants that are not in held
+	usual proto.Timestamp // the safe point of all tenants without a heldTenant entry
 	held  []heldTenant    // in the order of the tenants' ids
 }
 
@@ -25,7 +25,8 @@ type heldTenant struct {
 	safe proto.Timestamp
 }
 
-// safePoints reads the barriers of all tenants. now must have been taken before the call (see mvcc.SafePoint).
+// safePoints reads the barriers of all tenants. The timestamp must have been taken from the oracle before the call (see
+// mvcc.SafePoint).
 func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePoints, error) {
 	history := c.history.Milliseconds()
 	s := safePoints{usual: mvcc.SafePoint(now, history, nil)}
@@ -45,10 +46,10 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePo
 	return s, nil
 }
 
-// of returns the safe point for a range, which is the lowest safe point of the tenants in its span. One tenant's
-// barrier therefore also keeps the garbage of the other tenants in the range. In that case, border is a boundary
-// between tenants at which the caller should split the range. Otherwise border is nil.
-func (s safePoints) of(d *internalpb.Descriptor) (safe proto.Timestamp, border []byte) {
+// forRange returns the safe point for a range, which is the lowest safe point of the tenants in its span. One tenant's
+// barrier therefore also keeps the garbage of the other tenants in the range. If that happens, splitKey is a boundary
+// between tenants at which the caller should split the range. Otherwise splitKey is nil.
+func (s safePoints) forRange(d *internalpb.Descriptor) (safe proto.Timestamp, splitKey []byte) {
 	safe = s.usual
 	var borders [][]byte
 	for _, t := range s.held {

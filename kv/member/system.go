@@ -145,7 +145,7 @@ func (s SystemKV) page(
 	if err != nil {
 		return nil, err
 	}
-	if err := s.router.Run(ctx, plan, route.Own); err != nil {
+	if err := s.router.Run(ctx, plan, route.AllowAll); err != nil {
 		return nil, err
 	}
 	return plan.Response(), nil

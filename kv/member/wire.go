@@ -60,7 +60,7 @@ func decodeCommand(req *internalpb.ExecuteRequest) (*mvcc.Command, error) {
 func encodeResponse(resp *mvcc.Response) (*internalpb.ExecuteResponse, error) {
 	name, message, err := encodeMessage(resp.Message)
 	if err != nil {
-		return nil, errLost(err)
+		return nil, lostResponseError(err)
 	}
 	return &internalpb.ExecuteResponse{
 		Type: name, Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached}, nil
@@ -69,14 +69,14 @@ func encodeResponse(resp *mvcc.Response) (*internalpb.ExecuteResponse, error) {
 func decodeResponse(resp *internalpb.ExecuteResponse) (*mvcc.Response, error) {
 	message, err := decodeMessage(resp.Type, resp.Message)
 	if err != nil {
-		return nil, errLost(err)
+		return nil, lostResponseError(err)
 	}
 	return &mvcc.Response{
 		Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached}, nil
 }
 
-// errLost is the error of a command whose response cannot be encoded or decoded. As after a lost connection, the
-// router does not know whether a write took effect.
-func errLost(err error) error {
+// lostResponseError is the error of a command whose response cannot be encoded or decoded. As after a lost connection,
+// the router does not know whether a write took effect.
+func lostResponseError(err error) error {
 	return status.Errorf(codes.Unavailable, "the response to a command is lost: %v", err)
 }
