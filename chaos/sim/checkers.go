@@ -1,6 +1,6 @@
 package sim
 
-// The checkers that can end a run, by the name that Result.Checker has. A workload's checker has the name of the
+// The checkers that can end a run, as named in Result.Checker. A workload's checker has the name of the
 // workload.
 const (
 	OneLeader       = "one-leader"          // a term has at most one leader

@@ -20,16 +20,16 @@ import (
 // simClient is one client of a workload: a process of its own with the client library of the product. It carries
 // out one operation at a time and records the result.
 type simClient struct {
-	c      *cluster
-	of     workload.Workload
-	place  int // index among the clients of the workload; -1 for a script
-	node   int // number in the network, from clientBase on
-	id     int // number in the history; replaced after each unknown outcome
-	r      *rand.Rand
-	proc   *process
-	clock  clock                     // of the client's machine
-	clockR *rand.Rand                // draws the clock's errors
-	stores map[string]*client.Client // by tenant name
+	c         *cluster
+	workload  workload.Workload
+	index     int // index among the clients of the workload; -1 for a script
+	node      int // node number in the network; at least clientBase
+	id        int // number in the history; replaced after each unknown outcome
+	r         *rand.Rand
+	proc      *process
+	clock     clock                     // of the client's machine
+	clockRand *rand.Rand                // draws the clock's errors
+	byTenant  map[string]*client.Client // by tenant name
 }
 
 const (
@@ -39,12 +39,12 @@ const (
 	reuseChance = 0.1
 )
 
-func newClient(c *cluster, of workload.Workload, place int) *simClient {
+func newClient(c *cluster, w workload.Workload, index int) *simClient {
 	n := len(c.clients)
-	cl := &simClient{c: c, of: of, place: place, node: clientBase + n, r: c.k.rng("client", n)}
-	cl.clock, cl.clockR = newClock(c.k), c.k.rng("client's clock", n)
+	cl := &simClient{c: c, workload: w, index: index, node: clientBase + n, r: c.k.rng("client", n)}
+	cl.clock, cl.clockRand = newClock(c.k), c.k.rng("client's clock", n)
 	if c.o.WrongClocks > 0 {
-		cl.clock.setWrong(cl.clockR)
+		cl.clock.randomize(cl.clockRand)
 	}
 	cl.id = c.newClientID()
 	cl.proc = newProcess(c.k, cl.r, func(d int64, kind string, run func()) { c.k.after(d, cl.node, kind, run) })
@@ -57,17 +57,17 @@ func newClient(c *cluster, of workload.Workload, place int) *simClient {
 			Clock: func() time.Time { return time.Unix(0, cl.clock.wall()) },
 			Draw:  func(n int64) int64 { return between(cl.r, 0, n) },
 		}}))
-	cl.stores = map[string]*client.Client{"": first}
-	for i, name := range workload.Tenants(of) {
-		cl.stores[name] = first.WithCredential(credential(simTenant + 1 + proto.TenantID(i)))
-		c.truth.canary(name)
+	cl.byTenant = map[string]*client.Client{"": first}
+	for i, name := range workload.Tenants(w) {
+		cl.byTenant[name] = first.WithCredential(credential(simTenant + 1 + proto.TenantID(i)))
+		c.clusterChecker.addCanary(name)
 	}
 	return cl
 }
 
 func (c *cluster) newClientID() int {
-	c.clientIDs++
-	return c.clientIDs
+	c.lastClientID++
+	return c.lastClientID
 }
 
 // work carries out operations until the cluster stops its workloads.
@@ -77,53 +77,53 @@ func (cl *simClient) work() {
 		if cl.c.stopped {
 			return
 		}
-		if chance(cl.clockR, cl.c.o.WrongClocks) {
-			cl.clock.setWrong(cl.clockR)
+		if chance(cl.clockRand, cl.c.o.WrongClocks) {
+			cl.clock.randomize(cl.clockRand)
 		}
-		op := cl.of.Draw(cl.r, cl.place)
+		op := cl.workload.Draw(cl.r, cl.index)
 		if op.Workload == "register" && op.Kind == history.Write && chance(cl.r, reuseChance) {
-			cl.reuse(&op)
+			cl.reuseRequestID(&op)
 		} else {
-			cl.send(cl.stores[op.Tenant], cl.id, &op)
+			cl.send(cl.byTenant[op.Tenant], cl.id, &op)
 		}
 	}
 }
 
-// reuse carries out a write, and at the same time a write of another value with the same request id, as a client with a
-// bug does. At most one of them may take effect.
-func (cl *simClient) reuse(op *history.Op) {
-	store := cl.stores[op.Tenant]
+// reuseRequestID carries out a write, and at the same time a write of another value with the same request id, as a
+// client with a bug does. At most one of them may take effect.
+func (cl *simClient) reuseRequestID(op *history.Op) {
+	store := cl.byTenant[op.Tenant]
 	id, err := store.NewRequestID(context.Background())
 	if err != nil {
 		return
 	}
 	other, otherClient := *op, cl.c.newClientID()
 	other.Arg += "-other"
-	cl.proc.Go(func() { cl.send(withID{store, id}, otherClient, &other) })
-	cl.send(withID{store, id}, cl.id, op)
+	cl.proc.Go(func() { cl.send(fixedIDClient{store, id}, otherClient, &other) })
+	cl.send(fixedIDClient{store, id}, cl.id, op)
 }
 
-// withID is a client that gives all its puts one request id.
-type withID struct {
+// fixedIDClient is a client that gives all its puts one request id.
+type fixedIDClient struct {
 	*client.Client
 	id client.RequestID
 }
 
-func (s withID) Put(
+func (s fixedIDClient) Put(
 	ctx context.Context, key, value []byte, o client.PutOptions,
 ) (client.Written, error) {
 	o.RequestID = s.id
 	return s.Client.Put(ctx, key, value, o)
 }
 
-// send carries out one operation and records it in the history, under the client number id.
+// send carries out one operation and records it in the history, with id as its client number.
 func (cl *simClient) send(s workload.Store, id int, op *history.Op) {
-	cl.c.busy++
+	cl.c.inFlight++
 	op.Client, op.Invoke = id, cl.c.k.now
 	workload.Exec(context.Background(), s, op)
 	op.Return = cl.c.k.now
-	cl.c.busy--
-	cl.of.Ended(op)
+	cl.c.inFlight--
+	cl.workload.Ended(op)
 	cl.c.history = append(cl.c.history, *op)
 	cl.c.k.mixString(string(op.Type))
 	cl.c.k.mix(op.Version)
@@ -134,27 +134,27 @@ func (cl *simClient) send(s workload.Store, id int, op *history.Op) {
 	case history.Info:
 		cl.id = cl.c.newClientID()
 	}
-	cl.c.k.note("client %d: %s %s %s = %s, %d; %s %s", op.Client, op.Kind, op.Key, op.Arg, op.Result,
+	cl.c.k.logf("client %d: %s %s %s = %s, %d; %s %s", op.Client, op.Kind, op.Key, op.Arg, op.Result,
 		len(op.List), op.Type, op.Err)
 }
 
-// complete has the first client of each workload carry out the workload's operations ops, each until it succeeds. It
+// runToSuccess makes the first client of each workload w run ops(w), retrying each operation until it succeeds. It
 // fails the run if that takes longer than finalTimeout.
-func (c *cluster) complete(what string, ops func(workload.Workload) []history.Op) {
+func (c *cluster) runToSuccess(what string, ops func(workload.Workload) []history.Op) {
 	left := len(c.o.Upper.Workloads)
 	for _, cl := range c.clients {
-		if cl.place != 0 {
+		if cl.index != 0 {
 			continue
 		}
 		cl.proc.Go(func() {
-			send := func(op *history.Op) { cl.send(cl.stores[op.Tenant], cl.id, op) }
-			mustSucceed(workload.Complete(context.Background(), cl.proc, ops(cl.of), send))
+			send := func(op *history.Op) { cl.send(cl.byTenant[op.Tenant], cl.id, op) }
+			mustSucceed(workload.Complete(context.Background(), cl.proc, ops(cl.workload), send))
 			left--
 		})
 	}
 	c.k.runUntil(c.k.now+finalTimeout, func() bool { return left == 0 })
 	if left > 0 {
-		c.k.broken(FinalRead, "%s of %d workloads took over %d s", what, left, finalTimeout/sec)
+		c.k.failCheck(FinalRead, "%s of %d workloads took over %d s", what, left, finalTimeout/sec)
 	}
 }
 
@@ -163,11 +163,11 @@ func (c *cluster) startClients() {
 	for _, name := range c.o.Upper.Workloads {
 		o := workload.Options{Clients: c.o.Upper.Clients, KeyOps: c.o.Upper.KeyOps}
 		w := must(workload.New(name, o))
-		for place := range w.Clients() {
-			c.clients = append(c.clients, newClient(c, w, place))
+		for index := range w.Clients() {
+			c.clients = append(c.clients, newClient(c, w, index))
 		}
 	}
-	c.complete("preparations", workload.Workload.Setup)
+	c.runToSuccess("preparations", workload.Workload.Setup)
 	for _, cl := range c.clients {
 		cl.proc.Go(cl.work)
 	}
@@ -185,7 +185,7 @@ func (c *cluster) judge() {
 			}
 			c.counts.add(verdicts, row, 1)
 			if v.Outcome == check.Fail {
-				c.k.broken(name, "%s: %w", name, v.Err())
+				c.k.failCheck(name, "%s: %w", name, v.Err())
 			}
 		}
 	}

@@ -11,12 +11,12 @@ const epochMS = int64(1_767_225_600_000)
 // clock is the wall clock of a machine. It runs at its own rate, and jumps change its offset from the true time.
 // The rate also drives the machine's ticks; a jump does not, since ticks come from a monotonic clock.
 type clock struct {
-	k       *kernel
-	rate    float64 // seconds counted per true second
-	started int64   // virtual time of the last change of rate
-	offset  int64   // difference from the true time at started, in ns
-	stopped int64   // ms since 1970 at which the wall clock of a store stopped; 0: it runs
-	wrong   bool    // may show any time; true for a minority of the stores
+	k           *kernel
+	rate        float64 // seconds counted per true second
+	rateSince   int64   // virtual time of the last change of rate
+	offset      int64   // difference from the true time at rateSince, in ns
+	stoppedAtMs int64   // ms since 1970 at which the wall clock of a store stopped; 0: it runs
+	faulty      bool    // may show any time; true for a minority of the stores
 }
 
 // newClock returns a clock that shows the true time.
@@ -24,40 +24,40 @@ func newClock(k *kernel) clock { return clock{k: k, rate: 1} }
 
 // wall is the time on this clock, in nanoseconds since 1970.
 func (c *clock) wall() int64 {
-	return epochMS*ms + c.started + int64(float64(c.k.now-c.started)*c.rate) + c.offset
+	return epochMS*ms + c.rateSince + int64(float64(c.k.now-c.rateSince)*c.rate) + c.offset
 }
 
 // wallMs returns the store's wall clock in milliseconds since 1970. The cluster's only source of time is the majority
-// of its clocks, so wallMs limits the error of clocks that are not marked wrong to clockOffMS. Until the initial stores
-// have joined, it limits the error of all clocks.
+// of its clocks, so wallMs limits the error of clocks that are not marked faulty to clockErrorMaxMS. Until the initial
+// stores have joined, it limits the error of all clocks.
 func (s *store) wallMs() int64 {
-	truth := s.c.truth.nowMs()
+	trueMs := s.c.clusterChecker.nowMs()
 	switch wall := s.clock.wall() / ms; {
-	case !s.clock.wrong || !s.c.formed:
-		return min(max(wall, truth-clockOffMS), truth+clockOffMS)
-	case s.clock.stopped != 0:
-		return s.clock.stopped
+	case !s.clock.faulty || !s.c.formed:
+		return min(max(wall, trueMs-clockErrorMaxMS), trueMs+clockErrorMaxMS)
+	case s.clock.stoppedAtMs != 0:
+		return s.clock.stoppedAtMs
 	default:
 		return max(1, wall)
 	}
 }
 
-// clockOffMS is the largest error, in either direction, of a clock that is not marked wrong. Two such clocks then
+// clockErrorMaxMS is the largest error, in either direction, of a clock that is not marked faulty. Two such clocks then
 // differ by less than the ten minutes for which the cluster accepts a request id.
-const clockOffMS = 4 * 60 * 1000
+const clockErrorMaxMS = 4 * 60 * 1000
 
 // setRate changes the rate from now on, without a jump.
 func (c *clock) setRate(rate float64) {
-	c.offset += int64(float64(c.k.now-c.started)*c.rate) - (c.k.now - c.started)
-	c.started, c.rate = c.k.now, rate
+	c.offset += int64(float64(c.k.now-c.rateSince)*c.rate) - (c.k.now - c.rateSince)
+	c.rateSince, c.rate = c.k.now, rate
 }
 
-// setWrong gives the clock another error: it jumps to the true time, or up to 50 years away from it, and then runs
+// randomize gives the clock another error: it jumps to the true time, or up to 50 years away from it, and then runs
 // at a new rate or stands still. Clients have such clocks: the product must not rely on them.
-func (c *clock) setWrong(r *rand.Rand) {
-	most := []int64{0, 2 * 60 * sec, 3600 * sec, 50 * 365 * 24 * 3600 * sec}[r.IntN(4)]
+func (c *clock) randomize(r *rand.Rand) {
+	limit := []int64{0, 2 * 60 * sec, 3600 * sec, 50 * 365 * 24 * 3600 * sec}[r.IntN(4)]
 	c.setRate([]float64{0, 0.5, 0.99, 1, 1, 2}[r.IntN(6)])
-	c.jump(epochMS*ms + c.k.now - c.wall() + between(r, -most, most+1))
+	c.jump(epochMS*ms + c.k.now - c.wall() + between(r, -limit, limit+1))
 }
 
 // jump moves the clock by d ns at once, as an administrator or a bad time service does.
@@ -70,8 +70,8 @@ func (s *store) leaseClock() func() time.Duration {
 	return func() time.Duration { return time.Duration((s.c.k.now - began) * percent / 100) }
 }
 
-// ticksFastest limits how much a fast clock speeds up ticks, as a factor.
-const ticksFastest = 1.5
+// tickRateMax limits how much a fast clock speeds up ticks, as a factor.
+const tickRateMax = 1.5
 
-// interval converts a duration on this clock to true time.
-func (c *clock) interval(d int64) int64 { return int64(float64(d) / min(c.rate, ticksFastest)) }
+// trueInterval converts a duration on this clock to true time.
+func (c *clock) trueInterval(d int64) int64 { return int64(float64(d) / min(c.rate, tickRateMax)) }

@@ -15,7 +15,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// simTenant is the tenant with which a client is opened. The tenants of its workload have the following ids.
+// simTenant is the tenant with which a client is opened. Its workload's tenants count up from simTenant+1.
 const simTenant proto.TenantID = 7
 
 // clientBase is the node number of the first client.
@@ -23,31 +23,32 @@ const clientBase = 100
 
 // cluster is the state of one run.
 type cluster struct {
-	k         *kernel
-	o         *Options
-	net       *network
-	stores    []*store
-	clients   []*simClient
-	oracle    *oracle
-	truth     *truth
-	operator  *operator
-	nemesis   *nemesis
-	history   []history.Op
-	counts    Counts
-	codec     *encryption.Codec
-	joined    proto.StoreID // stores up to this id have joined the cluster
-	clientIDs int           // newest number of a client
-	busy      int           // operations and scripts in progress
-	formed    bool          // all initial stores have joined
-	stopped   bool          // clients begin no new operations
-	missing   int           // replacements for lost stores that have not started yet
+	k              *kernel
+	o              *Options
+	net            *network
+	stores         []*store
+	clients        []*simClient
+	replicaChecker *replicaChecker
+	clusterChecker *clusterChecker
+	operator       *operator
+	nemesis        *nemesis
+	history        []history.Op
+	counts         Counts
+	codec          *encryption.Codec
+	lastJoined     proto.StoreID // stores up to this id have joined the cluster
+	lastClientID   int           // highest client number assigned
+	inFlight       int           // operations and scripts in progress
+	formed         bool          // all initial stores have joined
+	stopped        bool          // clients begin no new operations
+	toReplace      int           // replacements for lost stores that have not started yet
 }
 
 func newCluster(o *Options, log func(string, ...any)) *cluster {
 	c := &cluster{k: &kernel{seed: o.Seed, log: log}, o: o, counts: Counts{}}
 	c.net = newNetwork(c.k, o)
-	c.oracle = newOracle(c)
-	c.truth, c.operator = &truth{c: c, marks: [][]byte{[]byte(workload.BodyMark)}}, newOperator(c)
+	c.replicaChecker = newReplicaChecker(c)
+	c.clusterChecker = &clusterChecker{c: c, marks: [][]byte{[]byte(workload.BodyMark)}}
+	c.operator = newOperator(c)
 	for i := 1; i <= o.Stores; i++ {
 		c.stores = append(c.stores, newStore(c, i))
 	}
@@ -94,12 +95,12 @@ func (c *cluster) bootstrap() {
 // leadership to move away and back.
 func (c *cluster) proposalDelay(s *store) int64 {
 	switch {
-	case c.k.now < s.frontStall && s.r.IntN(3) > 0:
-		return s.frontStall - c.k.now + between(s.r, 600*ms, 2*sec)
+	case c.k.now < s.proposalStallEnd && s.r.IntN(3) > 0:
+		return s.proposalStallEnd - c.k.now + between(s.r, 600*ms, 2*sec)
 	case chance(s.r, c.o.DelayedProposals):
 		return between(s.r, 100*ms, 3*sec)
 	}
-	return tail(s.r, 0, 500*us)
+	return drawDelay(s.r, 0, 500*us)
 }
 
 // leaders lists, for each range, the status of the replica that leads in the newest term.

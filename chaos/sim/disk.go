@@ -13,18 +13,18 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// stream is a queue of writes to the disk, which are done in order.
-type stream struct {
-	kind  string // name of its kernel events
-	alone int    // a job starts a new write with a chance of 1 in alone
-	stall *int64 // store.logStall or applyStall
-	jobs  []replica.Job
-	busy  bool // a write is in flight
+// writeQueue is a queue of writes to the disk, which are done in order.
+type writeQueue struct {
+	kind     string // name of its kernel events
+	meanJobs int    // mean number of jobs per write, if enough are queued
+	stallEnd *int64 // store.logStallEnd or applyStallEnd
+	jobs     []replica.Job
+	busy     bool // a write is in flight
 }
 
-// latency draws the duration of a disk step. If stalled, the end of a disk stall, is in the future, the time until then
+// latency draws the duration of a disk step. If stallEnd is in the future, the time until then
 // is added.
-func (s *store) latency(sync bool, stalled int64) int64 {
+func (s *store) latency(sync bool, stallEnd int64) int64 {
 	lo, hi := 20*us, 300*us
 	if sync {
 		lo, hi = 200*us, 4*ms
@@ -32,19 +32,19 @@ func (s *store) latency(sync bool, stalled int64) int64 {
 	if s.c.o.SlowDisks {
 		hi *= 10
 	}
-	return tail(s.r, lo, hi) + max(0, stalled-s.c.k.now)
+	return drawDelay(s.r, lo, hi) + max(0, stallEnd-s.c.k.now)
 }
 
-// write starts the next write of a stream: a group of queued jobs, or one installation. The batch reaches the engine
+// write starts the next write of q: a group of jobs, or the installation of a snapshot. The batch reaches the engine
 // either when the write begins or when it ends. If a job of the group asks for a sync, the batch is durable when the
 // write ends.
-func (s *store) write(q *stream) {
+func (s *store) write(q *writeQueue) {
 	if q.busy || len(q.jobs) == 0 {
 		return
 	}
 	q.busy = true
 	n := 1
-	for n < len(q.jobs) && s.r.IntN(q.alone) > 0 {
+	for n < len(q.jobs) && s.r.IntN(q.meanJobs) > 0 {
 		n++
 	}
 	w := replica.Gather(q.jobs[:n:n], &storage.Batch{})
@@ -57,7 +57,7 @@ func (s *store) write(q *stream) {
 		w.Batch = &storage.Batch{}
 	}
 	disk := &replica.Disk{Commit: s.commit, Install: s.install, Send: s.send}
-	s.after(s.latency(w.Sync, *q.stall), q.kind, func() {
+	s.after(s.latency(w.Sync, *q.stallEnd), q.kind, func() {
 		if err := w.Run(disk); err != nil {
 			s.writeFailed(q.kind, err)
 			return
@@ -90,12 +90,12 @@ func (s *store) install(in *replica.Install) error {
 		return fmt.Errorf("install of range %d: %w", in.Range, err)
 	}
 	s.c.count("range snapshots installed")
-	s.c.nemesis.moment(s, "installed")
-	s.c.k.note("store %d installed a snapshot of range %d", s.id, in.Range)
+	s.c.nemesis.crashPoint(s, "installed")
+	s.c.k.logf("store %d installed a snapshot of range %d", s.id, in.Range)
 	return nil
 }
 
-// rows yields the keys and values of the store's engine in [lower, upper). They are valid until the next ones.
+// rows yields the keys and values of the store's engine in [lower, upper). They are valid for one iteration.
 func (s *store) rows(lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		it := must(s.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper}))

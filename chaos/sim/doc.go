@@ -1,6 +1,7 @@
-// Package sim runs a whole cluster in one goroutine, in virtual time, from one seed. It joins the production cores and
-// the code above them, an in-memory engine that can crash, a network that loses, duplicates, delays and cuts, real
-// clients with workloads that record each operation, and a nemesis that injects faults. A seed replays a run exactly.
+// Package sim runs a whole cluster in one goroutine, in virtual time, from one seed. It combines the production replica
+// cores, the code above them, an in-memory engine that can crash, a network that loses, duplicates, and delays
+// messages, real clients with workloads that record each operation, and a nemesis that injects faults. A seed replays a
+// run exactly.
 //
 // # Real parts
 //
@@ -8,19 +9,19 @@
 // messages and answers (replica.Write, Calls.Dispatch), the tables of range snapshots (raftstore.Export, Importer), the
 // interface for calling the cores (raftstore.Calls), the executor with its latches and mvcc (txn), envelopes
 // (encryption), the timestamp oracle and its batcher (placement/tso), the placement driver with its planner
-// (placement), gateway and router (kv/gateway), the node code that joins them (kv/member), and the client (kv/client).
+// (placement), gateway and router (kv/gateway), the code that wires them up (kv/member), and the client (kv/client).
 // All messages are encoded and decoded. This code waits through a wait.Scheduler. Here the scheduler is the type
 // process, which runs each goroutine of the production code as a coroutine, called a fiber.
 //
 // # Simulated parts
 //
 // The type store replaces raftstore's goroutines and queues, and conn replaces gRPC. There are no tenant records:
-// front.sealer derives the keys of each tenant, and the type tenants accepts its credential. Goroutines, fsync, gRPC
+// front.sealer derives the keys of each tenant, and authenticator accepts its credential. Goroutines, fsync, gRPC
 // and Pebble are tested elsewhere, by packages engine and raftstore and by the process tests.
 //
 // The wall clocks of most nodes are wrong by a few minutes at most (store.wallMs), because the cluster has no other
 // source of time. The clocks of a minority jump by years and stop. Clients' clocks are off by any amount, jump, and
-// stand still (clock.setWrong).
+// stand still (clock.randomize).
 //
 // # The life of a run
 //
@@ -28,16 +29,16 @@
 //     and workloads.
 //  2. cluster.bootstrap makes a new cluster of the first store, as a node does. The others join (front.join), and the
 //     placement driver brings the ranges to three replicas.
-//  3. kernel.runUntil executes events. store.pump asks a core for its effects, store.write carries them out after
-//     the disk's latency, network.send delivers messages, and process.run resumes fibers: loops of nodes, RPC handlers
-//     and clients.
+//  3. kernel.runUntil executes events. store.scheduleReady asks a core for its effects, store.write carries them out
+//     after the disk's latency, network.send delivers messages, and process.run resumes fibers: loops of nodes, RPC
+//     handlers and clients.
 //  4. nemesis injects a plan of faults until Options.Duration (faults_*.go: processes and clocks, network, disks,
-//     ranges). The operator splits and moves ranges as the driver does. Each entry of the plan draws from a seed of
-//     its own. A fault that would destroy the last majority of a range is refused (cluster.mayLose).
-//  5. The liveness phase: all faults are undone, and the cluster must converge within healMax (oracle.unsettled,
-//     truth.unsettled).
-//  6. Clients read all data, and the cluster converges again. oracle.final compares all replicas,
-//     truth.final searches the disks, and cluster.judge checks the history.
+//     ranges). A simulated operator splits and moves ranges. Each entry of the plan draws from a seed of
+//     its own. A fault that would destroy the last majority of a range is refused (cluster.whyNotLose).
+//  5. The liveness phase: all faults are undone, and the cluster must converge within healMax
+//     (replicaChecker.whyUnsettled, clusterChecker.whyUnsettled).
+//  6. Clients read all data, and the cluster converges again. replicaChecker.checkFinal compares all replicas,
+//     clusterChecker.checkFinal searches the disks, and cluster.judge checks the history.
 //
 // # Invariants
 //
@@ -53,16 +54,11 @@
 //
 // checkers.go lists the checkers that can end a run.
 //
-// During the run, the type oracle (which is not the timestamp oracle) checks that a term has one leader, which has all
-// entries committed before; that no other store leads keys on which a store has a lease; that committed entries are the
-// same on all replicas; that the commit index never goes back; that replicas are identical at the same applied index,
-// as read back from the engine; that no entry is truncated before it is applied; and that the spans of a store do not
-// overlap. store.commit checks that garbage collection changes nothing readable at the safe point or later. Every boot
-// must succeed, and no proposal or read may be answered twice. The type truth checks that a timestamp is above all that
-// were received before it was requested, and near the true time; that no range with three voters is left with fewer;
-// and that no raft message contains an unencrypted value. One client follows a script and checks its own answers
-// (scripts.go). oracle_lease.go also checks that a leader has applied all earlier writes when it may answer a read, and
-// that it steps down when it hears from no other store.
+// During the run, replicaChecker checks raft's safety rules, leases and the equality of replicas, and clusterChecker
+// checks timestamps, voters and encryption; their comments list the rules. store.commit checks that garbage collection
+// changes nothing readable at the safe point or later. Every boot must succeed, and no proposal or read may be answered
+// twice. A leader must have applied all earlier writes before it answers a read, and must step down when it hears from
+// no other store. One client follows a script and checks its own answers (scripts.go).
 //
 // At the end every operation has been answered, all replicas have caught up with their leaders, stores hold data of
 // their ranges only, and sizes add up. The driver's map has each key once, no version is above the last timestamp

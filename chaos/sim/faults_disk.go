@@ -19,16 +19,16 @@ func diskFaults() []faultClass {
 }
 
 func (n *injection) logStall() {
-	s := n.store()
-	s.logStall = n.c.k.now + between(n.r, 50*ms, 3*sec)
+	s := n.pickStore()
+	s.logStallEnd = n.c.k.now + between(n.r, 50*ms, 3*sec)
 }
 
 // applyStall stalls the applies of a store, so that its log has many committed entries that are not applied. Half
 // of the time a crash follows.
 func (n *injection) applyStall() {
-	s := n.store()
+	s := n.pickStore()
 	d := between(n.r, 50*ms, 3*sec)
-	s.applyStall = n.c.k.now + d
+	s.applyStallEnd = n.c.k.now + d
 	if n.r.IntN(2) == 0 {
 		n.after(between(n.r, d/2, d+10*ms), "crash", func() { n.crash(s) })
 	}
@@ -37,8 +37,8 @@ func (n *injection) applyStall() {
 // diskFull leaves a store little or no free space for a while. The process exits at the first write that does not
 // fit, and restarts until its disk has room.
 func (n *injection) diskFull() {
-	s := n.store()
-	if !n.possible(s.front != nil && s.front.joined, "the store has not joined yet") {
+	s := n.pickStore()
+	if !n.require(s.front != nil && s.front.joined, "the store has not joined yet") {
 		return
 	}
 	room := 0
@@ -46,19 +46,19 @@ func (n *injection) diskFull() {
 		room = n.r.IntN(20_000)
 	}
 	s.disk.SetRoom(room)
-	n.later(between(n.r, 500*ms, 6*sec), func() { s.disk.SetRoom(-1) })
+	n.undoAfter(between(n.r, 500*ms, 6*sec), func() { s.disk.SetRoom(-1) })
 }
 
 // lowDisk leaves one store, or all, with less free space than their reserve for a while.
 func (n *injection) lowDisk() {
-	low := []*store{n.store()}
+	low := []*store{n.pickStore()}
 	if n.r.IntN(3) == 0 {
 		low = slices.Clone(n.c.stores)
 	}
 	for _, s := range low {
 		s.setLowDisk(true)
 	}
-	n.later(between(n.r, 500*ms, 15*sec), func() {
+	n.undoAfter(between(n.r, 500*ms, 15*sec), func() {
 		for _, s := range low {
 			s.setLowDisk(false)
 		}
@@ -70,8 +70,8 @@ var errDisk = errors.New("input/output error")
 
 // diskError makes one of the next writes or syncs of a store fail. The process exits and restarts.
 func (n *injection) diskError() {
-	s := n.store()
-	if !n.possible(s.front != nil && s.front.joined, "the store has not joined yet") {
+	s := n.pickStore()
+	if !n.require(s.front != nil && s.front.joined, "the store has not joined yet") {
 		return
 	}
 	s.disk.FailAfter(1+n.r.IntN(30), errDisk)
@@ -80,13 +80,13 @@ func (n *injection) diskError() {
 // rot flips a bit in the durable data of a store. The next start of the store must detect it; nemesis.stop restarts
 // the store if nothing else did. The store is then lost.
 func (n *injection) rot() {
-	s := n.store()
-	n.idle = n.c.mayLose(s)
-	if n.idle != "" || !n.possible(s.disk.Rot(n.r.IntN), "the disk has no durable data") {
+	s := n.pickStore()
+	n.skipReason = n.c.whyNotLose(s)
+	if n.skipReason != "" || !n.require(s.disk.Rot(n.r.IntN), "the disk has no durable data") {
 		return
 	}
 	s.rotten = true
-	n.c.k.note("store %d: a bit flips", s.id)
+	n.c.k.logf("store %d: a bit flips", s.id)
 	if n.r.IntN(2) == 0 {
 		n.after(between(n.r, 0, 5*sec), "crash", func() { n.crash(s) })
 	}

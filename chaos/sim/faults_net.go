@@ -27,17 +27,17 @@ func (n *injection) block(links [][2]int) { n.blockFor(between(n.r, 300*ms, 5*se
 
 func (n *injection) blockFor(d int64, links [][2]int) {
 	for _, l := range links {
-		n.c.net.link(l[0], l[1]).cut++
+		n.c.net.link(l[0], l[1]).cuts++
 	}
-	n.later(d, func() {
+	n.undoAfter(d, func() {
 		for _, l := range links {
-			n.c.net.link(l[0], l[1]).cut--
+			n.c.net.link(l[0], l[1]).cuts--
 		}
 	})
 }
 
 func (n *injection) cut() {
-	if a, b := n.store(), n.store(); n.possible(a != b, "a store has no link to itself") {
+	if a, b := n.pickStore(), n.pickStore(); n.require(a != b, "a store has no link to itself") {
 		n.block([][2]int{{int(a.id), int(b.id)}})
 	}
 }
@@ -46,7 +46,7 @@ func (n *injection) cut() {
 // first store leads a range and the second one usually leads the system range, so that the first cannot reach the
 // timestamp oracle. Half of the time no other fault begins meanwhile.
 func (n *injection) cutPair() {
-	a, b := n.store(), n.store()
+	a, b := n.pickStore(), n.pickStore()
 	leaders := n.c.leaders()
 	if len(leaders) > 0 && leaders[0].Range == proto.SystemRange && n.r.IntN(4) > 0 {
 		b = leaders[0].store
@@ -55,22 +55,22 @@ func (n *injection) cutPair() {
 	if len(leaders) > 0 {
 		a = leaders[n.r.IntN(len(leaders))].store
 	}
-	if !n.possible(a != b, "a store has no link to itself") {
+	if !n.require(a != b, "a store has no link to itself") {
 		return
 	}
 	links := [][2]int{{int(a.id), int(b.id)}, {int(b.id), int(a.id)}}
 	links = oneOf(n.r, links[:1], links[1:], links, links)
 	d := between(n.r, 3*sec, 10*sec)
 	if n.r.IntN(2) == 0 {
-		n.quiet = n.c.k.now + d
+		n.quietUntil = n.c.k.now + d
 	}
 	n.blockFor(d, links)
 }
 
-// victim picks a store. Half of the time it leads a range.
-func (n *injection) victim() *store {
-	s := n.store()
-	if l, ok := n.leader(); ok && n.r.IntN(2) == 0 {
+// pickVictim picks a store. Half of the time it leads a range.
+func (n *injection) pickVictim() *store {
+	s := n.pickStore()
+	if l, ok := n.pickLeader(); ok && n.r.IntN(2) == 0 {
 		s = l.store
 	}
 	return s
@@ -78,7 +78,7 @@ func (n *injection) victim() *store {
 
 // isolate cuts a store off from the others, in one or both directions; clients still reach it.
 func (n *injection) isolate() {
-	s := n.victim()
+	s := n.pickVictim()
 	in, out := n.r.IntN(3) > 0, n.r.IntN(3) > 0
 	n.block(n.links(func(from, to *store) bool { return to == s && in || from == s && (out || !in) }))
 }
@@ -96,21 +96,21 @@ func (n *injection) strand(l leaderStatus) {
 			to == s && replicaOn(l.Descriptor, from.id) != nil
 	})
 	if n.r.IntN(2) == 0 {
-		s = n.mostLeaders()
+		s = n.storeLeadingMost()
 		links = n.linksOf(s)
 	}
 	d := between(n.r, 2*sec, 8*sec)
 	if n.r.IntN(2) == 0 {
-		n.quiet = n.c.k.now + d
+		n.quietUntil = n.c.k.now + d
 	}
 	n.blockFor(d, links)
 	if n.r.IntN(4) > 0 {
-		n.pace(s, 0.02+0.3*n.r.Float64(), d)
+		n.scaleClockRate(s, 0.02+0.3*n.r.Float64(), d)
 	}
 }
 
-// mostLeaders returns the store that leads most ranges. At least one range must have a leader.
-func (n *injection) mostLeaders() (most *store) {
+// storeLeadingMost returns the store that leads most ranges. At least one range must have a leader.
+func (n *injection) storeLeadingMost() (most *store) {
 	leads := map[*store]int{}
 	for _, l := range n.c.leaders() {
 		if leads[l.store]++; leads[l.store] > leads[most] {
@@ -135,14 +135,14 @@ func (n *injection) someStores() []*store {
 
 // clog delays messages to and from a store, and then delivers them all.
 func (n *injection) clog() {
-	s := n.store()
+	s := n.pickStore()
 	until := n.c.k.now + between(n.r, 100*ms, 3*sec)
 	for _, o := range n.c.stores {
 		if n.r.IntN(3) > 0 {
-			n.c.net.link(int(s.id), int(o.id)).clogged = until
+			n.c.net.link(int(s.id), int(o.id)).cloggedUntil = until
 		}
 		if n.r.IntN(3) > 0 {
-			n.c.net.link(int(o.id), int(s.id)).clogged = until
+			n.c.net.link(int(o.id), int(s.id)).cloggedUntil = until
 		}
 	}
 }
@@ -151,7 +151,7 @@ func (n *injection) clog() {
 // (FoundationDB's swizzle-clog).
 func (n *injection) swizzle() {
 	some, wait := n.someStores(), int64(0)
-	n.possible(len(some) > 0, "no store was chosen")
+	n.require(len(some) > 0, "no store was chosen")
 	for _, s := range some {
 		wait += between(n.r, 10*ms, 400*ms)
 		n.after(wait, "swizzle", func() { n.block(n.linksOf(s)) })
@@ -163,7 +163,7 @@ func (n *injection) linksOf(s *store) [][2]int {
 	return n.links(func(from, to *store) bool { return from == s || to == s })
 }
 
-// links lists the links between stores that match.
+// links lists the links between stores for which match returns true.
 func (n *injection) links(match func(from, to *store) bool) (links [][2]int) {
 	for _, from := range n.c.stores {
 		for _, to := range n.c.stores {
@@ -177,7 +177,7 @@ func (n *injection) links(match func(from, to *store) bool) (links [][2]int) {
 
 // clientCut cuts some clients off from one store, in one or both directions. Other stores still reach it.
 func (n *injection) clientCut() {
-	s := n.victim()
+	s := n.pickVictim()
 	in, out := n.r.IntN(3) > 0, n.r.IntN(3) > 0
 	var links [][2]int
 	for i := range n.c.clients {
@@ -196,21 +196,22 @@ func (n *injection) clientCut() {
 
 func (n *injection) loss() {
 	p := 0.1 + 0.4*n.r.Float64()
-	n.c.net.burst += p
-	n.later(between(n.r, 300*ms, 3*sec), func() { n.c.net.burst = max(0, n.c.net.burst-p) })
+	net := n.c.net
+	net.burstLoss += p
+	n.undoAfter(between(n.r, 300*ms, 3*sec), func() { net.burstLoss = max(0, net.burstLoss-p) })
 }
 
 // slowNet limits the bandwidth for a while, to between 10 KB/s and 1 MB/s.
 func (n *injection) slowNet() {
 	by := between(n.r, us, 100*us)
 	n.c.net.perByte += by
-	n.later(between(n.r, 300*ms, 3*sec), func() { n.c.net.perByte -= by })
+	n.undoAfter(between(n.r, 300*ms, 3*sec), func() { n.c.net.perByte -= by })
 }
 
 // replay delivers old raft messages again.
 func (n *injection) replay() {
-	old := n.c.net.old
-	if !n.possible(len(old) > 0, "no message was sent") {
+	old := n.c.net.replayable
+	if !n.require(len(old) > 0, "no message was sent") {
 		return
 	}
 	for range 1 + n.r.IntN(20) {

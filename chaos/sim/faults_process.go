@@ -35,10 +35,10 @@ func (n *injection) crash(s *store) {
 	if n.r.IntN(6) == 0 {
 		d = between(n.r, deadAfter, 2*deadAfter)
 	}
-	n.later(d, s.boot)
+	n.undoAfter(d, s.boot)
 }
 
-func (n *injection) crashOne() { n.crash(n.store()) }
+func (n *injection) crashOne() { n.crash(n.pickStore()) }
 
 func (n *injection) crashAll() {
 	for _, s := range n.c.stores {
@@ -49,13 +49,13 @@ func (n *injection) crashAll() {
 // retire transfers the leaderships of a store away, and crashes the store up to 300 ms later, whether or not the
 // transfers succeeded.
 func (n *injection) retire() {
-	s := n.store()
-	if !n.possible(s.up && !s.paused, "the store is not running") {
+	s := n.pickStore()
+	if !n.require(s.up && !s.paused, "the store is not running") {
 		return
 	}
 	for _, id := range s.ranges() {
 		if s.status[id].Leads {
-			s.with(id, func(c *replica.Core) { _, _ = c.HandOver(id, nil) })
+			s.withCore(id, func(c *replica.Core) { _, _ = c.HandOver(id, nil) })
 		}
 	}
 	boot := s.boots
@@ -67,13 +67,13 @@ func (n *injection) retire() {
 }
 
 func (n *injection) pause() {
-	s := n.store()
-	if !n.possible(s.up && !s.paused, "the store is not running") {
+	s := n.pickStore()
+	if !n.require(s.up && !s.paused, "the store is not running") {
 		return
 	}
 	boot := s.boots
 	s.paused = true
-	n.later(between(n.r, 200*ms, 4*sec), func() {
+	n.undoAfter(between(n.r, 200*ms, 4*sec), func() {
 		if s.up && s.boots == boot {
 			s.resume()
 		}
@@ -82,47 +82,47 @@ func (n *injection) pause() {
 
 // wipe destroys a store's disk. A new store with a new id replaces it.
 func (n *injection) wipe() {
-	s := n.store()
-	if n.idle = n.c.mayLose(s); n.idle == "" {
+	s := n.pickStore()
+	if n.skipReason = n.c.whyNotLose(s); n.skipReason == "" {
 		n.c.lose(s, "its disk is gone")
 	}
 }
 
 // clockJump moves a store's wall clock forwards or back, by up to ten minutes.
 func (n *injection) clockJump() {
-	s := n.store()
-	most := []int64{100 * ms, sec, 30 * sec, 600 * sec}[n.r.IntN(4)]
-	d := between(n.r, -most, most)
+	s := n.pickStore()
+	limit := []int64{100 * ms, sec, 30 * sec, 600 * sec}[n.r.IntN(4)]
+	d := between(n.r, -limit, limit)
 	s.clock.jump(d)
-	n.c.k.note("store %d: the clock jumps by %.3f s", s.id, float64(d)/1e9)
+	n.c.k.logf("store %d: the clock jumps by %.3f s", s.id, float64(d)/1e9)
 }
 
-// clockWrong makes one of the clocks marked wrong jump by hours or years, or stop for a while.
+// clockWrong makes one of the clocks marked faulty jump by hours or years, or stop for a while.
 func (n *injection) clockWrong() {
-	wrong := slices.DeleteFunc(n.c.remaining(), func(s *store) bool { return !s.clock.wrong })
-	if !n.possible(len(wrong) > 0, "no remaining store may have a wrong clock") {
+	wrong := slices.DeleteFunc(n.c.remaining(), func(s *store) bool { return !s.clock.faulty })
+	if !n.require(len(wrong) > 0, "no remaining store may have a wrong clock") {
 		return
 	}
 	s := wrong[n.r.IntN(len(wrong))]
 	if n.r.IntN(3) == 0 {
-		s.clock.stopped = s.wallMs()
-		n.c.k.note("store %d: the clock stops", s.id)
-		n.later(between(n.r, sec, 20*sec), func() { s.clock.stopped = 0 })
+		s.clock.stoppedAtMs = s.wallMs()
+		n.c.k.logf("store %d: the clock stops", s.id)
+		n.undoAfter(between(n.r, sec, 20*sec), func() { s.clock.stoppedAtMs = 0 })
 		return
 	}
-	most := []int64{3600 * sec, 100 * 3600 * sec, 20 * 365 * 24 * 3600 * sec}[n.r.IntN(3)]
-	d := between(n.r, -most, most)
+	limit := []int64{3600 * sec, 100 * 3600 * sec, 20 * 365 * 24 * 3600 * sec}[n.r.IntN(3)]
+	d := between(n.r, -limit, limit)
 	s.clock.offset = d
-	n.c.k.note("store %d: the clock is off by %v", s.id, time.Duration(d))
+	n.c.k.logf("store %d: the clock is off by %v", s.id, time.Duration(d))
 }
 
 // clockRate makes a store's clock run fast or slow for a while.
 func (n *injection) clockRate() {
-	n.pace(n.store(), 0.7+0.6*n.r.Float64(), between(n.r, sec, 8*sec))
+	n.scaleClockRate(n.pickStore(), 0.7+0.6*n.r.Float64(), between(n.r, sec, 8*sec))
 }
 
-// pace multiplies the rate of a store's clock by times, for d ns.
-func (n *injection) pace(s *store, times float64, d int64) {
-	s.clock.setRate(s.clock.rate * times)
-	n.later(d, func() { s.clock.setRate(s.clock.rate / times) })
+// scaleClockRate multiplies the rate of a store's clock by factor, for d ns.
+func (n *injection) scaleClockRate(s *store, factor float64, d int64) {
+	s.clock.setRate(s.clock.rate * factor)
+	n.undoAfter(d, func() { s.clock.setRate(s.clock.rate / factor) })
 }

@@ -24,21 +24,21 @@ func rangeFaults() []faultClass {
 // lag cuts a follower off from its leader and stalls its applies. A range snapshot for the follower must then wait for
 // the stalled applies too.
 func (n *injection) lag(l leaderStatus) {
-	s := n.c.store(n.other(l))
+	s := n.c.store(n.pickFollower(l))
 	d := between(n.r, 300*ms, 2*sec)
 	n.c.k.after(between(n.r, 0, 200*ms), 0, "lag", func() {
-		s.applyStall = n.c.k.now + d + between(n.r, 0, 3*sec)
+		s.applyStallEnd = n.c.k.now + d + between(n.r, 0, 3*sec)
 	})
 	n.blockFor(d, [][2]int{{int(l.store.id), int(s.id)}})
 }
 
 func (n *injection) transfer(l leaderStatus) { n.transferTo(l, 0) }
 
-// transferTo transfers leadership to the replica on store to, or to a random replica if to is 0.
-func (n *injection) transferTo(l leaderStatus, to proto.StoreID) {
-	r := cmp.Or(replicaOn(l.Descriptor, to), oneOf(n.r, l.Descriptor.Replicas...))
+// transferTo transfers leadership to the replica on the target store, or to a random replica if target is 0.
+func (n *injection) transferTo(l leaderStatus, target proto.StoreID) {
+	r := cmp.Or(replicaOn(l.Descriptor, target), oneOf(n.r, l.Descriptor.Replicas...))
 	id := proto.ReplicaID(r.ReplicaId)
-	l.store.with(l.Range, func(c *replica.Core) { c.TransferLeader(l.Range, id) })
+	l.store.withCore(l.Range, func(c *replica.Core) { c.TransferLeader(l.Range, id) })
 }
 
 // pingPong transfers leadership away and soon back. A command that was evaluated before the transfers is then proposed
@@ -46,8 +46,8 @@ func (n *injection) transferTo(l leaderStatus, to proto.StoreID) {
 func (n *injection) pingPong(l leaderStatus) {
 	home, id := l.store.id, l.Range
 	stall := between(n.r, 50*ms, 300*ms)
-	l.store.frontStall = n.c.k.now + stall
-	n.c.k.after(stall, 0, "ping", func() { n.transferTo(l, n.other(l)) })
+	l.store.proposalStallEnd = n.c.k.now + stall
+	n.c.k.after(stall, 0, "ping", func() { n.transferTo(l, n.pickFollower(l)) })
 	for i := range 6 {
 		n.c.k.after(stall+int64(i+1)*between(n.r, 100*ms, 300*ms), 0, "pong", func() {
 			for _, l := range n.c.leaders() {
@@ -77,19 +77,19 @@ func (n *injection) move(l leaderStatus) {
 // splitBehind splits a range while one replica applies late, and moves one of the halves off that replica's store
 // before the replica applies the split.
 func (n *injection) splitBehind(l leaderStatus) {
-	s := n.c.store(n.other(l))
-	late := between(n.r, 4*sec, 12*sec)
-	s.applyStall = n.c.k.now + late
+	s := n.c.store(n.pickFollower(l))
+	stall := between(n.r, 4*sec, 12*sec)
+	s.applyStallEnd = n.c.k.now + stall
 	key := l.Descriptor.End
-	if !n.possible(n.c.operator.split(l), "the range can't be split") {
+	if !n.require(n.c.operator.split(l), "the range can't be split") {
 		return
 	}
 	left := n.r.IntN(3) == 0
 	n.c.k.after(between(n.r, 300*ms, 2*sec), 0, "move", func() {
-		for _, now := range n.c.leaders() { // the right half ends where the whole range did
-			right := now.Range != l.Range && string(now.Descriptor.End) == string(key)
-			if (right && !left || now.Range == l.Range && left) && replicaOn(now.Descriptor, s.id) != nil {
-				n.c.operator.move(now, s.id)
+		for _, cur := range n.c.leaders() { // the right half ends where the whole range did
+			right := cur.Range != l.Range && string(cur.Descriptor.End) == string(key)
+			if (right && !left || cur.Range == l.Range && left) && replicaOn(cur.Descriptor, s.id) != nil {
+				n.c.operator.move(cur, s.id)
 			}
 		}
 	})

@@ -18,12 +18,12 @@ func wallTime(at int64) time.Time { return time.Unix(0, epochMS*ms+at).UTC() }
 type process struct {
 	k     *kernel
 	r     *rand.Rand
-	later func(d int64, kind string, run func()) // schedules an event of the process; see I2
+	after func(d int64, kind string, run func()) // schedules an event of the process; see I2
 	dead  bool
 
 	fibers []*fiber // in the order of their creation
 	idle   []*fiber // those without work; reusing them saves growing new stacks
-	waits  []*waiting
+	waits  []*waiter
 }
 
 var _ wait.Scheduler = (*process)(nil)
@@ -37,27 +37,27 @@ type fiber struct {
 	yield  func(struct{}) bool
 }
 
-// waiting is a fiber that waits for a channel, perhaps with a deadline.
-type waiting struct {
-	f     *fiber
-	ready <-chan struct{}
-	done  bool // woken, by the channel or the deadline
-	got   bool // woken by the channel
+// waiter is a fiber that waits for a channel, perhaps with a deadline.
+type waiter struct {
+	f         *fiber
+	ready     <-chan struct{}
+	done      bool // woken, by the channel or the deadline
+	signalled bool // woken by the channel
 }
 
 // killed is the panic value that unwinds a fiber after its process has ended.
 type killed struct{}
 
-func newProcess(k *kernel, r *rand.Rand, later func(int64, string, func())) *process {
-	return &process{k: k, r: r, later: later}
+func newProcess(k *kernel, r *rand.Rand, after func(int64, string, func())) *process {
+	return &process{k: k, r: r, after: after}
 }
 
-// soon draws the delay until a runnable fiber gets the processor.
-func (p *process) soon() int64 { return between(p.r, 0, 50*us) }
+// runDelay draws the delay until a runnable fiber gets the processor.
+func (p *process) runDelay() int64 { return between(p.r, 0, 50*us) }
 
 // Go implements wait.Scheduler.
 func (p *process) Go(f func()) {
-	p.later(p.soon(), "go", func() {
+	p.after(p.runDelay(), "go", func() {
 		if len(p.idle) == 0 {
 			b := &fiber{p: p}
 			b.resume, b.stop = iter.Pull(b.loop)
@@ -69,7 +69,7 @@ func (p *process) Go(f func()) {
 	})
 }
 
-// loop runs one function of process.Go after the other, until the process is killed.
+// loop runs the functions that process.Go assigns to the fiber, until the process is killed.
 func (f *fiber) loop(yield func(struct{}) bool) {
 	defer func() {
 		if v := recover(); v != nil && v != (killed{}) {
@@ -109,9 +109,9 @@ func (p *process) poll() {
 		if w.done {
 			continue
 		}
-		if received(w.ready) {
-			w.done, w.got = true, true
-			p.later(p.soon(), "wake", func() { p.run(w.f) })
+		if tryReceive(w.ready) {
+			w.done, w.signalled = true, true
+			p.after(p.runDelay(), "wake", func() { p.run(w.f) })
 			continue
 		}
 		open = append(open, w)
@@ -120,7 +120,7 @@ func (p *process) poll() {
 	p.waits = open
 }
 
-func received(ready <-chan struct{}) bool {
+func tryReceive(ready <-chan struct{}) bool {
 	select {
 	case <-ready:
 		return true
@@ -147,16 +147,16 @@ func (p *process) Await(ctx context.Context, ready <-chan struct{}) error {
 	if p.dead {
 		panic(killed{})
 	}
-	if received(ready) {
+	if tryReceive(ready) {
 		return nil
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	w := &waiting{f: p.k.current, ready: ready}
+	w := &waiter{f: p.k.current, ready: ready}
 	p.waits = append(p.waits, w)
 	if at, ok := deadline(ctx); ok {
-		p.later(at-p.k.now, "deadline", func() {
+		p.after(at-p.k.now, "deadline", func() {
 			if !w.done {
 				w.done = true
 				p.run(w.f)
@@ -164,7 +164,7 @@ func (p *process) Await(ctx context.Context, ready <-chan struct{}) error {
 		})
 	}
 	p.park()
-	if w.got {
+	if w.signalled {
 		return nil
 	}
 	return ctx.Err()
@@ -183,7 +183,7 @@ func (p *process) Sleep(ctx context.Context, d time.Duration) error {
 		until = min(until, at)
 	}
 	f := p.k.current
-	p.later(until-p.k.now, "sleep", func() { p.run(f) })
+	p.after(until-p.k.now, "sleep", func() { p.run(f) })
 	p.park()
 	return ctx.Err()
 }
@@ -196,13 +196,13 @@ func (p *process) WithTimeout(
 	if outer, ok := deadline(ctx); ok {
 		at = min(at, outer)
 	}
-	c := &virtual{Context: ctx, k: p.k, at: at}
+	c := &virtualContext{Context: ctx, k: p.k, at: at}
 	return c, func() { c.cancelled = true }
 }
 
-// virtual is a context with a deadline in virtual time. It has no Done channel: code that may run in a simulation
-// waits through its wait.Scheduler.
-type virtual struct {
+// virtualContext is a context with a deadline in virtual time. It has no Done channel: code that may run in a
+// simulation waits through its wait.Scheduler.
+type virtualContext struct {
 	context.Context
 	k         *kernel
 	at        int64
@@ -210,13 +210,13 @@ type virtual struct {
 }
 
 // Deadline implements context.Context.
-func (c *virtual) Deadline() (time.Time, bool) { return wallTime(c.at), true }
+func (c *virtualContext) Deadline() (time.Time, bool) { return wallTime(c.at), true }
 
 // Done implements context.Context.
-func (c *virtual) Done() <-chan struct{} { return nil }
+func (c *virtualContext) Done() <-chan struct{} { return nil }
 
 // Err implements context.Context.
-func (c *virtual) Err() error {
+func (c *virtualContext) Err() error {
 	switch err := c.Context.Err(); {
 	case err != nil:
 		return err

@@ -81,13 +81,13 @@ func (f *front) memberConfig() member.Config {
 		Seeds: s.c.addresses(), NowMs: s.wallMs, AttemptTimeout: time.Duration(o.AttemptNS),
 		MonotonicMs: func() int64 { return s.c.k.now / ms },
 		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
-		Draw:        f.draw, SealerFor: f.sealer,
+		Draw:        f.fillRandom, SealerFor: f.sealer,
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
-		Logger: f.log, WrapFetch: s.c.truth.fetch, History: time.Duration(o.HistoryNS),
+		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
 	}
 }
 
-func (f *front) draw(b []byte) {
+func (f *front) fillRandom(b []byte) {
 	for i := range b {
 		b[i] = byte(f.s.r.Uint32())
 	}
@@ -101,7 +101,7 @@ func nodeInfo(id proto.StoreID, port int) *internalpb.NodeInfo {
 // cluster assigns them the ids that the simulation expects.
 func (f *front) join() {
 	s := f.s
-	for s.id <= proto.StoreID(s.c.o.Stores) && s.c.joined != s.id-1 {
+	for s.id <= proto.StoreID(s.c.o.Stores) && s.c.lastJoined != s.id-1 {
 		_ = f.proc.Sleep(context.Background(), 20*time.Millisecond)
 	}
 	for {
@@ -109,7 +109,7 @@ func (f *front) join() {
 		resp, err := f.member.Join(ctx, &internalpb.JoinRequest{Node: nodeInfo(0, s.port)})
 		cancel()
 		if err != nil {
-			s.c.k.note("store %d: join: %v", s.id, err)
+			s.c.k.logf("store %d: join: %v", s.id, err)
 			continue
 		}
 		id := engine.Identity{StoreID: proto.StoreID(resp.StoreId), NodeID: proto.NodeID(resp.NodeId)}
@@ -119,12 +119,12 @@ func (f *front) join() {
 		if !same { // the process was started with another store id, so it must restart
 			s.c.k.after(0, int(s.id), "restart", func() {
 				s.reboot()
-				s.c.replace()
+				s.c.maybeAddStore()
 			})
 			return
 		}
 		f.assemble(id)
-		s.c.replace()
+		s.c.maybeAddStore()
 		return
 	}
 }
@@ -133,11 +133,12 @@ func (f *front) join() {
 func (f *front) assemble(id engine.Identity) {
 	s := f.s
 	f.joined = true
-	s.c.joined = max(s.c.joined, s.id)
+	s.c.lastJoined = max(s.c.lastJoined, s.id)
 	info := member.StoreInfo{Identity: id, BootCount: uint64(s.boots)}
 	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id, s.port)))
 	ac := admission.DefaultConfig()
-	ac.Authenticator, ac.Active = tenants{}, func(context.Context, proto.TenantID) error { return nil }
+	ac.Authenticator = authenticator{}
+	ac.Active = func(context.Context, proto.TenantID) error { return nil }
 	ac.Logger, ac.Registerer, ac.Wait = f.log, prometheus.NewRegistry(), f.proc
 	g := gateway.New(gateway.Config{Router: f.member.Router(),
 		Commits: f.member.Commits(), NowMs: f.member.ClusterMs, Wait: f.proc})
@@ -152,7 +153,7 @@ func (f *front) assemble(id engine.Identity) {
 // offer hands an event to the core that owns the range, after proposalDelay.
 func (f *front) offer(id proto.RangeID, event func(*replica.Core)) bool {
 	f.s.after(f.s.c.proposalDelay(f.s), "offer", func() {
-		f.s.with(id, event)
+		f.s.withCore(id, event)
 		f.proc.poll()
 	})
 	return true
@@ -184,20 +185,20 @@ func (f *front) checkAnswer(id uint64) {
 	f.answered[id] = true
 }
 
-// tenants authenticates callers by the credentials that the function credential makes. It implements
+// authenticator authenticates callers by the credentials that credential(t) returns. It implements
 // admission.Authenticator.
-type tenants struct{}
+type authenticator struct{}
 
 func credential(t proto.TenantID) string { return fmt.Sprintf("tenant-%d", t) }
 
 // AuthenticateCached implements admission.Authenticator.
-func (t tenants) AuthenticateCached(secret string) (p authz.Principal, err error, ok bool) {
+func (t authenticator) AuthenticateCached(secret string) (p authz.Principal, err error, ok bool) {
 	p, err = t.Authenticate(context.Background(), secret)
 	return p, err, true
 }
 
 // Authenticate implements admission.Authenticator.
-func (tenants) Authenticate(_ context.Context, secret string) (authz.Principal, error) {
+func (authenticator) Authenticate(_ context.Context, secret string) (authz.Principal, error) {
 	t, err := strconv.ParseUint(strings.TrimPrefix(secret, "tenant-"), 10, 32)
 	if err != nil {
 		return authz.Principal{}, grpcstatus.Error(codes.Unauthenticated, "no credential")
@@ -227,7 +228,7 @@ func (h *logHandler) Handle(_ context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelError && !h.s.failing {
 		h.p.k.fail("store %d logs an error: %s", h.s.id, text)
 	}
-	h.p.k.note("store %d: %s", h.s.id, text)
+	h.p.k.logf("store %d: %s", h.s.id, text)
 	return nil
 }
 

@@ -30,11 +30,11 @@ type eventHeap []event
 
 func (h *eventHeap) push(e event) {
 	*h = append(*h, e)
-	h.place(len(*h)-1, e)
+	h.siftUp(len(*h)-1, e)
 }
 
-// place stores e in the empty slot i, and sifts it up.
-func (h eventHeap) place(i int, e event) {
+// siftUp stores e in the empty slot i, and sifts it up.
+func (h eventHeap) siftUp(i int, e event) {
 	for ; i > 0 && e.before(&h[(i-1)/2]); i = (i - 1) / 2 {
 		h[i] = h[(i-1)/2]
 	}
@@ -50,23 +50,23 @@ func (h *eventHeap) pop() event {
 		}
 		all[free], free = all[child], child
 	}
-	all.place(free, all[last])
+	all.siftUp(free, all[last])
 	all[last], *h = event{}, all[:last]
 	return first
 }
 
 // kernel executes events in virtual time: one goroutine, one heap.
 type kernel struct {
-	seed    uint64
-	now     int64
-	seq     uint64 // number of events scheduled
-	events  eventHeap
-	count   uint64 // number of events executed
-	trace   uint64 // hash over all events so far, in order
-	failure error
-	current *fiber                           // the running fiber; nil in events outside of fibers
-	checker string                           // name of the checker that reported failure
-	log     func(format string, args ...any) // nil: quiet
+	seed     uint64
+	now      int64
+	seq      uint64 // number of events scheduled
+	events   eventHeap
+	executed uint64 // number of events executed
+	trace    uint64 // hash over all events so far, in order
+	failure  error
+	current  *fiber                           // the running fiber; nil in events outside of fibers
+	checker  string                           // name of the checker that reported failure
+	log      func(format string, args ...any) // nil: quiet
 }
 
 const fnvPrime = 1099511628211
@@ -95,12 +95,12 @@ func (k *kernel) after(d int64, node int, kind string, run func()) {
 	k.events.push(event{at: k.now + max(d, 0), seq: k.seq, node: node, kind: kind, run: run})
 }
 
-// runUntil executes events until the moment at, or until done returns true.
-func (k *kernel) runUntil(at int64, done func() bool) {
-	for k.failure == nil && len(k.events) > 0 && k.events[0].at <= at {
+// runUntil executes events up to the time end, or until done returns true.
+func (k *kernel) runUntil(end int64, done func() bool) {
+	for k.failure == nil && len(k.events) > 0 && k.events[0].at <= end {
 		e := k.events.pop()
 		k.now = e.at
-		k.count++
+		k.executed++
 		k.mix(uint64(e.at))
 		k.mix(uint64(e.node))
 		k.mixString(e.kind)
@@ -110,29 +110,29 @@ func (k *kernel) runUntil(at int64, done func() bool) {
 		}
 	}
 	if done == nil && k.failure == nil {
-		k.now = max(k.now, at)
+		k.now = max(k.now, end)
 	}
 }
 
-// fail ends the run because an invariant without a checker of its own is broken.
-func (k *kernel) fail(format string, args ...any) { k.broken(Invariant, format, args...) }
+// fail ends the run because an invariant without a checker of its own is violated.
+func (k *kernel) fail(format string, args ...any) { k.failCheck(Invariant, format, args...) }
 
-// broken ends the run because a checker found a violation. The first failure is kept.
-func (k *kernel) broken(checker, format string, args ...any) {
+// failCheck ends the run because a checker found a violation. The first failure is kept.
+func (k *kernel) failCheck(checker, format string, args ...any) {
 	if k.failure == nil {
 		k.checker = checker
 		k.failure = fmt.Errorf("at %.6fs: %w", float64(k.now)/1e9, fmt.Errorf(format, args...))
 	}
 }
 
-// unexpected is the panic value of mustSucceed.
-type unexpected struct{ error }
+// unexpectedError is the panic value of mustSucceed.
+type unexpectedError struct{ error }
 
-// mustSucceed ends the run if a step has failed that no fault can make fail, such as encoding a message. Run reports
+// mustSucceed ends the run if err is not nil. It is for steps that no fault can affect, such as encoding. Run reports
 // the error with the stack.
 func mustSucceed(err error) {
 	if err != nil {
-		panic(unexpected{err})
+		panic(unexpectedError{err})
 	}
 }
 
@@ -142,8 +142,8 @@ func must[T any](result T, err error) T {
 	return result
 }
 
-// note writes a line to the log of the run, if it has one.
-func (k *kernel) note(format string, args ...any) {
+// logf writes a line to the log of the run, if it has one.
+func (k *kernel) logf(format string, args ...any) {
 	if k.log != nil {
 		k.log("%12.6f "+format, append([]any{float64(k.now) / 1e9}, args...)...)
 	}
@@ -157,8 +157,8 @@ func between(r *rand.Rand, lo, hi int64) int64 {
 	return lo + r.Int64N(hi-lo)
 }
 
-// tail draws a delay: mostly between lo and hi, one in a hundred up to ten times as long.
-func tail(r *rand.Rand, lo, hi int64) int64 {
+// drawDelay draws a delay: mostly between lo and hi, one in a hundred up to ten times as long.
+func drawDelay(r *rand.Rand, lo, hi int64) int64 {
 	d := between(r, lo, hi)
 	if r.IntN(100) == 0 {
 		d += between(r, 0, 10*hi)

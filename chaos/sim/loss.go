@@ -11,10 +11,10 @@ import (
 // lostMax is the number of stores that a run may lose for good.
 const lostMax = 2
 
-// mayLose returns why store s must not lose its data now, or "" if it may. In every configuration that a replica knows,
-// the range must keep a majority of its voters on stores with intact disks; in a joint configuration, of both the old
-// and the new voters. Then at least one copy of each committed entry remains, and the range can go on.
-func (c *cluster) mayLose(s *store) (why string) {
+// whyNotLose returns why store s must not lose its data now, or "" if it may. In every configuration that a replica
+// knows, the range must keep a majority of its voters on stores with intact disks; in a joint configuration, of both
+// the old and the new voters. Then at least one copy of each committed entry remains, and the range can go on.
+func (c *cluster) whyNotLose(s *store) (why string) {
 	for _, o := range c.remaining() {
 		switch {
 		case o.rotten: // the driver may still move any replica there
@@ -43,17 +43,17 @@ func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 	lost := 0
 	for _, p := range d.Replicas {
 		o := c.stores[p.StoreId-1]
-		whole := o != s && !o.lost
-		if !whole {
+		intact := o != s && !o.lost
+		if !intact {
 			lost++
 		}
-		for half, other := range []internalpb.ReplicaRole{
+		for half, jointRole := range []internalpb.ReplicaRole{
 			internalpb.ReplicaRole_VOTER_INCOMING, internalpb.ReplicaRole_VOTER_OUTGOING} {
-			if p.Role != internalpb.ReplicaRole_VOTER && p.Role != other {
+			if p.Role != internalpb.ReplicaRole_VOTER && p.Role != jointRole {
 				continue
 			}
 			all[half]++
-			if whole {
+			if intact {
 				left[half]++
 			}
 		}
@@ -63,31 +63,31 @@ func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 
 // lose removes a store for good: its id never comes back. A new store replaces it.
 func (c *cluster) lose(s *store, why string) {
-	c.k.note("store %d is lost: %s", s.id, why)
+	c.k.logf("store %d is lost: %s", s.id, why)
 	if s.up {
 		s.crash(0, false)
 	}
 	s.lost = true
 	s.status = nil
 	c.count("stores lost for good")
-	c.missing++
-	c.replace()
+	c.toReplace++
+	c.maybeAddStore()
 }
 
-// replace starts a new store if a replacement is due and no other store is joining.
-func (c *cluster) replace() {
+// maybeAddStore starts a new store if a replacement is due and no other store is joining.
+func (c *cluster) maybeAddStore() {
 	last := c.stores[len(c.stores)-1]
-	if c.missing == 0 || !last.lost && (last.front == nil || !last.front.joined) {
+	if c.toReplace == 0 || !last.lost && (last.front == nil || !last.front.joined) {
 		return
 	}
-	c.missing--
+	c.toReplace--
 	n := newStore(c, len(c.stores)+1)
 	c.stores = append(c.stores, n)
 	n.boot()
 }
 
 // renumber gives a store the id that the cluster has assigned to it. If the response to an earlier join was lost, that
-// join has used up the expected id, and the store gets a higher one. same is true if the store already had the id.
+// join has used up the expected id, and the store gets a higher one. It returns true if the id is unchanged.
 func (c *cluster) renumber(s *store, id proto.StoreID) (same bool) {
 	if id == s.id {
 		return true

@@ -12,19 +12,19 @@ import (
 
 // nemesis injects the faults of the plan. Each fault is undone after a while.
 type nemesis struct {
-	c       *cluster
-	stopped bool
-	quiet   int64          // no other fault of the plan begins before this time
-	undo    []func()       // undoes each fault; a second call does nothing
-	plan    []Entry        // faults injected so far
-	moments map[string]int // number of calls of moment, by event and store
+	c           *cluster
+	stopped     bool
+	quietUntil  int64          // no other fault of the plan begins before this time
+	undo        []func()       // undoes each fault; a second call does nothing
+	plan        []Entry        // faults injected so far
+	crashPoints map[string]int // number of calls of crashPoint, by event and store
 }
 
 // injection is one fault of the plan. All its random draws, also later ones, come from its own stream.
 type injection struct {
 	*nemesis
-	r    *rand.Rand
-	idle string // why the fault had no effect; empty if it had one
+	r          *rand.Rand
+	skipReason string // why the fault had no effect; empty if it had one
 }
 
 // faultClass is a kind of fault that a run may have.
@@ -48,10 +48,10 @@ func classOf(name string) *faultClass {
 }
 
 func newNemesis(c *cluster) *nemesis {
-	n := &nemesis{c: c, moments: map[string]int{}}
+	n := &nemesis{c: c, crashPoints: map[string]int{}}
 	r := c.k.rng("clocks", 0)
 	for _, i := range r.Perm(len(c.stores))[:(len(c.stores)-1)/2] {
-		c.stores[i].clock.wrong = true
+		c.stores[i].clock.faulty = true
 	}
 	for _, s := range c.stores { // clocks differ
 		s.clock.setRate(0.95 + 0.1*r.Float64())
@@ -67,13 +67,13 @@ func (n *nemesis) start() {
 		plan = drawPlan(n.c.k, n.c.o)
 	}
 	for _, e := range plan {
-		if e.Class == momentClass {
+		if e.Class == crashPointClass {
 			continue
 		}
 		n.after(e.At-n.c.k.now, "fault", func() {
 			n.record(e)
 			in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 0))}
-			if in.possible(n.c.k.now >= n.quiet, "an earlier fault must run undisturbed") {
+			if in.require(n.c.k.now >= n.quietUntil, "an earlier fault must run undisturbed") {
 				classOf(e.Class).run(in)
 			}
 			in.count(e.Class)
@@ -83,22 +83,22 @@ func (n *nemesis) start() {
 
 func (n *nemesis) record(e Entry) {
 	n.plan = append(n.plan, e)
-	n.c.k.note("%s", e.String())
+	n.c.k.logf("%s", e.String())
 }
 
-// possible returns ok. If ok is false, it records that the fault has no effect, and the reason.
-func (n *injection) possible(ok bool, otherwise string) bool {
+// require returns ok. If ok is false, it records that the fault has no effect, and the reason.
+func (n *injection) require(ok bool, reason string) bool {
 	if !ok {
-		n.idle = otherwise
+		n.skipReason = reason
 	}
 	return ok
 }
 
 // count counts the fault for the report.
 func (n *injection) count(class string) {
-	if n.idle != "" {
+	if n.skipReason != "" {
 		n.c.counts.add(noEffect, class, 1)
-		n.c.k.note("%s does nothing: %s", class, n.idle)
+		n.c.k.logf("%s does nothing: %s", class, n.skipReason)
 		return
 	}
 	n.c.counts.add(injected, class, 1)
@@ -114,8 +114,8 @@ func (n *nemesis) after(d int64, kind string, step func()) {
 	})
 }
 
-// later schedules the end of a fault in d ns. It runs earlier if the nemesis stops before.
-func (n *nemesis) later(d int64, undo func()) {
+// undoAfter schedules the end of a fault in d ns. It runs earlier if the nemesis stops before.
+func (n *nemesis) undoAfter(d int64, undo func()) {
 	undo = sync.OnceFunc(undo)
 	n.undo = append(n.undo, undo)
 	n.c.k.after(d, 0, "mend", undo)
@@ -138,8 +138,8 @@ func (n *nemesis) stop() {
 	}
 }
 
-// store picks a store that is not lost.
-func (n *injection) store() *store {
+// pickStore picks a store that is not lost.
+func (n *injection) pickStore() *store {
 	for {
 		if s := n.c.stores[n.r.IntN(len(n.c.stores))]; !s.lost {
 			return s
@@ -147,8 +147,8 @@ func (n *injection) store() *store {
 	}
 }
 
-// leader picks a range that has a leader. It returns false if there is none.
-func (n *injection) leader() (leaderStatus, bool) {
+// pickLeader picks a range that has a leader. It returns false if there is none.
+func (n *injection) pickLeader() (leaderStatus, bool) {
 	all := n.c.leaders()
 	if len(all) == 0 {
 		return leaderStatus{}, false
@@ -159,50 +159,50 @@ func (n *injection) leader() (leaderStatus, bool) {
 // atLeader applies a fault to a random range that has a leader.
 func atLeader(run func(*injection, leaderStatus)) func(*injection) {
 	return func(n *injection) {
-		if l, ok := n.leader(); n.possible(ok, "no range has a leader") {
+		if l, ok := n.pickLeader(); n.require(ok, "no range has a leader") {
 			run(n, l)
 		}
 	}
 }
 
-// moment is called when a rare event, named by what, begins or ends on a store. In runs with crashes, a crash follows
+// crashPoint is called when a rare event begins or ends on a store. In runs with crashes, a crash follows
 // one in 25 of these calls within 3 ms, so that a disk is sometimes left with the event half done. The choice depends
 // only on the seed, the event, the store and the number of the call.
-func (n *nemesis) moment(s *store, what string) {
+func (n *nemesis) crashPoint(s *store, eventName string) {
 	if n.stopped {
 		return
 	}
-	place := fmt.Sprintf("%s/%d", what, s.id)
-	n.moments[place]++
-	place = fmt.Sprintf("%s/%d", place, n.moments[place])
+	point := fmt.Sprintf("%s/%d", eventName, s.id)
+	n.crashPoints[point]++
+	point = fmt.Sprintf("%s/%d", point, n.crashPoints[point])
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(place)) // never fails
-	e := Entry{At: n.c.k.now, Class: momentClass, Seed: n.c.k.seed ^ h.Sum64(), Place: place}
+	_, _ = h.Write([]byte(point)) // never fails
+	e := Entry{At: n.c.k.now, Class: crashPointClass, Seed: n.c.k.seed ^ h.Sum64(), Point: point}
 	in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 1))}
-	if !in.due(place) {
+	if !in.shouldCrash(point) {
 		return
 	}
 	n.record(e)
-	in.count(momentClass)
-	life := s.life
+	in.count(crashPointClass)
+	exits := s.exits
 	n.c.k.after(between(in.r, 0, 3*ms), 0, "crash", func() {
-		if !n.stopped && s.life == life {
+		if !n.stopped && s.exits == exits {
 			in.crash(s)
 		}
 	})
 }
 
-// due tells whether a crash follows the call of moment that place identifies (see Entry.Place).
-func (n *injection) due(place string) bool {
+// shouldCrash tells whether a crash follows the call of crashPoint that point identifies (see Entry.Point).
+func (n *injection) shouldCrash(point string) bool {
 	drawn := n.r.IntN(25) == 0 // drawn also when the plan decides, so that later draws stay the same
 	if n.c.o.Planned {
-		return slices.ContainsFunc(n.c.o.Plan, func(e Entry) bool { return e.Place == place })
+		return slices.ContainsFunc(n.c.o.Plan, func(e Entry) bool { return e.Point == point })
 	}
 	return drawn && slices.Contains(n.c.o.Faults, "crash")
 }
 
-// other picks a store with a follower of l's range.
-func (n *injection) other(l leaderStatus) proto.StoreID {
+// pickFollower picks a store with a follower of l's range, or the leader's store if there is none.
+func (n *injection) pickFollower(l leaderStatus) proto.StoreID {
 	var others []proto.StoreID
 	for _, r := range l.Descriptor.Replicas {
 		if id := proto.StoreID(r.StoreId); id != l.store.id {

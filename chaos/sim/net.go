@@ -9,11 +9,11 @@ type network struct {
 	o     *Options
 	r     *rand.Rand
 	links map[[2]int]*link
-	// burst is the chance of loss on all links, in addition to Options.Loss.
-	burst   float64
-	perByte int64     // ns per byte, in addition to the usual 10
-	old     []message // recent raft messages, for replays
-	sent    uint64
+	// burstLoss is the chance of loss on all links, in addition to Options.Loss.
+	burstLoss  float64
+	perByte    int64     // ns per byte, in addition to the usual 10
+	replayable []message // recent raft messages, for replays
+	sent       uint64
 }
 
 // message is a raft message that was sent earlier.
@@ -23,13 +23,13 @@ type message struct {
 	deliver func([]byte)
 }
 
-// oldMax bounds the number of messages kept for replays.
-const oldMax = 256
+// replayableMax bounds the number of messages kept for replays.
+const replayableMax = 256
 
 type link struct {
-	cut     int   // number of faults that cut it
-	clogged int64 // messages sent before this time arrive after it
-	last    int64 // latest arrival of a message that was sent in order
+	cuts         int   // number of faults that cut it
+	cloggedUntil int64 // messages sent before this time arrive after it
+	lastArrival  int64 // latest arrival of a message that was sent in order
 }
 
 func newNetwork(k *kernel, o *Options) *network {
@@ -46,28 +46,28 @@ func (n *network) link(from, to int) *link {
 }
 
 // send delivers data after a delay, or never. Messages between stores may also be lost at random or duplicated. A
-// client's message is lost only if its link is cut or in a burst of loss.
+// client's message is lost only on a cut link or through burstLoss.
 func (n *network) send(from, to int, kind string, data []byte, deliver func([]byte)) {
 	n.sent++
 	l := n.link(from, to)
-	between := from < clientBase && to < clientBase
-	loss := n.burst
-	if between {
+	betweenStores := from < clientBase && to < clientBase
+	loss := n.burstLoss
+	if betweenStores {
 		loss += n.o.Loss
 	}
-	if l.cut > 0 || chance(n.r, loss) {
+	if l.cuts > 0 || chance(n.r, loss) {
 		return
 	}
 	if kind == "raft" {
 		n.keep(message{to, data, deliver})
 	}
 	copies := 1
-	if between && chance(n.r, n.o.Duplicate) {
+	if betweenStores && chance(n.r, n.o.Duplicate) {
 		copies = 2
 	}
 	for range copies {
 		n.k.after(n.delay(l, len(data)), to, kind, func() {
-			if l.cut == 0 { // the link may have been cut while the message was in flight
+			if l.cuts == 0 { // the link may have been cut while the message was in flight
 				deliver(data)
 			}
 		})
@@ -76,22 +76,22 @@ func (n *network) send(from, to int, kind string, data []byte, deliver func([]by
 
 // keep stores a message for replays. When the buffer is full, it overwrites an old one.
 func (n *network) keep(m message) {
-	if len(n.old) < oldMax {
-		n.old = append(n.old, m)
+	if len(n.replayable) < replayableMax {
+		n.replayable = append(n.replayable, m)
 	} else {
-		n.old[n.sent%oldMax] = m
+		n.replayable[n.sent%replayableMax] = m
 	}
 }
 
 // delay draws the latency of a message. Messages on a link arrive in order, except for a few that come late.
 func (n *network) delay(l *link, size int) int64 {
-	d := tail(n.r, n.o.LatencyLo, n.o.LatencyHi) + int64(size)*(10+n.perByte) // 100 MB/s
-	if l.clogged > n.k.now {
-		d += l.clogged - n.k.now
+	d := drawDelay(n.r, n.o.LatencyLo, n.o.LatencyHi) + int64(size)*(10+n.perByte) // 100 MB/s
+	if l.cloggedUntil > n.k.now {
+		d += l.cloggedUntil - n.k.now
 	}
 	if chance(n.r, n.o.Reorder) {
 		return d + between(n.r, 0, 20*n.o.LatencyHi)
 	}
-	l.last = max(l.last, n.k.now+d)
-	return l.last - n.k.now
+	l.lastArrival = max(l.lastArrival, n.k.now+d)
+	return l.lastArrival - n.k.now
 }

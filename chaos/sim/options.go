@@ -29,7 +29,7 @@ type Options struct {
 	DelayedProposals float64 // chance that a proposal is delayed by up to 3 s
 	// WrongClocks is the chance, before each operation, that the client's clock jumps. 0: clients' clocks are right.
 	WrongClocks float64
-	// ProbeReads makes each leader confirm a read whenever it has committed entries (oracle.probe).
+	// ProbeReads makes each leader confirm a read whenever it has committed entries (replicaChecker.probeRead).
 	ProbeReads bool
 
 	// RangesMax is the number of ranges, besides the system range, at which the nemesis stops splitting.

@@ -21,29 +21,29 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 	if !s.up || s.failing { // an earlier write has failed
 		return engine.ErrFailed
 	}
-	states := collecting(b)
+	states := collectedRanges(b)
 	before := make([]map[string]proto.Timestamp, len(states))
 	for i, state := range states {
-		before[i] = s.visible(state)
+		before[i] = s.visibleVersions(state)
 	}
 	if err := s.engine.Commit(b, sync); err != nil {
 		return err
 	}
 	for i, state := range states {
 		s.c.count("collections of garbage")
-		after := s.visible(state)
+		after := s.visibleVersions(state)
 		for _, key := range slices.Sorted(maps.Keys(before[i])) {
-			ts := before[i][key]
-			deleted := after[key] == 0 && deletes(b, key, ts, proto.Timestamp(state.Past.GetSafePoint()))
-			if after[key] != ts && !sets(b, key, after[key]) && !deleted {
-				s.c.k.broken(Past,
+			ts, safe := before[i][key], proto.Timestamp(state.Past.GetSafePoint())
+			deleted := after[key] == 0 && writesDeletion(b, key, ts, safe)
+			if after[key] != ts && !writesVersion(b, key, after[key]) && !deleted {
+				s.c.k.failCheck(Past,
 					"store %d: range %d: garbage collection changed the version of %q from %s to %s",
 					s.id, state.Desc.RangeId, key, ts, after[key])
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(after)) {
-			if _, was := before[i][key]; !was && !sets(b, key, after[key]) {
-				s.c.k.broken(Past, "store %d: range %d: garbage collection brought the deleted key %q back",
+			if _, was := before[i][key]; !was && !writesVersion(b, key, after[key]) {
+				s.c.k.failCheck(Past, "store %d: range %d: garbage collection brought the deleted key %q back",
 					s.id, state.Desc.RangeId, key)
 			}
 		}
@@ -51,9 +51,9 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 	return nil
 }
 
-// sets tells whether b writes the given version. Such a write took its timestamp long before and is applied late.
-// It is not a violation: reads at the safe point wait for it.
-func sets(b *storage.Batch, key string, ts proto.Timestamp) bool {
+// writesVersion tells whether b writes the given version. A slow write may be applied after the safe point has passed
+// its timestamp. That is not a violation: reads at the safe point wait for it.
+func writesVersion(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	version := keys.Version([]byte(key), ts)
 	for op := range b.Ops {
 		if op.Kind == storage.OpSet && bytes.Equal(op.Key, version) {
@@ -63,26 +63,26 @@ func sets(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	return false
 }
 
-// deletes is like sets, for a tombstone or an expired value with a timestamp in (after, safe].
-func deletes(b *storage.Batch, key string, after, safe proto.Timestamp) bool {
+// writesDeletion is like writesVersion, for a tombstone or an expired value with a timestamp in (after, safe].
+func writesDeletion(b *storage.Batch, key string, after, safe proto.Timestamp) bool {
 	for op := range b.Ops {
 		k, ts, err := keys.ParseData(op.Key)
 		if err == nil && op.Kind == storage.OpSet && string(k) == key && after < ts && ts <= safe &&
-			!exists(op.Value, safe.Physical()) {
+			!isLive(op.Value, safe.Physical()) {
 			return true
 		}
 	}
 	return false
 }
 
-// collecting returns the new states of the ranges from which b removes versions of plain keys.
-func collecting(b *storage.Batch) (states []*internalpb.RangeState) {
+// collectedRanges returns the new states of the ranges from which b removes versions of plain keys.
+func collectedRanges(b *storage.Batch) (states []*internalpb.RangeState) {
 	var removed [][]byte
 	newest := map[proto.RangeID][]byte{} // the last encoded state of each range
 	for op := range b.Ops {
 		if op.Kind != storage.OpSet {
 			key, ts, err := keys.ParseData(op.Key)
-			if err == nil && ts != 0 && ts <= keys.NewestVersion && plain(key) {
+			if err == nil && ts != 0 && ts <= keys.NewestVersion && isPlainKey(key) {
 				removed = append(removed, key)
 			}
 		}
@@ -107,21 +107,21 @@ func collecting(b *storage.Batch) (states []*internalpb.RangeState) {
 	return states
 }
 
-// plain tells whether a replicated key is a plain key, and not part of a stream.
-func plain(key []byte) bool {
+// isPlainKey tells whether a replicated key is a plain key, and not part of a stream.
+func isPlainKey(key []byte) bool {
 	_, space, _, err := keys.ParseReplicated(key)
 	return err == nil && space == keys.SpacePlain
 }
 
-// visible returns the plain keys that exist at the range's safe point, with their versions. It omits the timestamp
-// oracle's record, whose versions may have timestamps below the safe point.
-func (s *store) visible(state *internalpb.RangeState) map[string]proto.Timestamp {
+// visibleVersions returns the plain keys that exist at the range's safe point, with their versions. It omits the
+// timestamp oracle's record, whose versions may have timestamps below the safe point.
+func (s *store) visibleVersions(state *internalpb.RangeState) map[string]proto.Timestamp {
 	found := map[string]proto.Timestamp{}
 	safe, last := proto.Timestamp(state.Past.GetSafePoint()), ""
 	for row, value := range s.rows(keys.DataSpan(state.Desc.Start, state.Desc.End)) {
-		if key, ts := parseData(row); ts != 0 && ts <= safe && plain(key) && string(key) != last {
+		if key, ts := parseData(row); ts != 0 && ts <= safe && isPlainKey(key) && string(key) != last {
 			last = string(key) // the newest version up to the safe point comes first
-			if exists(value, safe.Physical()) {
+			if isLive(value, safe.Physical()) {
 				found[last] = ts
 			}
 		}
@@ -130,9 +130,9 @@ func (s *store) visible(state *internalpb.RangeState) map[string]proto.Timestamp
 	return found
 }
 
-// exists tells whether a stored version is readable at atMs. It reads the header that docs/formats.md describes:
+// isLive tells whether a stored version is readable at atMs. It reads the header that docs/formats.md describes:
 // kind 2 is a tombstone, flag 1 an expiry.
-func exists(version []byte, atMs int64) bool {
+func isLive(version []byte, atMs int64) bool {
 	expired := version[1]&1 != 0 && int64(binary.BigEndian.Uint64(version[10:])) <= atMs
 	return version[0] != 2 && !expired
 }

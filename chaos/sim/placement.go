@@ -14,8 +14,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// voters is the number of voters that a range should have.
-const voters = 3
+// wantVoters is the number of voters that a range should have.
+const wantVoters = 3
 
 // deadAfter is the time after which the driver replaces the replicas of a silent store.
 const deadAfter = 6 * sec
@@ -46,7 +46,7 @@ func (h *operator) observe(d *internalpb.Descriptor) {
 		return
 	}
 	h.c.count("changes of membership")
-	h.c.truth.changed(had, d)
+	h.c.clusterChecker.checkVoters(had, d)
 	has := map[internalpb.ReplicaRole]bool{}
 	for _, r := range d.Replicas {
 		has[r.Role] = true
@@ -54,19 +54,19 @@ func (h *operator) observe(d *internalpb.Descriptor) {
 	if has[internalpb.ReplicaRole_VOTER_INCOMING] && has[internalpb.ReplicaRole_VOTER_OUTGOING] {
 		h.c.count("moves")
 	}
-	h.c.k.note("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)
+	h.c.k.logf("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)
 }
 
-// step has the leader's node carry out one step, as an administrator would. It returns the new descriptor, or nil
-// if the step failed.
-func (h *operator) step(
+// reconfigure has the leader's node carry out one step, as an administrator would. It returns the new descriptor, or
+// nil if the step failed.
+func (h *operator) reconfigure(
 	l leaderStatus, d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep,
 ) *internalpb.Descriptor {
 	ctx, cancel := l.store.front.proc.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	resp, err := l.store.front.member.Ranges().AdminRange(ctx, &internalpb.AdminRangeRequest{
 		RangeId: uint64(l.Range), Epoch: d.Epoch, Step: &internalpb.AdminRangeRequest_Change{Change: step}})
-	h.c.k.note("range %d: %v: %v", l.Range, step, err)
+	h.c.k.logf("range %d: %v: %v", l.Range, step, err)
 	return resp.GetDesc()
 }
 
@@ -78,18 +78,18 @@ func (h *operator) split(l leaderStatus) bool {
 	if l.Range == proto.SystemRange || len(h.latest) >= 1+h.c.o.RangesMax || !l.store.front.joined {
 		return false
 	}
-	key := h.key(l, nil)
+	key := h.pickSplitKey(l, nil)
 	if key != nil {
 		h.splitAt(l, key)
 	}
 	return key != nil
 }
 
-// accountRangesMax is the number of ranges above which splitAccounts leaves the streams alone.
-const accountRangesMax = 6
+// streamSplitRangesMax is the number of ranges above which splitWorkloadKeys no longer splits between streams.
+const streamSplitRangesMax = 6
 
-// splitAccounts splits a range at one of workload.SplitKeys or, once those are done, among the streams.
-func (h *operator) splitAccounts() {
+// splitWorkloadKeys splits a range at one of workload.SplitKeys or, if all are split, between two streams.
+func (h *operator) splitWorkloadKeys() {
 	leaders := slices.DeleteFunc(h.c.leaders(),
 		func(l leaderStatus) bool { return !l.store.front.joined })
 	for _, border := range workload.SplitKeys("") {
@@ -101,11 +101,11 @@ func (h *operator) splitAccounts() {
 			}
 		}
 	}
-	if len(h.latest) > accountRangesMax {
+	if len(h.latest) > streamSplitRangesMax {
 		return
 	}
 	for _, l := range leaders {
-		if key := h.key(l, []byte{byte(keys.SpaceStreams)}); key != nil && h.r.IntN(2) == 0 {
+		if key := h.pickSplitKey(l, []byte{byte(keys.SpaceStreams)}); key != nil && h.r.IntN(2) == 0 {
 			h.splitAt(l, key)
 			return
 		}
@@ -120,20 +120,20 @@ func (h *operator) splitAt(l leaderStatus, key []byte) {
 		resp, err := f.member.Ranges().AdminRange(ctx, &internalpb.AdminRangeRequest{
 			RangeId: uint64(l.Range), Epoch: l.Descriptor.Epoch,
 			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: key}}})
-		h.c.k.note("split range %d at %q: %v %v", l.Range, key, resp.GetDesc().GetEpoch(), err)
+		h.c.k.logf("split range %d at %q: %v %v", l.Range, key, resp.GetDesc().GetEpoch(), err)
 	})
 }
 
-// keysMax is the number of keys among which key chooses.
-const keysMax = 3000
+// splitCandidatesMax is the number of keys among which pickSplitKey chooses.
+const splitCandidatesMax = 3000
 
-// key draws a split key among the range's first keysMax keys whose routing form begins with prefix. It never returns
-// the first of these keys, and returns nil if there is no other.
-func (h *operator) key(l leaderStatus, prefix []byte) (key []byte) {
+// pickSplitKey draws a split key among the range's first splitCandidatesMax keys whose routing form begins with prefix.
+// It never returns the first of these keys, and returns nil if there is no other.
+func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 	n, first := 0, []byte(nil)
 	for row := range l.store.rows(keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)) {
 		switch replicated, _ := parseData(row); {
-		case n == keysMax:
+		case n == splitCandidatesMax:
 			return key
 		case !bytes.HasPrefix(keys.Routing(replicated), prefix):
 		case first == nil:
@@ -147,9 +147,9 @@ func (h *operator) key(l leaderStatus, prefix []byte) (key []byte) {
 	return key
 }
 
-// move replaces the replica on store from, which may be the leader, in the same steps as the driver. If a step
+// move replaces the replica on the source store, which may be the leader, in the same steps as the driver. If a step
 // fails, it gives up, and the driver repairs the range.
-func (h *operator) move(l leaderStatus, from proto.StoreID) {
+func (h *operator) move(l leaderStatus, source proto.StoreID) {
 	free := slices.DeleteFunc(h.c.remaining(), func(s *store) bool {
 		return !s.up || !s.front.joined || replicaOn(l.Descriptor, s.id) != nil
 	})
@@ -159,21 +159,21 @@ func (h *operator) move(l leaderStatus, from proto.StoreID) {
 	to := oneOf(h.r, free...).id
 	f := l.store.front
 	f.proc.Go(func() {
-		d := h.step(l, l.Descriptor, &internalpb.ChangeReplicasStep{AddLearnerStore: uint64(to)})
-		learner, victim := replicaOn(d, to), replicaOn(d, from)
+		d := h.reconfigure(l, l.Descriptor, &internalpb.ChangeReplicasStep{AddLearnerStore: uint64(to)})
+		learner, victim := replicaOn(d, to), replicaOn(d, source)
 		if learner == nil || victim == nil {
 			return
 		}
 		for range 40 {
 			_ = f.proc.Sleep(context.Background(), 100*time.Millisecond)
 			if h.caughtUp(l, learner.ReplicaId) {
-				d = h.step(l, d, &internalpb.ChangeReplicasStep{EnterJoint: &internalpb.JointStep{
+				d = h.reconfigure(l, d, &internalpb.ChangeReplicasStep{EnterJoint: &internalpb.JointStep{
 					PromoteReplicas: []uint64{learner.ReplicaId}, RemoveReplicas: []uint64{victim.ReplicaId}}})
 				break
 			}
 		}
 		if d != nil && replica.InJoint(d) && h.r.IntN(2) == 0 {
-			h.step(l, d, &internalpb.ChangeReplicasStep{LeaveJoint: true})
+			h.reconfigure(l, d, &internalpb.ChangeReplicasStep{LeaveJoint: true})
 		}
 	})
 }

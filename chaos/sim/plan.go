@@ -17,17 +17,17 @@ type Entry struct {
 	At    int64 // ns since the start
 	Class string
 	Seed  uint64
-	// Place identifies the call of nemesis.moment after which a store crashes: event, store, and the number of the
+	// Point identifies the call of nemesis.crashPoint after which a store crashes: event, store, and the number of the
 	// call. It is empty for other faults.
-	Place string
+	Point string
 }
 
 func (e *Entry) String() string {
-	return strings.TrimSpace(fmt.Sprintf("fault %d %s %016x %s", e.At, e.Class, e.Seed, e.Place))
+	return strings.TrimSpace(fmt.Sprintf("fault %d %s %016x %s", e.At, e.Class, e.Seed, e.Point))
 }
 
-// momentClass is the class of the crashes that nemesis.moment makes.
-const momentClass = "moment"
+// crashPointClass is the class of the crashes that nemesis.crashPoint makes.
+const crashPointClass = "moment"
 
 // drawPlan draws the faults of a run.
 func drawPlan(k *kernel, o *Options) (plan []Entry) {
@@ -70,15 +70,15 @@ func WritePlan(w io.Writer, o *Options, plan []Entry, comment string) error {
 func ReadPlan(r io.Reader) (o Options, err error) {
 	lines := bufio.NewScanner(r)
 	for n := 1; lines.Scan(); n++ {
-		if err := o.planLine(strings.TrimSpace(lines.Text())); err != nil {
+		if err := o.parsePlanLine(strings.TrimSpace(lines.Text())); err != nil {
 			return o, fmt.Errorf("line %d: %q: %w", n, lines.Text(), err)
 		}
 	}
 	return o, lines.Err()
 }
 
-func (o *Options) planLine(line string) error {
-	is := func(format string, to ...any) bool {
+func (o *Options) parsePlanLine(line string) error {
+	scan := func(format string, to ...any) bool {
 		_, err := fmt.Sscanf(line, format, to...)
 		return err == nil
 	}
@@ -86,18 +86,18 @@ func (o *Options) planLine(line string) error {
 	var name string
 	switch {
 	case line == "" || line[0] == '#':
-	case is("seed %d", &o.Seed):
+	case scan("seed %d", &o.Seed):
 		*o = DrawOptions(o.Seed)
 		o.Planned, o.Quirks, o.Upper.Workloads = true, nil, nil
 	case !o.Planned:
 		return errors.New("the seed comes first")
-	case is("duration %d", &o.Duration), is("clients %d", &o.Upper.Clients):
-	case is("quirk %s", &name):
+	case scan("duration %d", &o.Duration), scan("clients %d", &o.Upper.Clients):
+	case scan("quirk %s", &name):
 		o.Quirks = append(o.Quirks, fault.Quirk(name))
-	case is("workload %s", &name):
+	case scan("workload %s", &name):
 		o.Upper.Workloads = append(o.Upper.Workloads, name)
-	case is("fault %d %s %x", &e.At, &e.Class, &e.Seed) && classOf(e.Class) != nil,
-		is("fault %d "+momentClass+" %x %s", &e.At, &e.Seed, &e.Place):
+	case scan("fault %d %s %x", &e.At, &e.Class, &e.Seed) && classOf(e.Class) != nil,
+		scan("fault %d "+crashPointClass+" %x %s", &e.At, &e.Seed, &e.Point):
 		o.Plan = append(o.Plan, e)
 	default:
 		return errors.New("want a duration, clients, a quirk, a workload, or a known fault")

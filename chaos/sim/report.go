@@ -31,8 +31,8 @@ func (c Counts) add(column, row string, n int) {
 	c[column][row] += n
 }
 
-// addPoints adds the probes and quirks of one run.
-func (c Counts) addPoints(probes map[fault.Probe]int, quirks map[fault.Quirk]int) {
+// addProbesAndQuirks adds the probes and quirks of one run.
+func (c Counts) addProbesAndQuirks(probes map[fault.Probe]int, quirks map[fault.Quirk]int) {
 	for _, p := range fault.Probes() {
 		c.add(reached, string(p.Name), probes[p.Name])
 		c.add(inSeeds, string(p.Name), min(1, probes[p.Name]))
@@ -59,7 +59,7 @@ func (c Counts) table(title string, columns ...string) string {
 
 // Report sums up many runs. Each of several processes makes a report, and Add merges them.
 type Report struct {
-	// Seeds is the number of runs. Replayed of them were run twice, to check that they are deterministic.
+	// Seeds is the number of runs. Replayed counts those that ran twice, to check for determinism.
 	Seeds, Replayed int
 	Simulated       int64 // ns
 	Events          uint64
@@ -70,8 +70,8 @@ type Report struct {
 // NewReport returns an empty report.
 func NewReport() *Report { return &Report{Counts: Counts{}} }
 
-// Run adds the result of a run.
-func (r *Report) Run(res *Result) {
+// AddResult adds the result of a run.
+func (r *Report) AddResult(res *Result) {
 	r.Add(&Report{Seeds: 1, Simulated: res.Time, Events: res.Events, Counts: res.Counts})
 }
 
@@ -108,8 +108,8 @@ func LoadReport(path string) (*Report, error) {
 	return r, json.Unmarshal(b, r)
 }
 
-// unreached lists the probes that no run can reach yet, each with the reason.
-func unreached() map[fault.Probe]string {
+// unreachableProbes lists the probes that no run can reach yet, each with the reason.
+func unreachableProbes() map[fault.Probe]string {
 	return map[fault.Probe]string{
 		"applied-in-other-term": "Propose refuses such a command; the check at apply is a backstop",
 		"change-of-other-epoch": "a leader proposes a change only after applying all earlier terms",
@@ -119,11 +119,11 @@ func unreached() map[fault.Probe]string {
 	}
 }
 
-// rareSeeds is the number of runs from which even the rare probes must be reached. Only one run in several hundred
+// rareSeeds is the minimum number of runs for requiring the rare probes too. Only one run in several hundred
 // reaches such a probe.
 const rareSeeds = 1000
 
-func rare() []fault.Probe {
+func rareProbes() []fault.Probe {
 	return []fault.Probe{"split-of-doomed", "split-skips-right", "boot-of-removed", "snapshot-ignored"}
 }
 
@@ -131,8 +131,8 @@ func rare() []fault.Probe {
 // were few runs.
 func (r *Report) NeverReached() (names []string) {
 	for _, p := range fault.Probes() {
-		_, excused := unreached()[p.Name]
-		excused = excused || r.Seeds < rareSeeds && slices.Contains(rare(), p.Name)
+		_, excused := unreachableProbes()[p.Name]
+		excused = excused || r.Seeds < rareSeeds && slices.Contains(rareProbes(), p.Name)
 		if !excused && r.Counts[reached][string(p.Name)] == 0 {
 			names = append(names, string(p.Name))
 		}

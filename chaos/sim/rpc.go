@@ -101,20 +101,20 @@ func (n *conn) Invoke(
 // network may duplicate a request; the server handles it once, as on a real connection.
 func (n *conn) send(ctx context.Context, method string, data []byte, r *reply) {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	at, limited := deadline(ctx)
-	came := false
-	n.carry(n.from, int(n.to.id), method, data, func(data []byte) {
-		if came {
+	at, hasDeadline := deadline(ctx)
+	delivered := false
+	n.transmit(n.from, int(n.to.id), method, data, func(data []byte) {
+		if delivered {
 			return
 		}
-		came = true
+		delivered = true
 		if !n.to.up {
 			if n.p.r.IntN(4) > 0 {
-				n.back(r, nil, grpcstatus.Error(codes.Unavailable, "connection refused"))
+				n.respond(r, nil, grpcstatus.Error(codes.Unavailable, "connection refused"))
 			}
 			return
 		}
-		n.to.happen(n.to.boots, func() {
+		n.to.runIfAlive(n.to.boots, func() {
 			f := n.to.front
 			f.proc.Go(func() {
 				ctx := metadata.NewIncomingContext(context.Background(), md)
@@ -122,26 +122,26 @@ func (n *conn) send(ctx context.Context, method string, data []byte, r *reply) {
 					who := peering.Peer{Member: authority.Member{Node: proto.NodeID(n.from)}}
 					ctx = peer.NewContext(ctx, &peer.Peer{AuthInfo: who})
 				}
-				if limited {
-					ctx = &virtual{Context: ctx, k: n.c.k, at: at}
+				if hasDeadline {
+					ctx = &virtualContext{Context: ctx, k: n.c.k, at: at}
 				}
 				resp, err := f.services.call(ctx, method, data)
 				if !f.proc.dead {
-					n.back(r, resp, err)
+					n.respond(r, resp, err)
 				}
 			})
 		})
 	})
 }
 
-// back sends the response or the error of an RPC to the caller.
-func (n *conn) back(r *reply, resp any, err error) {
+// respond sends the response or the error of an RPC to the caller.
+func (n *conn) respond(r *reply, resp any, err error) {
 	if err != nil {
 		resp = grpcstatus.Convert(err).Proto()
 	}
-	n.carry(int(n.to.id), n.from, "answer", marshal(resp), func(data []byte) {
-		n.p.later(0, "answered", func() {
-			if !received(r.done) { // the network may duplicate a response
+	n.transmit(int(n.to.id), n.from, "answer", marshal(resp), func(data []byte) {
+		n.p.after(0, "answered", func() {
+			if !tryReceive(r.done) { // the network may duplicate a response
 				r.data, r.failed = data, err != nil
 				close(r.done)
 			}
@@ -150,9 +150,9 @@ func (n *conn) back(r *reply, resp any, err error) {
 	})
 }
 
-// carry sends a request or a response through the network. Until all initial stores have joined, no message is
+// transmit sends a request or a response through the network. Until all initial stores have joined, no message is
 // lost: a store that misses the response to its join would join again under another id.
-func (n *conn) carry(from, to int, kind string, data []byte, deliver func([]byte)) {
+func (n *conn) transmit(from, to int, kind string, data []byte, deliver func([]byte)) {
 	if n.c.formed {
 		n.c.net.send(from, to, kind, data, deliver)
 		return
@@ -173,8 +173,8 @@ func (c *cluster) addresses() (all []string) {
 	return all
 }
 
-// connect returns a connection from a process on a node to an address. If no store has the address, the error is
-// that of a failed call, because real connections are established by their first call.
+// connect returns a connection from a process on a node to an address. If no store has the address, it returns
+// Unavailable, as the first call on a real connection would.
 func (c *cluster) connect(p *process, node int, addr string) (grpc.ClientConnInterface, error) {
 	for _, s := range c.stores {
 		if address(s.port) == addr && !s.neverJoined {

@@ -36,67 +36,67 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 		c.close()
 		switch p := recover().(type) {
 		case nil:
-		case unexpected:
+		case unexpectedError:
 			c.k.fail("%w\n%s", p.error, debug.Stack())
 		default:
-			c.k.broken(Panic, "panic: %v\n%s", p, debug.Stack())
+			c.k.failCheck(Panic, "panic: %v\n%s", p, debug.Stack())
 		}
-		c.counts.addPoints(fault.End())
+		c.counts.addProbesAndQuirks(fault.End())
 		res = Result{Options: o, Err: c.k.failure, Checker: c.k.checker, Trace: c.k.trace,
-			Events: c.k.count, Time: c.k.now, History: c.history, Plan: c.nemesis.plan, Counts: c.counts}
+			Events: c.k.executed, Time: c.k.now, History: c.history, Plan: c.nemesis.plan, Counts: c.counts}
 	}()
 	c.bootstrap()
-	c.k.runUntil(joinMax, func() bool { return int(c.joined) == len(c.stores) })
-	if c.k.failure == nil && int(c.joined) < len(c.stores) {
-		c.k.fail("after %d s only %d stores are in the cluster", joinMax/sec, c.joined)
+	c.k.runUntil(joinMax, func() bool { return int(c.lastJoined) == len(c.stores) })
+	if c.k.failure == nil && int(c.lastJoined) < len(c.stores) {
+		c.k.fail("after %d s only %d stores are in the cluster", joinMax/sec, c.lastJoined)
 	}
 	c.formed = true
 	c.startClients()
 	c.startScript()
-	if o.Upper.Apart {
+	if o.Upper.SplitEarly {
 		for at := 200 * ms; at < o.Duration; at += min(at, 3*sec) {
-			c.k.after(at, 0, "apart", c.operator.splitAccounts)
+			c.k.after(at, 0, "apart", c.operator.splitWorkloadKeys)
 		}
 	}
 	c.nemesis.start()
 	c.k.runUntil(c.k.now+o.Duration, nil)
-	c.k.note("heal")
+	c.k.logf("heal")
 	c.nemesis.stop()
 	c.k.runUntil(c.k.now+2*sec, nil)
 	c.stopped = true
-	c.rest()
-	c.complete("final reads", workload.Workload.Final)
-	c.rest() // the driver may have moved replicas meanwhile
+	c.awaitConvergence()
+	c.runToSuccess("final reads", workload.Workload.Final)
+	c.awaitConvergence() // the driver may have moved replicas meanwhile
 	if c.k.failure == nil {
-		c.oracle.final()
-		c.truth.final()
+		c.replicaChecker.checkFinal()
+		c.clusterChecker.checkFinal()
 		c.judge()
 	}
 	return res
 }
 
-// describe logs the state of all replicas.
-func (c *cluster) describe() {
+// logReplicas logs the state of all replicas.
+func (c *cluster) logReplicas() {
 	for _, s := range c.stores {
 		for _, id := range s.ranges() {
-			c.k.note("store %d: %+v %v", s.id, *s.status[id], s.coreOf(id).Progress(id))
+			c.k.logf("store %d: %+v %v", s.id, *s.status[id], s.coreOf(id).Progress(id))
 		}
 	}
 }
 
-// rest is the liveness phase: it fails the run unless the cluster converges within healMax.
-func (c *cluster) rest() {
+// awaitConvergence is the liveness phase: it fails the run unless the cluster converges within healMax.
+func (c *cluster) awaitConvergence() {
 	for deadline := c.k.now + healMax; c.k.failure == nil; c.k.runUntil(c.k.now+100*ms, nil) {
-		why := c.oracle.unsettled()
+		why := c.replicaChecker.whyUnsettled()
 		if why == "" {
-			why = c.truth.unsettled()
+			why = c.clusterChecker.whyUnsettled()
 		}
-		if why == "" && c.busy == 0 {
+		if why == "" && c.inFlight == 0 {
 			return
 		}
 		if c.k.now >= deadline {
-			c.describe()
-			c.k.broken(Rest, "not at rest %d s after the last fault: %s", healMax/sec, why)
+			c.logReplicas()
+			c.k.failCheck(Rest, "not at rest %d s after the last fault: %s", healMax/sec, why)
 		}
 	}
 }

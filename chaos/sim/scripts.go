@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// script is a client that checks its own answers. Scripts use the commands that remove data or write unread values,
+// script is a client that checks its own answers. Scripts use the commands that remove data or update values blindly,
 // which the checkers of histories do not model. The first letters of their keys lie on different sides of
 // workload.SplitKeys.
 type script struct {
@@ -22,10 +22,10 @@ type script struct {
 	proc *process
 
 	rounds int64 // rounds begun by all fibers of the script
-	// For ledger: the entries that were acknowledged, those that were not refused, and the greatest acknowledged one.
+	// For the ledger: how many entries were acknowledged, how many were not refused, and the greatest acknowledged.
 	acked, possible, greatest int64
 
-	answers []answer // of overwrite
+	writes []ackedWrite // recorded by script.overwrite
 }
 
 // scriptNames lists the values of UpperOptions.Script.
@@ -35,12 +35,13 @@ func scriptNames() []string { return []string{"ledger", "resend", "sweep", "foll
 func (c *cluster) startScript() {
 	cl := newClient(c, nil, -1)
 	c.clients = append(c.clients, cl)
-	s := &script{Client: cl.stores[""], c: c, proc: cl.proc}
+	s := &script{Client: cl.byTenant[""], c: c, proc: cl.proc}
 	for _, round := range map[string][]func(context.Context, int64) error{
-		"ledger": {s.enter, s.enter, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
-		"followers": {s.writeAndFollow, s.writeAndFollow, s.follow}, "barrier": {s.overwrite, s.hold},
+		"ledger": {s.addEntry, s.addEntry, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
+		"followers": {s.writeAndReadFollower, s.writeAndReadFollower, s.readFollower},
+		"barrier":   {s.overwrite, s.holdBarrier},
 	}[c.o.Upper.Script] {
-		c.busy++
+		c.inFlight++
 		cl.proc.Go(func() {
 			for ctx := context.Background(); !c.stopped; {
 				s.rounds++
@@ -49,14 +50,14 @@ func (c *cluster) startScript() {
 				}
 				_ = cl.proc.Sleep(ctx, time.Duration(between(cl.r, 0, 10*c.o.Think)))
 			}
-			c.busy--
+			c.inFlight--
 		})
 	}
 }
 
 func (s *script) expect(ok bool, format string, args ...any) {
 	if !ok {
-		s.c.k.broken(Script, format, args...)
+		s.c.k.failCheck(Script, format, args...)
 	}
 }
 
@@ -115,7 +116,7 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	return err
 }
 
-// The keys of the script ledger.
+// The keys of the script "ledger".
 const (
 	ledgerTotal   = "a/ledger/total" // number of entries ever made
 	ledgerEntries = "m/ledger/"      // prefix of the entries
@@ -123,8 +124,8 @@ const (
 	ledgerMax     = "z/ledger/max"   // greatest entry ever made
 )
 
-// enter makes an entry in the ledger, and updates the ledger's numbers without reading them.
-func (s *script) enter(ctx context.Context, n int64) error {
+// addEntry makes an entry in the ledger, and updates the ledger's numbers without reading them.
+func (s *script) addEntry(ctx context.Context, n int64) error {
 	s.possible++
 	_, err := s.Commit(ctx, client.Transaction{
 		Mutations: []client.Mutation{{Key: fmt.Append(nil, ledgerEntries, n)}},
@@ -140,8 +141,8 @@ func (s *script) enter(ctx context.Context, n int64) error {
 	return err
 }
 
-// audit compares the ledger's numbers with its entries and with the answers to enter. Then it deletes all entries in a
-// transaction that reads no number, so only the check of the scanned span keeps ledgerOpen right.
+// audit compares the ledger's numbers with its entries and with the results of addEntry. Then it deletes all entries in
+// a transaction that reads no number, so only the check of the scanned span keeps ledgerOpen right.
 func (s *script) audit(ctx context.Context, _ int64) error {
 	acked, greatest := s.acked, s.greatest
 	start, end := []byte(ledgerEntries), client.PrefixEnd([]byte(ledgerEntries))

@@ -11,8 +11,8 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// answer is an acknowledged write of the scripts followers and barrier.
-type answer struct {
+// ackedWrite is an acknowledged write of the scripts "followers" and "barrier".
+type ackedWrite struct {
 	version uint64
 	time    int64 // virtual, ns
 }
@@ -27,14 +27,14 @@ func (s *script) overwrite(ctx context.Context, n int64) error {
 	}
 	w, err := s.Commit(ctx, t)
 	if err == nil {
-		s.answers = append(s.answers, answer{w.Version, s.c.k.now})
+		s.writes = append(s.writes, ackedWrite{w.Version, s.c.k.now})
 	}
 	return err
 }
 
-// answeredBy returns the greatest version that had been acknowledged to overwrite by the given time.
-func (s *script) answeredBy(time int64) (version uint64) {
-	for _, a := range s.answers {
+// newestAckedBy returns the greatest version in s.writes that was acknowledged by the given time.
+func (s *script) newestAckedBy(time int64) (version uint64) {
+	for _, a := range s.writes {
 		if a.time <= time {
 			version = max(version, a.version)
 		}
@@ -48,8 +48,8 @@ type reader interface {
 	ScanPage(ctx context.Context, o client.ScanOptions) (client.ScanPage, error)
 }
 
-// look reads pastKeys, or in some rounds a page with keys of the workloads. It returns them as text, and the timestamp.
-func look(ctx context.Context, r reader, n int64, at uint64) (text string, _ uint64, err error) {
+// readText reads pastKeys, or in some rounds a page with keys of the workloads. It also returns the timestamp.
+func readText(ctx context.Context, r reader, n int64, at uint64) (out string, _ uint64, err error) {
 	var page client.ScanPage
 	if n%5 < 3 {
 		page.Items, page.At, err = r.BatchGet(ctx, pastKeys(), at)
@@ -57,54 +57,54 @@ func look(ctx context.Context, r reader, n int64, at uint64) (text string, _ uin
 		page, err = r.ScanPage(ctx, client.ScanOptions{At: at, Limit: 20, Reverse: n%5 == 3})
 	}
 	for _, item := range page.Items {
-		text += fmt.Sprintf("%q@%d=%.20q ", item.Key, item.Version, item.Value)
+		out += fmt.Sprintf("%q@%d=%.20q ", item.Key, item.Version, item.Value)
 	}
-	return text, page.At, err
+	return out, page.At, err
 }
 
-// follow reads from a follower: with a staleness alone, with the token of the newest write, or at its version. The
+// readFollower reads from a follower: with MaxStaleness alone, with the newest write as MinAt, or at that write. The
 // timestamp must be as new as promised, and the leaders must show the same data at it.
-func (s *script) follow(ctx context.Context, n int64) error {
-	staleness, newest := []int64{0, 100 * ms, sec, 60 * sec}[n%4], s.answeredBy(s.c.k.now)
+func (s *script) readFollower(ctx context.Context, n int64) error {
+	staleness, newest := []int64{0, 100 * ms, sec, 60 * sec}[n%4], s.newestAckedBy(s.c.k.now)
 	o := client.FollowerOptions{MaxStaleness: time.Duration(staleness)}
-	at, least := uint64(0), s.answeredBy(s.c.k.now-staleness)
+	at, least := uint64(0), s.newestAckedBy(s.c.k.now-staleness)
 	switch n % 7 {
 	case 0, 1:
 		o.MinAt, least = newest, newest
 	case 2, 3:
 		at = newest
 	}
-	got, at, err := look(ctx, s.Followers(o), n, at)
+	got, at, err := readText(ctx, s.Followers(o), n, at)
 	if err != nil {
 		return err
 	}
 	s.expect(at >= least, "a follower read with %+v is at %d, before the write at %d", o, at, least)
-	want, _, err := look(ctx, s.Client, n, at)
+	want, _, err := readText(ctx, s.Client, n, at)
 	s.expect(err != nil || got == want, "at %d, followers show %s, and leaders %s", at, got, want)
 	return err
 }
 
-// writeAndFollow reads from a follower just after a write, which the follower may not have applied yet.
-func (s *script) writeAndFollow(ctx context.Context, n int64) error {
-	return errors.Join(s.overwrite(ctx, n), s.follow(ctx, n))
+// writeAndReadFollower reads from a follower just after a write, which the follower may not have applied yet.
+func (s *script) writeAndReadFollower(ctx context.Context, n int64) error {
+	return errors.Join(s.overwrite(ctx, n), s.readFollower(ctx, n))
 }
 
-// hold sets a barrier at the first write or, if that is too old, at the newest one. For longer than the shortest
-// history, leaders and followers must then show the same data at it.
-func (s *script) hold(ctx context.Context, n int64) error {
-	if len(s.answers) == 0 {
+// holdBarrier sets a barrier at the first write or, if that is too old, at the newest one. Leaders and followers must
+// then show the same data at it for 8 s, which exceeds the smallest UpperOptions.HistoryNS.
+func (s *script) holdBarrier(ctx context.Context, n int64) error {
+	if len(s.writes) == 0 {
 		return errors.New("nothing is written yet")
 	}
-	owner, at := fmt.Sprint(n), s.answers[0].version
+	owner, at := fmt.Sprint(n), s.writes[0].version
 	if s.SetBarrier(ctx, owner, at, time.Hour) != nil {
-		at = s.answeredBy(s.c.k.now)
+		at = s.newestAckedBy(s.c.k.now)
 		if err := s.SetBarrier(ctx, owner, at, time.Hour); err != nil {
 			return err
 		}
 	}
 	readers, first := []reader{s.Client, s.Followers(client.FollowerOptions{})}, ""
 	for i := 0; i < 16 && !s.c.stopped; i++ {
-		got, _, err := look(ctx, readers[i%2], n, at)
+		got, _, err := readText(ctx, readers[i%2], n, at)
 		_, refused := errors.AsType[*rpcerr.BelowSafePointError](err)
 		first = cmp.Or(first, got)
 		s.expect(!refused && (err != nil || got == first),

@@ -8,22 +8,22 @@ import (
 
 // shrinker reduces the options of a failed run while the same checker still fails.
 type shrinker struct {
-	run     func(Options) Result
-	log     func(string, ...any)
-	checker string
-	left    int // runs that it may still make
-	best    Options
-	failed  Result
+	run      func(Options) Result
+	log      func(string, ...any)
+	checker  string
+	runsLeft int // runs that it may still make
+	best     Options
+	failed   Result
 }
 
 // Shrink looks for a smaller run that fails with the same checker as res: fewer faults (ddmin: Zeller and
-// Hildebrandt, 2002), quirks, workloads and clients, and less time. It calls run at most runs times, and
+// Hildebrandt, 2002), quirks, workloads and clients, and less time. It calls run at most maxRuns times, and
 // returns the smallest options that fail, with their result.
 func Shrink(
-	res Result, runs int, run func(Options) Result, log func(string, ...any),
+	res Result, maxRuns int, run func(Options) Result, log func(string, ...any),
 ) (Options, Result) {
 	s := &shrinker{
-		run: run, log: log, checker: res.Checker, left: runs, best: res.Options, failed: res,
+		run: run, log: log, checker: res.Checker, runsLeft: maxRuns, best: res.Options, failed: res,
 	}
 	s.best.Planned, s.best.Plan = true, res.Plan
 	if !s.fails(s.best) {
@@ -45,10 +45,10 @@ func Shrink(
 
 // fails runs o, and keeps it as the best so far if the same checker fails.
 func (s *shrinker) fails(o Options) bool {
-	if s.left == 0 {
+	if s.runsLeft == 0 {
 		return false
 	}
-	s.left--
+	s.runsLeft--
 	r := s.run(o)
 	if r.Err == nil || r.Checker != s.checker {
 		return false
@@ -78,15 +78,15 @@ func (s *shrinker) cutEnd() {
 // shorten removes items from one list of the options by ddmin.
 func shorten[T any](s *shrinker, list func(*Options) *[]T) {
 	for n := 2; len(*list(&s.best)) > 0; {
-		items, less := *list(&s.best), false
+		items, shrunk := *list(&s.best), false
 		size := (len(items) + n - 1) / n
-		for from := 0; from < len(items) && !less; from += size {
+		for from := 0; from < len(items) && !shrunk; from += size {
 			o := s.best
 			*list(&o) = slices.Delete(slices.Clone(items), from, min(from+size, len(items)))
-			less = s.fails(o)
+			shrunk = s.fails(o)
 		}
 		switch {
-		case less:
+		case shrunk:
 			n = max(2, n-1)
 		case size == 1:
 			return

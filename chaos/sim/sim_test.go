@@ -48,7 +48,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	}
 	u := &o.Upper
 	o.Duration, o.Faults, o.FaultGap, o.ProbeReads = 2*sec, nil, min(o.FaultGap, 600*ms), false
-	u.Workloads, u.Script, u.Clients, u.Apart = nil, "", 4, true
+	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
 	for word := range strings.FieldsSeq(focus) {
 		switch {
 		case slices.Contains(workload.Names(), word):
@@ -68,7 +68,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 		case word == "impatient":
 			u.AttemptNS, o.LatencyHi, o.SlowDisks = 30*ms, ms, false
 		case word == "unsplit":
-			u.Apart = false
+			u.SplitEarly = false
 		default:
 			t.Fatalf("unknown word %q in a focus", word)
 		}
@@ -117,7 +117,7 @@ func many(t *testing.T) {
 	begin, idle := time.Now(), uint64(0) // idle: runs that proved little
 	for seed := *from; seed < *from+uint64(*seeds) && !(*stop && t.Failed()); seed++ {
 		r := run(t, seed, nil)
-		report.Run(&r)
+		report.AddResult(&r)
 		switch {
 		case r.Err != nil:
 			save(t, &r)

@@ -22,8 +22,8 @@ type inbound struct {
 	received bool
 }
 
-// snapshotPatience is the time after which either side gives up a snapshot.
-const snapshotPatience = 4 * sec
+// snapshotTimeout is the time after which either side gives up a snapshot.
+const snapshotTimeout = 4 * sec
 
 // tableBytes is the size of a table. It is small, so that a range snapshot has several tables.
 const tableBytes = 4 << 10
@@ -35,7 +35,7 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 	end := func(ok bool) { // reports the result to the core, once
 		if !ended {
 			ended = true
-			s.with(send.Range, func(c *replica.Core) { c.SnapshotSent(send.Range, send.ToReplica, ok) })
+			s.withCore(send.Range, func(c *replica.Core) { c.SnapshotSent(send.Range, send.ToReplica, ok) })
 		}
 	}
 	view := s.engine.NewView()
@@ -55,7 +55,7 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 
 	to, boot := s.c.store(send.ToStore), s.boots
 	reply := func(kind string, handle func()) {
-		s.c.net.send(int(to.id), int(s.id), kind, nil, func([]byte) { s.happen(boot, handle) })
+		s.c.net.send(int(to.id), int(s.id), kind, nil, func([]byte) { s.runIfAlive(boot, handle) })
 	}
 	answered := func(r replica.Reservation) {
 		if ended || !r.Accepted {
@@ -65,7 +65,7 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 		toBoot := to.boots
 		s.after(between(s.r, 1*ms, 300*ms), "snapshot-tables", func() {
 			s.c.net.send(int(s.id), int(to.id), "snapshot-tables", tables.Bytes(), func(data []byte) {
-				to.happen(toBoot, func() {
+				to.runIfAlive(toBoot, func() {
 					ok := to.receiveTables(r.Snapshot, data)
 					reply("snapshot-done", func() { end(ok) })
 				})
@@ -73,9 +73,9 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 		})
 	}
 	answer := func(r replica.Reservation) { reply("snapshot-answer", func() { answered(r) }) }
-	s.after(snapshotPatience, "snapshot-patience", func() { end(false) })
+	s.after(snapshotTimeout, "snapshot-patience", func() { end(false) })
 	s.c.net.send(int(s.id), int(to.id), "snapshot-offer", header, func(data []byte) {
-		to.happen(to.boots, func() { to.receiveOffer(data, answer) })
+		to.runIfAlive(to.boots, func() { to.receiveOffer(data, answer) })
 	})
 }
 
@@ -87,28 +87,28 @@ func (s *store) receiveOffer(header []byte, answer func(replica.Reservation)) {
 	}
 	h := &internalpb.SnapshotHeader{}
 	mustSucceed(gproto.Unmarshal(header, h))
-	s.offers++
-	s.inbound[s.offers] = &inbound{message: h.Message, answer: answer}
+	s.lastOffer++
+	s.inbound[s.lastOffer] = &inbound{message: h.Message, answer: answer}
 	s.c.count("range snapshots offered")
 	id := proto.RangeID(h.Message.RangeId)
-	s.with(id, func(c *replica.Core) { c.ReserveSnapshot(s.offers, h.Message, h.State) })
+	s.withCore(id, func(c *replica.Core) { c.ReserveSnapshot(s.lastOffer, h.Message, h.State) })
 }
 
-// reserved passes the core's answer to an offer on to the sender. It aborts an accepted snapshot if its tables do not
-// arrive within snapshotPatience.
-func (s *store) reserved(r replica.Reservation) {
+// answerOffer passes the core's answer to an offer on to the sender. It aborts an accepted snapshot if its tables do
+// not arrive within snapshotTimeout.
+func (s *store) answerOffer(r replica.Reservation) {
 	in := s.inbound[r.Snapshot]
 	id := proto.RangeID(in.message.RangeId)
 	in.answer(r)
 	if !r.Accepted {
-		s.c.k.note("store %d refuses a snapshot of range %d: %s", s.id, id, r.Reason)
+		s.c.k.logf("store %d refuses a snapshot of range %d: %s", s.id, id, r.Reason)
 		delete(s.inbound, r.Snapshot)
 		return
 	}
-	s.after(snapshotPatience, "snapshot-abort", func() {
+	s.after(snapshotTimeout, "snapshot-abort", func() {
 		if !in.received {
 			delete(s.inbound, r.Snapshot)
-			s.with(id, func(c *replica.Core) { c.SnapshotAborted(id, r.Snapshot) })
+			s.withCore(id, func(c *replica.Core) { c.SnapshotAborted(id, r.Snapshot) })
 		}
 	})
 }
@@ -126,8 +126,8 @@ func (s *store) receiveTables(snapshot uint64, data []byte) bool {
 		complete = must(t.Add(c))
 	}
 	in.received, in.tables = true, t.Close()
-	s.c.nemesis.moment(s, "received")
+	s.c.nemesis.crashPoint(s, "received")
 	id := proto.RangeID(in.message.RangeId)
-	s.with(id, func(c *replica.Core) { c.SnapshotReceived(snapshot, in.message) })
+	s.withCore(id, func(c *replica.Core) { c.SnapshotReceived(snapshot, in.message) })
 	return true
 }

@@ -32,37 +32,37 @@ type store struct {
 
 	up          bool
 	boots       int    // number of boots; events of an earlier boot never happen
-	life        uint64 // number of crashes and failed boots
+	exits       uint64 // number of crashes and failed boots
 	paused      bool
 	lost        bool     // its disk is gone for good
 	neverJoined bool     // the cluster assigned the id, but no store has it
 	rotten      bool     // a bit on its disk was flipped
 	lowDisk     bool     // less than the reserve is free
 	failing     bool     // its engine has failed, and its process is about to exit
-	waits       []func() // events that came while the process was paused
+	deferred    []func() // events that came while the process was paused
 	clock       clock
 	silentTicks int // ticks since the last raft message arrived
 
 	// Writes to the log, and applies, do not complete before these times.
-	logStall, applyStall int64
-	frontStall           int64 // until then most proposals are delayed
+	logStallEnd, applyStallEnd int64
+	proposalStallEnd           int64 // until then most proposals are delayed
 
-	engine  engine.Engine
-	fs      engine.FS
-	cores   [coresPerStore]*core
-	logs    *stream
-	applies *stream
-	front   *front
-	inbound map[uint64]*inbound               // range snapshots, by the number of their offer
-	offers  uint64                            // number of the newest offer
-	status  map[proto.RangeID]*replica.Status // newest published status of each replica
+	engine    engine.Engine
+	fs        engine.FS
+	cores     [coresPerStore]*core
+	logs      *writeQueue
+	applies   *writeQueue
+	front     *front
+	inbound   map[uint64]*inbound               // range snapshots, by the number of their offer
+	lastOffer uint64                            // number of the newest offer
+	status    map[proto.RangeID]*replica.Status // newest published status of each replica
 }
 
-// core is a replica.Core. due is true while a call of its Ready is scheduled.
+// core is a replica.Core. readyPending is true while a call of its Ready is scheduled.
 type core struct {
 	*replica.Core
-	due  bool
-	post func(func(*replica.Core)) // calls a function with the core, and collects its effects
+	readyPending bool
+	post         func(func(*replica.Core)) // calls a function with the core, and collects its effects
 }
 
 func newStore(c *cluster, id int) *store {
@@ -76,16 +76,16 @@ func newStore(c *cluster, id int) *store {
 // process is paused.
 func (s *store) after(d int64, kind string, run func()) {
 	boot := s.boots
-	s.c.k.after(d, int(s.id), kind, func() { s.happen(boot, run) })
+	s.c.k.after(d, int(s.id), kind, func() { s.runIfAlive(boot, run) })
 }
 
-// happen calls run if the process with this boot number is still up. If the process is paused, run waits until it
+// runIfAlive calls run if the process with this boot number is still up. If the process is paused, run waits until it
 // resumes.
-func (s *store) happen(boot int, run func()) {
+func (s *store) runIfAlive(boot int, run func()) {
 	switch {
 	case !s.up || s.boots != boot:
 	case s.paused:
-		s.waits = append(s.waits, func() { s.happen(boot, run) })
+		s.deferred = append(s.deferred, func() { s.runIfAlive(boot, run) })
 	default:
 		run()
 	}
@@ -97,17 +97,17 @@ func (s *store) boot() {
 		return
 	}
 	s.boots++
-	s.up, s.paused, s.waits = true, false, nil
+	s.up, s.paused, s.deferred = true, false, nil
 	s.fs = engine.MemFS()
 	opened, err := engine.OpenMem(s.disk, engine.Options{FS: s.fs})
 	if err != nil {
 		s.openFailed(err)
 		return
 	}
-	s.engine, s.failing = &watched{opened, s}, false
+	s.engine, s.failing = &exitingEngine{opened, s}, false
 	s.status = map[proto.RangeID]*replica.Status{}
-	s.logs = &stream{kind: "log", alone: 4, stall: &s.logStall}
-	s.applies = &stream{kind: "apply", alone: 3, stall: &s.applyStall}
+	s.logs = &writeQueue{kind: "log", meanJobs: 4, stallEnd: &s.logStallEnd}
+	s.applies = &writeQueue{kind: "apply", meanJobs: 3, stallEnd: &s.applyStallEnd}
 	s.inbound, s.front = map[uint64]*inbound{}, newFront(s)
 	cfg := s.c.o.Core
 	cfg.Store, cfg.Reader, cfg.Spans = s.id, s.engine, newCheckedSpans(s)
@@ -116,34 +116,33 @@ func (s *store) boot() {
 		c := &core{Core: replica.NewCore(cfg)}
 		c.post = func(f func(*replica.Core)) {
 			f(c.Core)
-			s.pump(c)
+			s.scheduleReady(c)
 		}
 		s.cores[i] = c
 	}
 	owner := func(id proto.RangeID) *replica.Core { return s.coreOf(id).Core }
 	ids, err := replica.LoadAll(s.engine, owner)
 	if err != nil {
-		s.c.k.broken(Boot, "store %d: boot: %w", s.id, err)
+		s.c.k.failCheck(Boot, "store %d: boot: %w", s.id, err)
 		return
 	}
 	for _, id := range ids {
-		s.c.oracle.compare(s, id)
+		s.c.replicaChecker.maybeCompare(s, id)
 	}
 	s.setLowDisk(s.lowDisk)
 	for _, c := range s.cores {
-		s.pump(c)
+		s.scheduleReady(c)
 	}
 	s.after(between(s.r, 0, s.c.o.TickNS), "tick", s.tick)
 }
 
-// crash stops the process. Its disk keeps all synced data and the first keep bytes written after the last sync;
-// stray is as in MemDisk.CrashTorn.
+// crash stops the process. Its disk keeps all synced data and a prefix of the rest (see MemDisk.CrashTorn).
 func (s *store) crash(keep int, stray bool) {
-	s.c.k.note("crash store %d, keep %d of %d bytes", s.id, keep, s.disk.UnsyncedBytes())
+	s.c.k.logf("crash store %d, keep %d of %d bytes", s.id, keep, s.disk.UnsyncedBytes())
 	s.disk.CrashTorn(keep, stray)
-	s.up, s.waits = false, nil
+	s.up, s.deferred = false, nil
 	s.front.proc.kill()
-	s.life++
+	s.exits++
 	s.c.count("crashes")
 }
 
@@ -158,20 +157,20 @@ func (s *store) exit(err error) {
 	if !s.up {
 		return
 	}
-	s.c.k.note("store %d ends: %v", s.id, err)
+	s.c.k.logf("store %d ends: %v", s.id, err)
 	s.c.count("ends after a failed write")
 	s.crash(s.r.IntN(s.disk.UnsyncedBytes()+1), false)
-	s.restart()
+	s.scheduleBoot()
 }
 
-// watched is an engine that ends the process when a commit fails, even if the code above the replicas made it.
-type watched struct {
+// exitingEngine is an engine that ends the process when a commit fails, including commits from above the replicas.
+type exitingEngine struct {
 	engine.Engine
 	s *store
 }
 
 // Commit implements engine.Engine.
-func (w *watched) Commit(b *storage.Batch, sync bool) error {
+func (w *exitingEngine) Commit(b *storage.Batch, sync bool) error {
 	err := w.Engine.Commit(b, sync)
 	if errors.Is(err, engine.ErrFailed) && !w.s.failing {
 		w.s.failing = true
@@ -180,11 +179,11 @@ func (w *watched) Commit(b *storage.Batch, sync bool) error {
 	return err
 }
 
-// restart boots the store after a delay, unless it has crashed or failed to boot again meanwhile.
-func (s *store) restart() {
-	life := s.life
+// scheduleBoot boots the store after a delay, unless it has crashed or failed to boot again meanwhile.
+func (s *store) scheduleBoot() {
+	exits := s.exits
 	s.c.k.after(between(s.r, 200*ms, 2*sec), 0, "restart", func() {
-		if s.life == life {
+		if s.exits == exits {
 			s.boot()
 		}
 	})
@@ -194,33 +193,33 @@ func (s *store) restart() {
 // fails the run.
 func (s *store) openFailed(err error) {
 	s.up = false
-	s.life++
+	s.exits++
 	switch {
 	case errors.Is(err, engine.ErrDiskFull):
-		s.restart()
+		s.scheduleBoot()
 	case errors.Is(err, engine.ErrCorrupt) && s.rotten:
 		s.c.count("flipped bits found at boot")
 		s.c.lose(s, err.Error())
 	default:
-		s.c.k.broken(Boot, "store %d: open: %w", s.id, err)
+		s.c.k.failCheck(Boot, "store %d: open: %w", s.id, err)
 	}
 }
 
 func (s *store) resume() {
 	s.paused = false
-	waits := s.waits
-	s.waits = nil
-	for _, w := range waits {
+	deferred := s.deferred
+	s.deferred = nil
+	for _, w := range deferred {
 		w()
 	}
 }
 
 // tick advances the cores by one tick. A paused process gets one tick when it resumes, not all that it missed.
 func (s *store) tick() {
-	s.c.oracle.checkStepDown(s)
+	s.c.replicaChecker.checkStepDown(s)
 	s.front.calls.AdvanceSupport()
 	s.broadcast((*replica.Core).Tick)
-	s.after(s.clock.interval(s.c.o.TickNS), "tick", s.tick)
+	s.after(s.clock.trueInterval(s.c.o.TickNS), "tick", s.tick)
 }
 
 // broadcast calls f with each core, and collects the effects.
@@ -232,19 +231,19 @@ func (s *store) broadcast(f func(*replica.Core)) {
 
 func (s *store) coreOf(id proto.RangeID) *core { return s.cores[uint64(id)%coresPerStore] }
 
-// with calls f with the core that owns the range, and collects its effects.
-func (s *store) with(id proto.RangeID, f func(*replica.Core)) {
+// withCore calls f with the core that owns the range, and collects its effects.
+func (s *store) withCore(id proto.RangeID, f func(*replica.Core)) {
 	s.coreOf(id).post(f)
 }
 
-// pump schedules a call of Ready, unless one is pending. That call collects the effects of all events until then.
-func (s *store) pump(c *core) {
-	if c.due {
+// scheduleReady schedules a call of Ready, unless one is pending. That call collects all effects up to then.
+func (s *store) scheduleReady(c *core) {
+	if c.readyPending {
 		return
 	}
-	c.due = true
+	c.readyPending = true
 	s.after(between(s.r, 0, 200*us), "pump", func() {
-		c.due = false
+		c.readyPending = false
 		s.dispatch(c, c.Ready())
 		s.front.proc.poll()
 	})
@@ -253,13 +252,13 @@ func (s *store) pump(c *core) {
 // dispatch carries out the effects of a core.
 func (s *store) dispatch(c *core, e *replica.Effects) {
 	if e.Fatal != nil {
-		s.c.k.broken(Fatal, "store %d: %w", s.id, e.Fatal)
+		s.c.k.failCheck(Fatal, "store %d: %w", s.id, e.Fatal)
 		return
 	}
 	s.observe(e)
 	write := func(log []replica.LogStep, apply replica.LogStep) bool {
 		for i := range e.Statuses {
-			s.c.oracle.checkLeased(s, &e.Statuses[i])
+			s.c.replicaChecker.checkLeaseIndex(s, &e.Statuses[i])
 		}
 		for _, step := range log {
 			s.logs.jobs = append(s.logs.jobs, replica.Job{LogStep: step, Post: c.post})
@@ -272,37 +271,37 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 		return s.up // false if a write failed
 	}
 	s.front.calls.Dispatch(e, raftstore.Outlets{Write: write, Send: s.send, Handoff: s.handoff,
-		Reserved: s.reserved, Snapshot: s.sendSnapshot,
+		Reserved: s.answerOffer, Snapshot: s.sendSnapshot,
 		Dropped: func(id uint64) { delete(s.inbound, id) }, // its tables may still be in flight
 	})
 }
 
 // handoff delivers h to its core after a random delay.
 func (s *store) handoff(h replica.Handoff) {
-	s.c.nemesis.moment(s, "handoff")
+	s.c.nemesis.crashPoint(s, "handoff")
 	d := between(s.r, 0, 300*us)
 	if s.r.IntN(20) == 0 { // the other core is busy
 		d = between(s.r, 0, 2*sec)
 	}
-	s.after(d, "handoff", func() { s.with(h.To, func(c *replica.Core) { c.Handoff(h) }) })
+	s.after(d, "handoff", func() { s.withCore(h.To, func(c *replica.Core) { c.Handoff(h) }) })
 }
 
 // ranges lists the replicas of the store in the order of their range ids.
 func (s *store) ranges() []proto.RangeID { return slices.Sorted(maps.Keys(s.status)) }
 
-// observe shows the statuses and answers of effects to the checkers.
+// observe passes the statuses and answers in e to the checkers.
 func (s *store) observe(e *replica.Effects) {
 	for i := range e.Statuses {
 		st := &e.Statuses[i]
-		s.c.oracle.status(s, st)
+		s.c.replicaChecker.checkStatus(s, st)
 		if st.Removed {
-			s.c.nemesis.moment(s, "removed")
+			s.c.nemesis.crashPoint(s, "removed")
 			delete(s.status, st.Range)
 			continue
 		}
 		was := s.status[st.Range]
 		if s.c.o.ProbeReads && st.Leads && was != nil && st.Commit > was.Commit {
-			s.after(0, "probe", func() { s.c.oracle.probe(s, st.Range) })
+			s.after(0, "probe", func() { s.c.replicaChecker.probeRead(s, st.Range) })
 		}
 		s.status[st.Range] = st
 		if st.Descriptor != nil {
@@ -322,20 +321,20 @@ func (s *store) observe(e *replica.Effects) {
 	}
 	for i := range e.Reads {
 		s.front.checkAnswer(e.Reads[i].Read)
-		s.c.oracle.checkRead(s, &e.Reads[i])
+		s.c.replicaChecker.checkRead(s, &e.Reads[i])
 	}
 }
 
 // send encodes a raft message and gives it to the network.
 func (s *store) send(m *internalpb.RaftMessage) {
 	data, to := must(gproto.Marshal(m)), s.c.store(proto.StoreID(m.ToStore))
-	s.c.truth.checkEncrypted(data, "a message", s.id)
+	s.c.clusterChecker.checkEncrypted(data, "a message", s.id)
 	s.c.net.send(int(s.id), int(to.id), "raft", data, to.receive)
 }
 
 // receive hands a raft message to its core. Before the store has joined, it drops all messages.
 func (s *store) receive(data []byte) {
-	s.happen(s.boots, func() {
+	s.runIfAlive(s.boots, func() {
 		if !s.front.joined {
 			return
 		}
@@ -345,10 +344,10 @@ func (s *store) receive(data []byte) {
 		if m.Support != nil {
 			s.front.calls.ReceiveSupport(m)
 			if m.Support.Answer != nil {
-				s.c.oracle.renewed(s)
+				s.c.replicaChecker.checkRenewedLeases(s)
 			}
 			return
 		}
-		s.with(proto.RangeID(m.RangeId), func(c *replica.Core) { c.Message(m) })
+		s.withCore(proto.RangeID(m.RangeId), func(c *replica.Core) { c.Message(m) })
 	})
 }

@@ -22,8 +22,8 @@ type UpperOptions struct {
 	SplitBytes  uint64 // see raftstore.CallsConfig
 	AttemptNS   int64  // how long clients and routers wait for one node
 	HistoryNS   int64  // see txn.Config.History
-	// Apart splits ranges early between keys that transactions change together (operator.splitAccounts).
-	Apart bool
+	// SplitEarly splits ranges early between keys that transactions change together (operator.splitWorkloadKeys).
+	SplitEarly bool
 }
 
 // drawUpper draws from a random stream of its own, so that DrawOptions can change without changing these options.
@@ -41,7 +41,7 @@ func drawUpper(seed uint64) UpperOptions {
 		AttemptNS:   []int64{300, 1000}[r.IntN(2)] * ms,
 		SplitBytes:  []uint64{0, 40 << 10, 100 << 10}[r.IntN(3)],
 		HistoryNS:   []int64{6, 12, 900}[r.IntN(3)] * sec,
-		Apart:       r.IntN(2) == 0,
+		SplitEarly:  r.IntN(2) == 0,
 		Script:      scriptNames()[r.IntN(len(scriptNames()))],
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// oracle sees the state of all replicas and fails the run if they contradict each other. It checks:
+// replicaChecker sees the state of all replicas and fails the run if they contradict each other. It checks:
 //
 //   - a term has one leader, which has every entry that was committed before
 //   - committed entries are the same on all replicas, and a write has the term in which it was evaluated
@@ -25,107 +25,106 @@ import (
 //   - no entry is truncated before it is applied, and commit and applied indexes never go back while a process lives
 //   - a removed replica does not come back while its store's process lives
 //   - spans on a store do not overlap
-type oracle struct {
+type replicaChecker struct {
 	c       *cluster
 	leaders map[[2]uint64]proto.StoreID // the leader, by range and term
-	hashes  map[hashed]seen
+	hashes  map[hashKey]hashSeen
 	removed map[replicaOfProcess]bool
 
-	terms     map[proto.RangeID]uint64 // the greatest term with a leader
-	committed map[proto.RangeID]uint64 // the greatest commit index of any replica
-	answered  map[proto.RangeID]uint64 // the greatest index that a leader has applied
-	probes    []uint64                 // for each call of probe, the commit index at that time
+	terms         map[proto.RangeID]uint64 // the greatest term with a leader
+	committed     map[proto.RangeID]uint64 // the greatest commit index of any replica
+	leaderApplied map[proto.RangeID]uint64 // the greatest index that a leader has applied
+	probeCommits  []uint64                 // for each call of probeRead, the commit index at that time
 }
 
-// hashed identifies a log entry (checker LogMatching), or the state after it (ReplicaEquality).
-type hashed struct {
+// hashKey identifies a log entry (checker LogMatching), or the state after it (ReplicaEquality).
+type hashKey struct {
 	checker string
 	id      proto.RangeID
 	index   uint64
 }
 
-// seen is a hash, with the store on which it was first computed and the time.
-type seen struct {
+// hashSeen is a hash, with the store on which it was first computed and the time.
+type hashSeen struct {
 	hash  uint64
 	store proto.StoreID
 	at    int64
 }
 
-// compareEvery: replicas are compared at applied indexes that are multiples of it, so that all replicas are hashed
-// at the same ones.
+// compareEvery limits the cost of comparing replicas: they are hashed only at applied indexes that are multiples of it.
 const compareEvery = 4
 
-// replicaOfProcess identifies a replica within one process. A crash may lose a removal, which is not synced.
+// replicaOfProcess identifies a replica within one process. Removals are not synced, so a crash may undo one.
 type replicaOfProcess struct {
 	process *front
 	id      proto.RangeID
 	replica proto.ReplicaID
 }
 
-func newOracle(c *cluster) *oracle {
-	return &oracle{c: c, leaders: map[[2]uint64]proto.StoreID{}, hashes: map[hashed]seen{},
-		removed: map[replicaOfProcess]bool{}, terms: map[proto.RangeID]uint64{},
-		committed: map[proto.RangeID]uint64{}, answered: map[proto.RangeID]uint64{}}
+func newReplicaChecker(c *cluster) *replicaChecker {
+	return &replicaChecker{leaders: map[[2]uint64]proto.StoreID{}, hashes: map[hashKey]hashSeen{},
+		c: c, removed: map[replicaOfProcess]bool{}, terms: map[proto.RangeID]uint64{},
+		committed: map[proto.RangeID]uint64{}, leaderApplied: map[proto.RangeID]uint64{}}
 }
 
-// status checks a status that a replica on store s has published.
-func (o *oracle) status(s *store, st *replica.Status) {
-	was := cmp.Or(s.status[st.Range], &replica.Status{}) // empty after a boot
+// checkStatus checks a status that a replica on store s has published.
+func (o *replicaChecker) checkStatus(s *store, st *replica.Status) {
+	prev := cmp.Or(s.status[st.Range], &replica.Status{}) // empty after a boot
 	if st.Removed {
 		o.c.count("replicas removed")
-		if was.Descriptor != nil {
-			o.removed[replicaOfProcess{s.front, st.Range, was.Replica}] = true
+		if prev.Descriptor != nil {
+			o.removed[replicaOfProcess{s.front, st.Range, prev.Replica}] = true
 		}
 		return
 	}
 	if o.removed[replicaOfProcess{s.front, st.Range, st.Replica}] {
-		o.c.k.broken(Tombstones, "store %d: replica %d of range %d was removed, and is back",
+		o.c.k.failCheck(Tombstones, "store %d: replica %d of range %d was removed, and is back",
 			s.id, st.Replica, st.Range)
 	}
-	o.checkLog(s, was, st)
+	o.checkLog(s, prev, st)
 	o.c.k.mix(st.Applied)
 	o.c.k.mix(st.Term)
 	if st.Leads {
-		o.leads(s, st)
+		o.checkLeader(s, st)
 	}
 	if st.FirstIndex > st.Applied+1 {
-		o.c.k.broken(LogPlace, "store %d: range %d has applied %d, but its log begins at %d",
+		o.c.k.failCheck(LogPlace, "store %d: range %d has applied %d, but its log begins at %d",
 			s.id, st.Range, st.Applied, st.FirstIndex)
 	}
-	if st.Applied < was.Applied {
-		o.c.k.broken(LogPlace, "store %d: range %d went back from %d to %d",
-			s.id, st.Range, was.Applied, st.Applied)
-	} else if st.Applied > was.Applied {
-		o.compare(s, st.Range)
+	if st.Applied < prev.Applied {
+		o.c.k.failCheck(LogPlace, "store %d: range %d went back from %d to %d",
+			s.id, st.Range, prev.Applied, st.Applied)
+	} else if st.Applied > prev.Applied {
+		o.maybeCompare(s, st.Range)
 	}
 }
 
-func (o *oracle) leads(s *store, st *replica.Status) {
+func (o *replicaChecker) checkLeader(s *store, st *replica.Status) {
 	term := [2]uint64{uint64(st.Range), st.Term}
 	switch had, ok := o.leaders[term]; {
 	case !ok:
 		o.leaders[term] = s.id
 		o.c.count("leaders")
-		o.c.nemesis.moment(s, "leads")
-		o.c.k.note("store %d leads range %d in term %d", s.id, st.Range, st.Term)
-		o.newLeader(s, st)
+		o.c.nemesis.crashPoint(s, "leads")
+		o.c.k.logf("store %d leads range %d in term %d", s.id, st.Range, st.Term)
+		o.checkOldLeases(s, st)
 	case had != s.id:
-		o.c.k.broken(OneLeader, "range %d has two leaders in term %d: stores %d and %d",
+		o.c.k.failCheck(OneLeader, "range %d has two leaders in term %d: stores %d and %d",
 			st.Range, st.Term, had, s.id)
 	}
 }
 
-// compare calls check if the replica still exists, and its applied index is a multiple of compareEvery.
-func (o *oracle) compare(s *store, id proto.RangeID) {
+// maybeCompare calls compareState if the replica still exists, and its applied index is a multiple of compareEvery.
+func (o *replicaChecker) maybeCompare(s *store, id proto.RangeID) {
 	state, err := replica.ReadState(s.engine, id)
 	if err == nil && state.AppliedIndex%compareEvery == 0 {
-		o.check(s, state)
+		o.compareState(s, state)
 	}
 }
 
-// check compares a replica's data and state with those of other replicas at the same applied index. It returns the sum
-// of the lengths of the keys and values.
-func (o *oracle) check(s *store, state *internalpb.RangeState) (size int64) {
+// compareState compares a replica's data and state with those of other replicas at the same applied index. It returns
+// the sum of the lengths of the keys and values.
+func (o *replicaChecker) compareState(s *store, state *internalpb.RangeState) (size int64) {
 	h, row := xxhash.New(), storage.Batch{}
 	for key, value := range s.rows(keys.DataSpan(state.Desc.Start, state.Desc.End)) {
 		row.Reset()
@@ -135,21 +134,21 @@ func (o *oracle) check(s *store, state *internalpb.RangeState) (size int64) {
 	}
 	state.ReplicaId = 0 // the only field in which replicas differ
 	h.Write(marshal(state))
-	of := hashed{ReplicaEquality, proto.RangeID(state.Desc.RangeId), state.AppliedIndex}
-	if o.compareHash(s, of, h.Sum64()) {
+	id := hashKey{ReplicaEquality, proto.RangeID(state.Desc.RangeId), state.AppliedIndex}
+	if o.compareHash(s, id, h.Sum64()) {
 		o.c.count("comparisons of replicas")
 	}
 	return size
 }
 
 // compareHash fails the run if hash differs from an earlier one. If there is none, it records hash and returns false.
-func (o *oracle) compareHash(s *store, of hashed, hash uint64) (compared bool) {
-	was, compared := o.hashes[of]
+func (o *replicaChecker) compareHash(s *store, key hashKey, hash uint64) (compared bool) {
+	was, compared := o.hashes[key]
 	if !compared {
-		o.hashes[of] = seen{hash, s.id, o.c.k.now}
+		o.hashes[key] = hashSeen{hash, s.id, o.c.k.now}
 	} else if was.hash != hash {
-		o.c.k.broken(of.checker, "range %d at index %d: store %d differs from store %d at %.6fs",
-			of.id, of.index, s.id, was.store, float64(was.at)/1e9)
+		o.c.k.failCheck(key.checker, "range %d at index %d: store %d differs from store %d at %.6fs",
+			key.id, key.index, s.id, was.store, float64(was.at)/1e9)
 	}
 	return compared
 }
@@ -191,18 +190,18 @@ func (t *checkedSpans) hold(id proto.RangeID, start, end []byte) {
 	t.held[id] = &internalpb.Descriptor{Start: start, End: end}
 	for _, other := range slices.Sorted(maps.Keys(t.held)) {
 		if other != id && overlap(t.held[id], t.held[other]) {
-			t.s.c.k.broken(Spans, "store %d: ranges %d and %d overlap", t.s.id, id, other)
+			t.s.c.k.failCheck(Spans, "store %d: ranges %d and %d overlap", t.s.id, id, other)
 		}
 	}
 }
 
-// unsettled returns why the cluster is not at rest, or "". At rest every range has a leader and all its replicas, each
-// replica has applied the whole log, and stores hold no other replicas.
-func (o *oracle) unsettled() string {
+// whyUnsettled returns why the cluster has not converged, or "". Once it has, every range has a leader and all its
+// replicas, each replica has applied the whole log, and stores hold no other replicas.
+func (o *replicaChecker) whyUnsettled() string {
 	var led []*internalpb.Descriptor
 	surplus := 0
 	for _, l := range o.c.leaders() {
-		if why := o.unsettledRange(l); why != "" {
+		if why := o.whyRangeUnsettled(l); why != "" {
 			return fmt.Sprintf("range %d: %s", l.Range, why)
 		}
 		led, surplus = append(led, l.Descriptor), surplus-len(l.Descriptor.Replicas)
@@ -241,9 +240,9 @@ func coverAll(ranges []*internalpb.Descriptor) bool {
 	return len(ranges) > 0
 }
 
-// unsettledRange returns why the range of l has not converged, or "" if it has.
-func (o *oracle) unsettledRange(l leaderStatus) string {
-	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != min(voters, o.c.o.Stores) {
+// whyRangeUnsettled returns why the range of l has not converged, or "" if it has.
+func (o *replicaChecker) whyRangeUnsettled(l leaderStatus) string {
+	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != min(wantVoters, o.c.o.Stores) {
 		return fmt.Sprintf("has %d replicas", len(l.Descriptor.Replicas))
 	}
 	for _, p := range l.Descriptor.Replicas {
@@ -262,29 +261,29 @@ func (o *oracle) unsettledRange(l leaderStatus) string {
 	return ""
 }
 
-// final compares all replicas of all ranges, and the recorded sizes of all ranges with the sizes of their data. It also
-// checks that stores hold no data outside of their ranges.
-func (o *oracle) final() {
+// checkFinal compares all replicas of all ranges, and the recorded sizes of all ranges with the sizes of their data. It
+// also checks that stores hold no data outside of their ranges.
+func (o *replicaChecker) checkFinal() {
 	var recorded, held int64
 	for _, l := range o.c.leaders() {
 		for _, p := range l.Descriptor.Replicas {
 			s := o.c.store(proto.StoreID(p.StoreId))
 			state, err := replica.ReadState(s.engine, l.Range)
 			if err != nil {
-				o.c.k.broken(FinalRead, "store %d: final read of range %d: %w", s.id, l.Range, err)
-			} else if size := o.check(s, state); s == l.store {
+				o.c.k.failCheck(FinalRead, "store %d: final read of range %d: %w", s.id, l.Range, err)
+			} else if size := o.compareState(s, state); s == l.store {
 				recorded, held = recorded+state.Bytes, held+size
 			}
 		}
 	}
 	if recorded != held {
-		o.c.k.broken(Sizes,
+		o.c.k.failCheck(Sizes,
 			"ranges hold %d bytes but record a size of %d: a command was applied twice or not at all",
 			held, recorded)
 	}
 	for _, s := range o.c.remaining() {
 		if s.rotten {
-			o.c.k.broken(Rot, "store %d: a flipped bit was not detected", s.id)
+			o.c.k.failCheck(Rot, "store %d: a flipped bit was not detected", s.id)
 		}
 		ranges := s.ranges()
 		for row := range s.rows(keys.DataSpan(nil, nil)) {
@@ -293,7 +292,7 @@ func (o *oracle) final() {
 				d := s.status[id].Descriptor
 				return d != nil && keys.Within(key, d.Start, d.End)
 			}) {
-				o.c.k.broken(Leftovers, "store %d holds %q, which is in none of its ranges", s.id, key)
+				o.c.k.failCheck(Leftovers, "store %d holds %q, which is in none of its ranges", s.id, key)
 			}
 		}
 	}

@@ -17,11 +17,11 @@ func TestNotAtRestBeforeAReplicaHasStarted(t *testing.T) {
 	c := newCluster(&o, nil)
 	defer c.close()
 	c.bootstrap()
-	c.rest()
+	c.awaitConvergence()
 	var b storage.Batch
 	right := &internalpb.Descriptor{RangeId: 99, Replicas: []*internalpb.Replica{{ReplicaId: 1}}}
 	err := errors.Join(c.k.failure, replica.Bootstrap(&b, right, 0), c.stores[0].engine.Commit(&b, false))
-	if ok := c.oracle.unsettled() == ""; ok || err != nil {
+	if ok := c.replicaChecker.whyUnsettled() == ""; ok || err != nil {
 		t.Errorf("at rest: %v, error: %v", ok, err)
 	}
 }

@@ -16,37 +16,37 @@ import (
 // matchEvery is the distance between the checked entries of a follower. On a leader every entry is checked.
 const matchEvery = 3
 
-// checkLog checks the log of a replica whose status has changed from was to st.
-func (o *oracle) checkLog(s *store, was, st *replica.Status) {
+// checkLog checks the log of a replica whose status has changed from prev to st.
+func (o *replicaChecker) checkLog(s *store, prev, st *replica.Status) {
 	id := st.Range
 	if st.Leads && st.Term > o.terms[id] {
 		o.terms[id] = st.Term
 		if st.LastIndex < o.committed[id] {
-			o.c.k.broken(Completeness,
+			o.c.k.failCheck(Completeness,
 				"store %d leads range %d in term %d with last index %d; %d was committed",
 				s.id, id, st.Term, st.LastIndex, o.committed[id])
 		}
 	}
-	if st.Commit < was.Commit {
-		o.c.k.broken(CommitForward, "store %d: the commit index of range %d went back from %d to %d",
-			s.id, id, was.Commit, st.Commit)
+	if st.Commit < prev.Commit {
+		o.c.k.failCheck(CommitForward, "store %d: the commit index of range %d went back from %d to %d",
+			s.id, id, prev.Commit, st.Commit)
 	}
 	o.committed[id] = max(o.committed[id], st.Commit)
 	// Only applied entries are compared: the engine may still hold an older entry at a committed index.
-	for i := max(was.Applied+1, st.FirstIndex); i <= st.Applied; i++ {
+	for i := max(prev.Applied+1, st.FirstIndex); i <= st.Applied; i++ {
 		if i%matchEvery == 0 || st.Leads {
-			o.match(s, st, i)
+			o.compareEntry(s, st, i)
 		}
 	}
 }
 
-// match compares an entry with the same entry of other replicas. Truncated entries are skipped.
-func (o *oracle) match(s *store, st *replica.Status, index uint64) {
+// compareEntry compares an entry with the same entry of other replicas. Truncated entries are skipped.
+func (o *replicaChecker) compareEntry(s *store, st *replica.Status, index uint64) {
 	v, err := s.engine.Get(keys.LogEntry(st.Range, index))
 	if errors.Is(err, storage.ErrNotFound) {
 		return
 	}
-	if o.compareHash(s, hashed{LogMatching, st.Range, index}, xxhash.Sum64(must(v, err))) {
+	if o.compareHash(s, hashKey{LogMatching, st.Range, index}, xxhash.Sum64(must(v, err))) {
 		o.c.count("comparisons of log entries")
 	} else {
 		o.checkTerm(st, v)
@@ -54,14 +54,14 @@ func (o *oracle) match(s *store, st *replica.Status, index uint64) {
 }
 
 // checkTerm fails the run if an encoded entry has a write that was evaluated in another term.
-func (o *oracle) checkTerm(st *replica.Status, entry []byte) {
+func (o *replicaChecker) checkTerm(st *replica.Status, entry []byte) {
 	e, cmd := &raftpb.Entry{}, &internalpb.Command{}
 	if gproto.Unmarshal(entry, e) != nil || e.GetType() != raftpb.EntryNormal ||
 		gproto.Unmarshal(e.GetData(), cmd) != nil {
 		return // not a command; the core itself reports damaged entries
 	}
 	if cmd.GetWrite() != nil && cmd.EvalTerm != e.GetTerm() {
-		o.c.k.broken(EvalTerm, "range %d: entry %d of term %d has a write from term %d",
+		o.c.k.failCheck(EvalTerm, "range %d: entry %d of term %d has a write from term %d",
 			st.Range, e.GetIndex(), e.GetTerm(), cmd.EvalTerm)
 	}
 }

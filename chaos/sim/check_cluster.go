@@ -14,22 +14,22 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// truth sees all state above the replicas and fails the run unless:
+// clusterChecker sees all state above the replicas and fails the run unless:
 //
 //   - a timestamp is above all that were received before it was requested
 //   - the oracle's time is near the true time, even if a minority of the clocks is wrong
 //   - no version has a timestamp that the oracle has not handed out
 //   - a range that had three voters never has fewer
-//   - at rest, the driver's map has every key once and agrees with the leaders
+//   - after convergence, the driver's map has every key once and agrees with the leaders
 //   - no disk and no raft message contains a value in clear
-type truth struct {
+type clusterChecker struct {
 	c        *cluster
 	greatest proto.Timestamp // greatest timestamp received by any node
 	marks    [][]byte        // texts that occur in values only
 }
 
-// fetch wraps a node's calls to the timestamp oracle and checks the timestamps that they return.
-func (t *truth) fetch(fetch tso.Fetch) tso.Fetch {
+// checkedFetch wraps a node's calls to the timestamp oracle and checks the timestamps that they return.
+func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 	return func(ctx context.Context, count uint32) (proto.Timestamp, error) {
 		before := t.greatest
 		first, err := fetch(ctx, count)
@@ -37,35 +37,35 @@ func (t *truth) fetch(fetch tso.Fetch) tso.Fetch {
 			return first, err
 		}
 		if first <= before {
-			t.c.k.broken(Timestamps, "got timestamp %d, but %d was received before the request",
+			t.c.k.failCheck(Timestamps, "got timestamp %d, but %d was received before the request",
 				first, before)
 		}
-		if off := first.Physical() - t.nowMs(); max(off, -off) > timeOffMS {
-			t.c.k.broken(Time, "the oracle's time is %d s off, but most clocks at most %d s",
-				off/1000, clockOffMS/1000)
+		if off := first.Physical() - t.nowMs(); max(off, -off) > timeErrorMaxMS {
+			t.c.k.failCheck(Time, "the oracle's time is %d s off, but most clocks at most %d s",
+				off/1000, clockErrorMaxMS/1000)
 		}
 		t.greatest = max(t.greatest, first+proto.Timestamp(count)-1)
 		return first, nil
 	}
 }
 
-// timeOffMS is the largest allowed error of the oracle's time: the error of a right clock, and a minute more for
-// periods without an oracle, and for the time after them in which the oracle has heard from too few clocks.
-const timeOffMS = clockOffMS + 60*1000
+// timeErrorMaxMS is the largest allowed error of the oracle's time: that of a non-faulty clock, plus a minute. The
+// minute covers periods without an oracle, and the time until a new oracle has heard from enough clocks.
+const timeErrorMaxMS = clockErrorMaxMS + 60*1000
 
 // nowMs is the true time in milliseconds since 1970.
-func (t *truth) nowMs() int64 { return epochMS + t.c.k.now/ms }
+func (t *clusterChecker) nowMs() int64 { return epochMS + t.c.k.now/ms }
 
-// changed is called for every change of a range's replicas.
-func (t *truth) changed(from, to *internalpb.Descriptor) {
-	if was, is := newVoters(from), newVoters(to); was >= voters && is < voters {
-		t.c.k.broken(Voters, "range %d goes from %d to %d voters: %v, %v", to.RangeId, was, is,
+// checkVoters fails the run if a change of replicas takes a range below wantVoters.
+func (t *clusterChecker) checkVoters(from, to *internalpb.Descriptor) {
+	if was, is := countNewVoters(from), countNewVoters(to); was >= wantVoters && is < wantVoters {
+		t.c.k.failCheck(Voters, "range %d goes from %d to %d voters: %v, %v", to.RangeId, was, is,
 			from.Replicas, to.Replicas)
 	}
 }
 
-// newVoters counts the voters of the new configuration.
-func newVoters(d *internalpb.Descriptor) (n int) {
+// countNewVoters counts the voters of the new configuration.
+func countNewVoters(d *internalpb.Descriptor) (n int) {
 	for _, r := range d.Replicas {
 		if r.Role == internalpb.ReplicaRole_VOTER || r.Role == internalpb.ReplicaRole_VOTER_INCOMING {
 			n++
@@ -74,8 +74,8 @@ func newVoters(d *internalpb.Descriptor) (n int) {
 	return n
 }
 
-// unsettled returns how the active placement driver's map disagrees with the leaders, or "".
-func (t *truth) unsettled() string {
+// whyUnsettled returns how the active placement driver's map disagrees with the leaders, or "".
+func (t *clusterChecker) whyUnsettled() string {
 	leaders := t.c.leaders()
 	i := slices.IndexFunc(leaders, func(l leaderStatus) bool { return l.Range == proto.SystemRange })
 	if i < 0 || !leaders[i].store.front.joined {
@@ -101,23 +101,23 @@ func (t *truth) unsettled() string {
 	return ""
 }
 
-// canary registers the prefix of all values of a tenant, so that truth.checkEncrypted searches for it.
-func (t *truth) canary(tenant string) {
+// addCanary registers the prefix of all values of a tenant, so that checkEncrypted searches for it.
+func (t *clusterChecker) addCanary(tenant string) {
 	t.marks = append(t.marks, []byte(check.CanaryValue(tenant, "")))
 }
 
 // checkEncrypted fails the run if b contains an unencrypted value.
-func (t *truth) checkEncrypted(b []byte, where string, store proto.StoreID) {
+func (t *clusterChecker) checkEncrypted(b []byte, where string, store proto.StoreID) {
 	for _, m := range t.marks {
 		if bytes.Contains(b, m) {
-			t.c.k.broken(ClearText, "a value with %q is unencrypted in %s of store %d",
+			t.c.k.failCheck(ClearText, "a value with %q is unencrypted in %s of store %d",
 				m, where, store)
 		}
 	}
 }
 
-// final checks that no disk has an unencrypted value, or a version above the greatest timestamp handed out.
-func (t *truth) final() {
+// checkFinal checks that no disk has an unencrypted value, or a version above the greatest timestamp handed out.
+func (t *clusterChecker) checkFinal() {
 	for _, s := range t.c.remaining() {
 		for _, value := range s.rows(keys.AllLocal()) {
 			t.checkEncrypted(value, "the disk", s.id)

@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/replica"
+)
+
+// checkOldLeases fails the run if another store still has a lease on keys of a range that got a leader.
+func (o *replicaChecker) checkOldLeases(s *store, st *replica.Status) {
+	for _, other := range o.c.stores {
+		if other == s || !other.up {
+			continue
+		}
+		for _, id := range other.ranges() {
+			o.checkLease(other, s, id, st)
+		}
+	}
+}
+
+// checkRenewedLeases fails the run if s, whose leases were just renewed, has one on keys with a newer leader.
+func (o *replicaChecker) checkRenewedLeases(s *store) {
+	held := slices.DeleteFunc(s.ranges(), func(id proto.RangeID) bool { return !s.status[id].Leads })
+	for _, other := range o.c.stores {
+		if other == s || !other.up {
+			continue
+		}
+		for _, led := range other.ranges() {
+			if st := other.status[led]; st.Leads {
+				for _, id := range held {
+					o.checkLease(s, other, id, st)
+				}
+			}
+		}
+	}
+}
+
+// checkLease fails the run if holder has a lease on range id although st, the status of a leader on another store,
+// supersedes it: st is of the same range in a later term, or of an overlapping range from a later split.
+func (o *replicaChecker) checkLease(holder, leader *store, id proto.RangeID, st *replica.Status) {
+	term, ok := holder.front.calls.Lease(id)
+	if !ok || st.Descriptor == nil {
+		return
+	}
+	d := holder.status[id].Descriptor
+	later := st.Term > term
+	if st.Range != id {
+		later = overlap(d, st.Descriptor) && st.Descriptor.Epoch.Version > d.Epoch.Version
+	}
+	if later {
+		o.c.k.failCheck(Leases,
+			"store %d has a lease on range %d in term %d, and store %d leads range %d in term %d",
+			holder.id, id, term, leader.id, st.Range, st.Term)
+	}
+}
+
+func overlap(a, b *internalpb.Descriptor) bool {
+	return (len(a.End) == 0 || bytes.Compare(b.Start, a.End) < 0) &&
+		(len(b.End) == 0 || bytes.Compare(a.Start, b.End) < 0)
+}
+
+// checkLeaseIndex fails the run if a store has a lease although it has not applied a write that an earlier leader may
+// have answered.
+func (o *replicaChecker) checkLeaseIndex(s *store, st *replica.Status) {
+	if !st.Leads {
+		return
+	}
+	if answered := o.leaderApplied[st.Range]; st.Applied >= answered {
+		o.leaderApplied[st.Range] = st.Applied
+	} else if _, ok := s.front.calls.Lease(st.Range); ok {
+		o.c.k.failCheck(Reads, "store %d has a lease on range %d at index %d; a leader has applied %d",
+			s.id, st.Range, st.Applied, answered)
+	}
+}
+
+// firstProbeReadID is the id of the first read of probeRead. The ids of the product's reads stay below it.
+const firstProbeReadID = 1 << 62
+
+// probeRead asks a leader to confirm a read by a quorum round. Because of leases, the reads of clients rarely need one.
+func (o *replicaChecker) probeRead(s *store, id proto.RangeID) {
+	read := firstProbeReadID + uint64(len(o.probeCommits))
+	o.probeCommits = append(o.probeCommits, o.committed[id])
+	s.withCore(id, func(c *replica.Core) { c.Read(id, read) })
+}
+
+// checkRead fails the run if a probeRead is confirmed before s has applied the entries committed before it began.
+func (o *replicaChecker) checkRead(s *store, r *replica.ReadOutcome) {
+	if st := s.status[r.Range]; r.OK && r.Read >= firstProbeReadID && st != nil {
+		if want := o.probeCommits[r.Read-firstProbeReadID]; st.Applied < want {
+			o.c.k.failCheck(Reads, "store %d confirms a read of range %d at index %d; %d was committed",
+				s.id, r.Range, st.Applied, want)
+		}
+	}
+}
+
+// stepDownTimeouts is the number of election timeouts within which a leader that hears nothing must step down: up to
+// two until a sleeping range wakes, two for raft's check of the quorum, and one each for a transfer and as a margin.
+const stepDownTimeouts = 6
+
+// checkStepDown is called at each tick of a store.
+func (o *replicaChecker) checkStepDown(s *store) {
+	if s.silentTicks++; s.silentTicks != stepDownTimeouts*o.c.o.Core.ElectionTicks {
+		return
+	}
+	for _, id := range s.ranges() {
+		if st := s.status[id]; st.Leads && replica.Voters(st.Descriptor) > 1 {
+			o.c.k.failCheck(StepDown, "store %d leads range %d after %d ticks without a message",
+				s.id, id, s.silentTicks)
+		}
+	}
+}
