@@ -8,11 +8,11 @@ import (
 
 // class is a kind of cycle, with a name from Adya's thesis.
 type class struct {
-	name  string
-	kinds kind // the kinds of edges that its cycles may have
-	first kind // at least one edge has one of these kinds
-	rest  kind // all other edges have one of these kinds
-	apart bool // no rw edge comes directly after another
+	name         string
+	kinds        kind // the kinds of edges that its cycles may have
+	first        kind // at least one edge has one of these kinds
+	rest         kind // all other edges have one of these kinds
+	noAdjacentRW bool // no rw edge comes directly after another
 }
 
 // classes returns the classes of cycles, the worst first.
@@ -20,62 +20,62 @@ func classes() []class {
 	return []class{
 		{"G0", ww, ww, ww, false},
 		{"G1c", ww | wr, wr, ww | wr, false},
-		{"G-single", data, rw, data &^ rw, true},
-		{"G-nonadjacent", data, data, data, true},
-		{"G2-item", data, data, data, false},
+		{"G-single", dataKinds, rw, dataKinds &^ rw, true},
+		{"G-nonadjacent", dataKinds, dataKinds, dataKinds, true},
+		{"G2-item", dataKinds, dataKinds, dataKinds, false},
 	}
 }
 
-// cycles finds the cycles that the level forbids.
-func (c checker) cycles(h *transactions, f *findings) {
-	kinds := data
+// findCycles finds the cycles that the level forbids.
+func (c checker) findCycles(h *transactions, f *findings) {
+	kinds := dataKinds
 	if c.level == StrictSerializable {
 		kinds |= process | realtime
 	}
-	s := &sweep{h: h, f: f, g: h.graph(kinds)}
-	whole := view{g: s.g, kinds: kinds, apart: c.level == SnapshotIsolation}
+	s := &cycleSearch{h: h, f: f, g: h.graph(kinds)}
+	whole := view{g: s.g, kinds: kinds, noAdjacentRW: c.level == SnapshotIsolation}
 	sets, _ := whole.components()
-	for _, when := range []kind{0, process, process | realtime} {
-		if when&^kinds != 0 {
+	for _, timeKinds := range []kind{0, process, process | realtime} {
+		if timeKinds&^kinds != 0 {
 			break
 		}
 		for _, k := range classes() {
-			if when == 0 && k.name == "G-single" {
-				h.lostUpdates(f)
+			if timeKinds == 0 && k.name == "G-single" {
+				h.reportLostUpdates(f)
 			}
 			if c.level == SnapshotIsolation && k.name == "G2-item" || len(sets) == 0 {
 				continue
 			}
-			s.class(k, when)
+			s.reportClass(k, timeKinds)
 		}
 	}
 }
 
-// sweep searches for the cycles of one class after another.
-type sweep struct {
+// cycleSearch searches for the cycles of one class after another.
+type cycleSearch struct {
 	h *transactions
 	f *findings
 	g *graph
 }
 
-// class reports one cycle of class k in each component for which no worse anomaly was reported. when holds the kinds of
-// time edges (process, realtime) that the cycle may use in addition to those of k.
-func (s *sweep) class(k class, when kind) {
-	v := &view{g: s.g, kinds: k.kinds | when, apart: k.apart}
-	sets, of := v.components()
+// reportClass reports one cycle of class k in each component for which no worse anomaly was reported. timeKinds holds
+// the kinds of time edges (process, realtime) that the cycle may use in addition to those of k.
+func (s *cycleSearch) reportClass(k class, timeKinds kind) {
+	v := &view{g: s.g, kinds: k.kinds | timeKinds, noAdjacentRW: k.noAdjacentRW}
+	sets, componentOf := v.components()
 	skip := make([]bool, len(sets))
 	for _, c := range s.f.covered {
 		for side := range int32(2) {
-			if at := of[2*c[0]+side]; at >= 0 && within(c, of, at) {
+			if at := componentOf[2*c[0]+side]; at >= 0 && within(c, componentOf, at) {
 				skip[at] = true
 			}
 		}
 	}
 	rest := *v
-	rest.kinds = k.rest | when
+	rest.kinds = k.rest | timeKinds
 	first := k.first
-	if first == data {
-		first |= when
+	if first == dataKinds {
+		first |= timeKinds
 	}
 	found := 0
 	for i, set := range sets {
@@ -86,7 +86,7 @@ func (s *sweep) class(k class, when kind) {
 			s.f.covered = append(s.f.covered, s.twoOf(set))
 			continue
 		}
-		cycle := rest.shortest(set, of, first)
+		cycle := rest.shortest(set, componentOf, first)
 		if cycle == nil {
 			continue
 		}
@@ -97,14 +97,14 @@ func (s *sweep) class(k class, when kind) {
 			txns[j] = cycle[j].from
 		}
 		s.f.covered = append(s.f.covered, txns)
-		s.f.add(name(cycle), txns, func() string { return s.h.explain(cycle) })
+		s.f.add(anomalyName(cycle), txns, func() string { return s.h.explain(cycle) })
 	}
 }
 
-// within tells whether all txns are in component at.
-func within(txns, of []int32, at int32) bool {
+// within tells whether all txns are in the given component.
+func within(txns, componentOf []int32, component int32) bool {
 	for _, t := range txns {
-		if of[2*t] != at && of[2*t+1] != at {
+		if componentOf[2*t] != component && componentOf[2*t+1] != component {
 			return false
 		}
 	}
@@ -112,7 +112,7 @@ func within(txns, of []int32, at int32) bool {
 }
 
 // twoOf returns two transactions of a component.
-func (s *sweep) twoOf(set []int32) []int32 {
+func (s *cycleSearch) twoOf(set []int32) []int32 {
 	var out []int32
 	for _, state := range set {
 		if t := state / 2; t < s.g.txns && (len(out) == 0 || out[0] != t) {
@@ -124,26 +124,26 @@ func (s *sweep) twoOf(set []int32) []int32 {
 	return out
 }
 
-// name returns the name of a cycle's anomaly.
-func name(cycle []hop) string {
+// anomalyName returns the name of a cycle's anomaly.
+func anomalyName(cycle []hop) string {
 	var all kind
-	reads, row := 0, false
+	rwEdges, adjacent := 0, false
 	for i, e := range cycle {
 		all |= e.kind
 		if e.kind == rw {
-			reads++
-			row = row || cycle[(i+1)%len(cycle)].kind == rw
+			rwEdges++
+			adjacent = adjacent || cycle[(i+1)%len(cycle)].kind == rw
 		}
 	}
 	out := "G2-item"
 	switch {
-	case reads == 0 && all&wr == 0:
+	case rwEdges == 0 && all&wr == 0:
 		out = "G0"
-	case reads == 0:
+	case rwEdges == 0:
 		out = "G1c"
-	case reads == 1:
+	case rwEdges == 1:
 		out = "G-single"
-	case !row:
+	case !adjacent:
 		out = "G-nonadjacent"
 	}
 	switch {
@@ -177,7 +177,7 @@ func (h *transactions) explain(cycle []hop) string {
 			order = append(order, e.from)
 			number[e.from] = len(order)
 		}
-		if e.kind&data != 0 {
+		if e.kind&dataKinds != 0 {
 			keys[e.key] = true
 		}
 	}

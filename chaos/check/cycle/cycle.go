@@ -52,16 +52,16 @@ func (c checker) Check(ops []history.Op) check.Verdict {
 		return v
 	}
 	f := &findings{h: h, count: map[string]int{}}
-	h.order(f)
-	h.internal(f)
-	h.lists(f)
-	c.cycles(h, f)
+	h.inferOrder(f)
+	h.checkInternal(f)
+	h.checkLists(f)
+	c.findCycles(h, f)
 
 	switch {
 	case len(f.names) > 0:
 		v.Outcome, v.Reason = check.Fail, fmt.Sprintf("not %s: %s", c.level, f.summary())
 		v.Anomalies = f.described
-	case !h.shown():
+	case !h.anyAppendShown():
 		v.Outcome, v.Reason = check.Void, "no read shows an append"
 	default:
 		v.Outcome = check.Pass
@@ -87,7 +87,7 @@ func (f *findings) add(name string, txns []int32, explain func() string) {
 		f.names = append(f.names, name)
 	}
 	f.count[name]++
-	if f.full(name) {
+	if f.overLimit(name) {
 		return
 	}
 	a := check.Anomaly{Name: name, Text: explain()}
@@ -97,22 +97,22 @@ func (f *findings) add(name string, txns []int32, explain func() string) {
 	f.described = append(f.described, a)
 }
 
-// addOn adds an anomaly of one list. Its description is that of txns, as T1, T2 and so on, and the formatted text.
+// addOn adds an anomaly of one list. Its description introduces txns as T1, T2 and so on, then adds the message.
 func (f *findings) addOn(l *list, name string, txns []int32, format string, args ...any) {
 	f.add(name, txns, func() string {
-		keys := map[int32]bool{int32(slices.Index(f.h.keys, l)): true}
+		keys := map[int32]bool{int32(slices.Index(f.h.lists, l)): true}
 		return f.h.introduce(txns, keys) + fmt.Sprintf(format, args...)
 	})
 }
 
-// full tells whether there are more anomalies of a name than are described.
-func (f *findings) full(name string) bool { return f.count[name] > describedMax }
+// overLimit tells whether there are more anomalies of a name than are described.
+func (f *findings) overLimit(name string) bool { return f.count[name] > describedMax }
 
 func (f *findings) summary() string {
 	parts := make([]string, len(f.names))
 	for i, n := range f.names {
 		parts[i] = fmt.Sprintf("%d %s", f.count[n], n)
-		if f.full(n) {
+		if f.overLimit(n) {
 			parts[i] = fmt.Sprintf("more than %d %s", describedMax, n)
 		}
 	}
@@ -121,8 +121,8 @@ func (f *findings) summary() string {
 
 // transactions is the part of a history that the checker uses.
 type transactions struct {
-	txns []txn
-	keys []*list
+	txns  []txn
+	lists []*list
 }
 
 // txn is one transaction that touches a list.
@@ -136,29 +136,29 @@ type txn struct {
 
 func (t *txn) ok() bool { return t.op.Type == history.OK }
 
-// place identifies a key of a tenant.
-type place struct{ tenant, key string }
+// keyID identifies a key of a tenant.
+type keyID struct{ tenant, key string }
 
 // collect finds the lists and the transactions that touch them. It fails if a value is appended to a list twice: a
 // read of it would not identify the append.
 func collect(ops []history.Op) (*transactions, error) {
 	h := &transactions{}
-	known := map[place]int32{}
+	listIndex := map[keyID]int32{}
 	for i := range ops {
 		if ops[i].Kind != history.Txn {
 			continue
 		}
 		for j := range ops[i].Txn {
 			m := &ops[i].Txn[j]
-			p := place{ops[i].Tenant, m.Key}
+			p := keyID{ops[i].Tenant, m.Key}
 			switch m.Part {
 			case history.PartAppend:
-				if _, ok := known[p]; !ok {
-					known[p] = int32(len(h.keys))
-					h.keys = append(h.keys, &list{place: p, byValue: map[string]int32{}, turn: -1})
+				if _, ok := listIndex[p]; !ok {
+					listIndex[p] = int32(len(h.lists))
+					h.lists = append(h.lists, &list{keyID: p, byValue: map[string]int32{}, curTxn: -1})
 				}
 			case history.PartWrite, history.PartIncr:
-				known[p] = -1
+				listIndex[p] = -1
 			}
 		}
 	}
@@ -166,28 +166,28 @@ func collect(ops []history.Op) (*transactions, error) {
 		if ops[i].Kind != history.Txn {
 			continue
 		}
-		if err := h.take(&ops[i], known); err != nil {
+		if err := h.add(&ops[i], listIndex); err != nil {
 			return h, err
 		}
 	}
 	return h, nil
 }
 
-// take adds op to the transactions if it touches a list. known maps each key to its index in h.keys, or to -1 if the
-// key is not a list.
-func (h *transactions) take(op *history.Op, known map[place]int32) error {
+// add adds op to the transactions if it touches a list. listIndex maps each key to its index in h.lists, or to -1 if
+// the key is not a list.
+func (h *transactions) add(op *history.Op, listIndex map[keyID]int32) error {
 	t := txn{op: op, keys: make([]int32, len(op.Txn)), committed: op.Type == history.OK}
 	id := int32(len(h.txns))
 	touches := false
 	for i := range op.Txn {
 		m := &op.Txn[i]
 		t.keys[i] = -1
-		k, ok := known[place{op.Tenant, m.Key}]
+		k, ok := listIndex[keyID{op.Tenant, m.Key}]
 		if !ok || k < 0 {
 			continue
 		}
 		t.keys[i], touches = k, true
-		l := h.keys[k]
+		l := h.lists[k]
 		switch {
 		case m.Part == history.PartAppend:
 			if _, twice := l.byValue[m.Value]; twice {
@@ -206,7 +206,7 @@ func (h *transactions) take(op *history.Op, known map[place]int32) error {
 	return nil
 }
 
-// shown tells whether any read shows an append.
-func (h *transactions) shown() bool {
-	return slices.ContainsFunc(h.keys, func(l *list) bool { return len(l.versions) > 0 })
+// anyAppendShown tells whether any read shows an append.
+func (h *transactions) anyAppendShown() bool {
+	return slices.ContainsFunc(h.lists, func(l *list) bool { return len(l.order) > 0 })
 }

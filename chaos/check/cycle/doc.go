@@ -4,7 +4,7 @@
 // idea is that of the paper "Elle: Inferring Isolation Anomalies from Experimental Observations" (VLDB 2020); the
 // names are those of Adya's thesis.
 //
-// It reads operations of kind txn and their steps append and r. A key is a list if some transaction of the history
+// It reads operations of kind Txn: their append and read steps. A key is a list if some transaction of the history
 // appends to it and none writes or increments it. Steps on other keys are ignored. The edges of the graph are:
 //
 //	ww  a appended just before b did

@@ -11,24 +11,24 @@ import (
 type kind uint8
 
 const (
-	ww   kind = 1 << iota
-	tail      // ww to an append that no read shows
+	ww        kind = 1 << iota
+	wwUnshown      // ww to an append that no read shows
 	wr
 	rw
 	process
 	realtime
-	// pass leaves an auxiliary node. The edge by which the path left the last transaction has the reason.
-	pass
+	// auxiliary marks edges that start at an auxiliary node. A path keeps the kind with which it left a transaction.
+	auxiliary
 )
 
-// data is the set of kinds that follow from the contents of lists, not from time.
-const data = ww | tail | wr | rw
+// dataKinds is the set of kinds that follow from the contents of lists, not from time.
+const dataKinds = ww | wwUnshown | wr | rw
 
-// edge says that its target, the node to, comes after its source. Nodes below graph.txns are transactions.
+// edge says that its target node comes after its source. Nodes below graph.txns are transactions.
 type edge struct {
 	to   int32
-	key  int32 // the list, for kinds in data
-	at   int32 // index in versions of the later append; len(versions) if no read shows it
+	key  int32 // the list, for dataKinds
+	at   int32 // index in list.order of the later append; len(order) if no read shows it
 	kind kind
 }
 
@@ -39,13 +39,13 @@ type graph struct {
 	edges [][]edge // by the node at which they start
 }
 
-// node adds an auxiliary node.
-func (g *graph) node() int32 {
+// addNode adds an auxiliary node.
+func (g *graph) addNode() int32 {
 	g.edges = append(g.edges, nil)
 	return int32(len(g.edges) - 1)
 }
 
-func (g *graph) edge(from int32, e edge) {
+func (g *graph) addEdge(from int32, e edge) {
 	if from != e.to {
 		g.edges[from] = append(g.edges[from], e)
 	}
@@ -54,81 +54,81 @@ func (g *graph) edge(from int32, e edge) {
 // graph builds the constraints of the given kinds.
 func (h *transactions) graph(kinds kind) *graph {
 	g := &graph{txns: int32(len(h.txns)), edges: make([][]edge, len(h.txns))}
-	for k := range h.keys {
-		h.dependencies(g, int32(k))
+	for k := range h.lists {
+		h.addDataEdges(g, int32(k))
 	}
 	if kinds&process != 0 {
-		h.sessions(g)
+		h.addProcessEdges(g)
 	}
 	if kinds&realtime != 0 {
-		h.clock(g)
+		h.addRealtimeEdges(g)
 	}
 	return g
 }
 
-// dependencies adds the edges of one list.
-func (h *transactions) dependencies(g *graph, key int32) {
-	l := h.keys[key]
-	end := ending{g: g, l: l, key: key}
+// addDataEdges adds the edges of one list.
+func (h *transactions) addDataEdges(g *graph, key int32) {
+	l := h.lists[key]
+	end := unshownWriters{g: g, l: l, key: key}
 	end.build()
-	// precede adds an edge from t to the writer of l.valid[i] or, after the last one, to the appends that no read shows.
+	// precede adds an edge from t to the writer of l.committed[i] or, after the last one, to all of l.unshown.
 	precede := func(t int32, i int, shown, unshown kind) {
-		if i < len(l.valid) {
-			g.edge(t, edge{l.writer(l.valid[i]), key, l.valid[i], shown})
+		if i < len(l.committed) {
+			g.addEdge(t, edge{l.writer(l.committed[i]), key, l.committed[i], shown})
 		} else {
-			end.follow(t, unshown)
+			end.addEdgesFrom(t, unshown)
 		}
 	}
-	for i, at := range l.valid {
-		precede(l.writer(at), i+1, ww, tail)
+	for i, at := range l.committed {
+		precede(l.writer(at), i+1, ww, wwUnshown)
 	}
 	for _, r := range l.reads {
 		if r.bad || !r.first {
 			continue
 		}
-		seen, _ := slices.BinarySearch(l.valid, int32(h.outside(&r)))
+		seen, _ := slices.BinarySearch(l.committed, int32(h.externalLen(&r)))
 		if seen > 0 {
-			at := l.valid[seen-1]
-			g.edge(l.writer(at), edge{r.txn, key, at, wr})
+			at := l.committed[seen-1]
+			g.addEdge(l.writer(at), edge{r.txn, key, at, wr})
 		}
 		precede(r.txn, seen, rw, rw)
 	}
 }
 
-// ending represents the transactions with appends that no read shows. They come after all appends in versions, but
-// their order among themselves is unknown.
-type ending struct {
+// unshownWriters represents the transactions with appends that no read shows. They come after all appends in
+// list.order, but their order among themselves is unknown.
+type unshownWriters struct {
 	g   *graph
 	l   *list
 	key int32
-	// up[i] has edges to the transactions 0..i of unshown, down[i] to those from i on.
-	up, down []int32
+	// prefix[i] is an auxiliary node that reaches l.unshown[:i+1]; suffix[i] reaches l.unshown[i:].
+	prefix, suffix []int32
 }
 
-func (e *ending) build() {
+func (e *unshownWriters) build() {
 	for i, t := range e.l.unshown {
-		e.up, e.down = append(e.up, e.g.node()), append(e.down, e.g.node())
-		e.g.edge(e.up[i], edge{to: t, kind: pass})
-		e.g.edge(e.down[i], edge{to: t, kind: pass})
+		e.prefix, e.suffix = append(e.prefix, e.g.addNode()), append(e.suffix, e.g.addNode())
+		e.g.addEdge(e.prefix[i], edge{to: t, kind: auxiliary})
+		e.g.addEdge(e.suffix[i], edge{to: t, kind: auxiliary})
 		if i > 0 {
-			e.g.edge(e.up[i], edge{to: e.up[i-1], kind: pass})
-			e.g.edge(e.down[i-1], edge{to: e.down[i], kind: pass})
+			e.g.addEdge(e.prefix[i], edge{to: e.prefix[i-1], kind: auxiliary})
+			e.g.addEdge(e.suffix[i-1], edge{to: e.suffix[i], kind: auxiliary})
 		}
 	}
 }
 
-// follow adds edges from t to all transactions of unshown except t itself.
-func (e *ending) follow(t int32, k kind) {
-	at := int32(len(e.l.versions))
+// addEdgesFrom adds edges from t to all transactions in list.unshown except t itself.
+func (e *unshownWriters) addEdgesFrom(t int32, k kind) {
+	at := int32(len(e.l.order))
 	i, self := slices.BinarySearch(e.l.unshown, t)
 	if i > 0 {
-		e.g.edge(t, edge{e.up[i-1], e.key, at, k})
+		e.g.addEdge(t, edge{e.prefix[i-1], e.key, at, k})
 	}
 	if self {
 		i++
 	}
-	if i < len(e.down) {
-		e.g.edge(t, edge{e.down[i], e.key, at, k})
+	if i < len(e.suffix) {
+		e.g.addEdge(t, edge{e.suffix[i], e.key, at, k})
 	}
 }
 
@@ -146,14 +146,14 @@ func (h *transactions) byInvoke() []int32 {
 	return ids
 }
 
-// sessions adds edges between the successive transactions of each client. A transaction of unknown outcome precedes
-// no other: it may still take effect later.
-func (h *transactions) sessions(g *graph) {
+// addProcessEdges adds edges between the successive transactions of each client. A transaction of unknown outcome
+// precedes no other: it may still take effect later.
+func (h *transactions) addProcessEdges(g *graph) {
 	last := map[int]int32{}
 	for _, t := range h.byInvoke() {
 		op := h.txns[t].op
 		if before, ok := last[op.Client]; ok && h.txns[before].op.Return <= op.Invoke {
-			g.edge(before, edge{to: t, kind: process})
+			g.addEdge(before, edge{to: t, kind: process})
 		}
 		if op.Type == history.OK {
 			last[op.Client] = t
@@ -161,9 +161,9 @@ func (h *transactions) sessions(g *graph) {
 	}
 }
 
-// clock adds edges from every transaction to those invoked after it had returned. They lead through a chain of
-// nodes, one for each return, to keep the graph small.
-func (h *transactions) clock(g *graph) {
+// addRealtimeEdges adds edges from every transaction to those invoked after it had returned. They lead through a chain
+// of nodes, one for each return, to keep the graph small.
+func (h *transactions) addRealtimeEdges(g *graph) {
 	calls := h.byInvoke()
 	var returns []int32
 	for _, t := range calls {
@@ -177,16 +177,16 @@ func (h *transactions) clock(g *graph) {
 	chain, n := int32(-1), 0
 	for _, t := range calls {
 		for n < len(returns) && h.txns[returns[n]].op.Return < h.txns[t].op.Invoke {
-			next := g.node()
-			g.edge(returns[n], edge{to: next, kind: realtime})
+			next := g.addNode()
+			g.addEdge(returns[n], edge{to: next, kind: realtime})
 			if chain >= 0 {
-				g.edge(chain, edge{to: next, kind: pass})
+				g.addEdge(chain, edge{to: next, kind: auxiliary})
 			}
 			chain = next
 			n++
 		}
 		if chain >= 0 {
-			g.edge(chain, edge{to: t, kind: pass})
+			g.addEdge(chain, edge{to: t, kind: auxiliary})
 		}
 	}
 }

@@ -7,38 +7,38 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// candidates is the maximum number of reads of one list that choose examines.
-const candidates = 64
+// candidateReadsMax is the maximum number of reads of one list that chooseOrder examines.
+const candidateReadsMax = 64
 
 // list is a key to which transactions append.
 type list struct {
-	place
+	keyID
 	appends []element        // of all transactions, in the order of the history and of their steps
 	byValue map[string]int32 // index in appends of each value
 	reads   []read           // of acknowledged transactions
 
-	// versions is the longest valid read of the list. owner[i] is the index in appends of versions[i], or -1 if no
+	// order is the longest valid read of the list. appendIndex[i] is the index in appends of order[i], or -1 if no
 	// transaction appended it or it is a duplicate.
-	versions []string
-	owner    []int32
-	valid    []int32 // the indexes of versions with a committed owner, ascending
-	unshown  []int32 // transactions, ascending, with a committed append that is not in versions
+	order       []string
+	appendIndex []int32
+	committed   []int32 // indexes in list.order of committed appends, ascending
+	unshown     []int32 // transactions, ascending, with a committed append that is not in list.order
 
-	// turn is the transaction that transactions.internal is checking. The fields below describe that transaction.
-	turn  int32
-	own   []string // the values that it has appended so far
-	known bool     // it has read this list
-	base  []string // the result of its first read of this list
-	since int      // own[since:] was appended after the read of base
+	// curTxn is the transaction that transactions.checkInternal is checking. The fields below describe that transaction.
+	curTxn  int32
+	own     []string // the values that it has appended so far
+	hasRead bool     // it has read this list
+	initial []string // the result of its first read of this list
+	since   int      // own[since:] was appended after that read
 }
 
 // element is one append.
 type element struct {
-	value string
-	txn   int32
-	at    int32 // index in versions; -1: not there
-	more  bool  // its transaction appended to this list again later
-	stray bool  // it is in a read that contradicts versions
+	value   string
+	txn     int32
+	at      int32 // index in list.order; -1: not there
+	notLast bool  // its transaction appended to this list again later
+	stray   bool  // it is in a read that contradicts list.order
 }
 
 // read is one step that read a list.
@@ -49,56 +49,56 @@ type read struct {
 	bad       bool  // an anomaly was reported for it, and it is not used further
 }
 
-func (h *transactions) seen(r *read) []string { return h.txns[r.txn].op.Txn[r.step].List }
+func (h *transactions) result(r *read) []string { return h.txns[r.txn].op.Txn[r.step].List }
 
-// outside returns the length of the list that a read found, without its own transaction's appends.
-func (h *transactions) outside(r *read) int { return len(h.seen(r)) - int(r.own) }
+// externalLen returns the length of the list that a read found, without its own transaction's appends.
+func (h *transactions) externalLen(r *read) int { return len(h.result(r)) - int(r.own) }
 
-// order finds versions for every list, reports the reads that contradict it, and finds the committed transactions.
-func (h *transactions) order(f *findings) {
-	for _, l := range h.keys {
-		l.choose(h)
+// inferOrder sets each list.order, reports the reads that contradict it, and finds the committed transactions.
+func (h *transactions) inferOrder(f *findings) {
+	for _, l := range h.lists {
+		l.chooseOrder(h)
 		reported := map[string]bool{}
-		h.reportFaults(f, l, nil, reported)
+		h.reportBadRead(f, l, nil, reported)
 		for i := range l.reads {
 			r := &l.reads[i]
-			if got := h.seen(r); len(got) > len(l.versions) || !slices.Equal(got, l.versions[:len(got)]) {
+			if got := h.result(r); len(got) > len(l.order) || !slices.Equal(got, l.order[:len(got)]) {
 				r.bad = true
-				h.reportFaults(f, l, r, reported)
+				h.reportBadRead(f, l, r, reported)
 			}
 		}
-		l.index(h)
+		l.locateAppends(h)
 	}
-	for _, l := range h.keys {
-		l.arrange(h)
+	for _, l := range h.lists {
+		l.classifyAppends(h)
 	}
 }
 
-// choose sets versions to the longest read without an impossible element (see transactions.fault). If it finds none, it
-// takes the longest read.
-func (l *list) choose(h *transactions) {
-	byLength := make([]*read, len(l.reads))
+// chooseOrder sets l.order to the longest read without an impossible element (see transactions.firstImpossible). If it
+// finds none, it takes the longest read.
+func (l *list) chooseOrder(h *transactions) {
+	sorted := make([]*read, len(l.reads))
 	for i := range l.reads {
-		byLength[i] = &l.reads[i]
+		sorted[i] = &l.reads[i]
 	}
-	slices.SortStableFunc(byLength, func(a, b *read) int { return len(h.seen(b)) - len(h.seen(a)) })
-	for i, r := range byLength {
-		if i == candidates {
+	slices.SortStableFunc(sorted, func(a, b *read) int { return len(h.result(b)) - len(h.result(a)) })
+	for i, r := range sorted {
+		if i == candidateReadsMax {
 			break
 		}
-		got := h.seen(r)
+		got := h.result(r)
 		if i == 0 {
-			l.versions = got
+			l.order = got
 		}
-		if _, fault := h.fault(l, got); fault == "" {
-			l.versions = got
+		if _, anomaly := h.firstImpossible(l, got); anomaly == "" {
+			l.order = got
 			return
 		}
 	}
 }
 
-// fault returns the first element of a list that cannot be there, and the name of the anomaly.
-func (h *transactions) fault(l *list, got []string) (value, name string) {
+// firstImpossible returns the first element of a list that cannot be there, and the name of the anomaly.
+func (h *transactions) firstImpossible(l *list, got []string) (value, name string) {
 	seen := make(map[int32]bool, len(got))
 	for _, v := range got {
 		e, ok := l.byValue[v]
@@ -115,50 +115,50 @@ func (h *transactions) fault(l *list, got []string) (value, name string) {
 	return "", ""
 }
 
-// index finds the owners of versions, and marks transactions of unknown outcome as committed if a read shows them.
-// A read that contradicts versions shows its elements too, but not their place.
-func (l *list) index(h *transactions) {
-	l.owner = make([]int32, len(l.versions))
-	for i, v := range l.versions {
+// locateAppends fills in l.appendIndex, and marks transactions of unknown outcome as committed if a read shows them.
+// A read that contradicts list.order shows its elements too, but not their place.
+func (l *list) locateAppends(h *transactions) {
+	l.appendIndex = make([]int32, len(l.order))
+	for i, v := range l.order {
 		e, ok := l.byValue[v]
 		if !ok || l.appends[e].at >= 0 {
-			l.owner[i] = -1
+			l.appendIndex[i] = -1
 			continue
 		}
-		l.owner[i] = e
+		l.appendIndex[i] = e
 		l.appends[e].at = int32(i)
-		h.show(l.appends[e].txn)
+		h.markCommitted(l.appends[e].txn)
 	}
 	for i := range l.reads {
 		if !l.reads[i].bad {
 			continue
 		}
-		for _, v := range h.seen(&l.reads[i]) {
+		for _, v := range h.result(&l.reads[i]) {
 			if e, ok := l.byValue[v]; ok {
 				l.appends[e].stray = true
-				h.show(l.appends[e].txn)
+				h.markCommitted(l.appends[e].txn)
 			}
 		}
 	}
 }
 
-// show marks a transaction of unknown outcome as committed, because a read shows its append.
-func (h *transactions) show(t int32) {
+// markCommitted marks a transaction of unknown outcome as committed, because a read shows its append.
+func (h *transactions) markCommitted(t int32) {
 	if h.txns[t].op.Type == history.Info {
 		h.txns[t].committed = true
 	}
 }
 
-// arrange fills in valid, more and unshown. It needs to know which transactions committed.
-func (l *list) arrange(h *transactions) {
-	for i, e := range l.owner {
+// classifyAppends fills in l.committed, l.unshown and element.notLast. Call it after locateAppends of all lists.
+func (l *list) classifyAppends(h *transactions) {
+	for i, e := range l.appendIndex {
 		if e >= 0 && h.txns[l.appends[e].txn].committed {
-			l.valid = append(l.valid, int32(i))
+			l.committed = append(l.committed, int32(i))
 		}
 	}
 	for i := range l.appends {
 		e := &l.appends[i]
-		e.more = i+1 < len(l.appends) && l.appends[i+1].txn == e.txn
+		e.notLast = i+1 < len(l.appends) && l.appends[i+1].txn == e.txn
 		if e.at >= 0 || e.stray || !h.txns[e.txn].committed {
 			continue
 		}
@@ -168,11 +168,11 @@ func (l *list) arrange(h *transactions) {
 	}
 }
 
-// writer returns the transaction that appended versions[at].
-func (l *list) writer(at int32) int32 { return l.appends[l.owner[at]].txn }
+// writer returns the transaction that appended l.order[at].
+func (l *list) writer(at int32) int32 { return l.appends[l.appendIndex[at]].txn }
 
-// of returns the appends of one transaction, which are adjacent in appends.
-func (l *list) of(t int32) []element {
+// appendsOf returns the appends of one transaction, which are adjacent in appends.
+func (l *list) appendsOf(t int32) []element {
 	i := sort.Search(len(l.appends), func(i int) bool { return l.appends[i].txn >= t })
 	j := i
 	for j < len(l.appends) && l.appends[j].txn == t {
@@ -181,18 +181,18 @@ func (l *list) of(t int32) []element {
 	return l.appends[i:j]
 }
 
-// internal finds transactions that contradict themselves. It also sets the fields own and first of every read.
-func (h *transactions) internal(f *findings) {
-	at := make([]int, len(h.keys)) // index of the next read of each list
+// checkInternal finds transactions that contradict themselves. It also sets read.own and read.first.
+func (h *transactions) checkInternal(f *findings) {
+	at := make([]int, len(h.lists)) // index of the next read of each list
 	for t := range h.txns {
 		x := &h.txns[t]
 		for step, k := range x.keys {
 			if k < 0 {
 				continue
 			}
-			l := h.keys[k]
-			if l.turn != int32(t) {
-				l.turn, l.own, l.known = int32(t), l.own[:0], false
+			l := h.lists[k]
+			if l.curTxn != int32(t) {
+				l.curTxn, l.own, l.hasRead = int32(t), l.own[:0], false
 			}
 			if x.op.Txn[step].Part == history.PartAppend {
 				l.own = append(l.own, x.op.Txn[step].Value)
@@ -210,13 +210,13 @@ func (h *transactions) internal(f *findings) {
 
 // checkOwnSteps checks a read against the earlier steps of its own transaction.
 func (h *transactions) checkOwnSteps(f *findings, l *list, r *read) {
-	got := h.seen(r)
-	r.first = !l.known
+	got := h.result(r)
+	r.first = !l.hasRead
 	what := ""
-	if l.known {
-		added := l.own[l.since:]
-		n := len(l.base)
-		if len(got) != n+len(added) || !slices.Equal(got[:n], l.base) || !slices.Equal(got[n:], added) {
+	if l.hasRead {
+		own := l.own[l.since:]
+		n := len(l.initial)
+		if len(got) != n+len(own) || !slices.Equal(got[:n], l.initial) || !slices.Equal(got[n:], own) {
 			what = "which is not its earlier read followed by its own appends"
 		}
 	} else {
@@ -230,19 +230,19 @@ func (h *transactions) checkOwnSteps(f *findings, l *list, r *read) {
 			r.own = int32(len(l.own))
 		}
 	}
-	if !l.known {
-		l.known, l.base, l.since = true, got, len(l.own)
+	if !l.hasRead {
+		l.hasRead, l.initial, l.since = true, got, len(l.own)
 	}
 	if what == "" {
 		return
 	}
 	r.bad = true
-	f.addOn(l, "internal", []int32{r.txn}, "T1 read %s of %s, %s.", show(got), l, what)
+	f.addOn(l, "internal", []int32{r.txn}, "T1 read %s of %s, %s.", formatList(got), l, what)
 }
 
 // showsLater tells whether a list that t read has an element that t appends only later.
 func (l *list) showsLater(t int32, got []string) bool {
-	for _, e := range l.of(t) {
+	for _, e := range l.appendsOf(t) {
 		known := e.at >= 0 && int(e.at) < len(got) && got[e.at] == e.value
 		if known || e.at < 0 && slices.Contains(got, e.value) {
 			return true

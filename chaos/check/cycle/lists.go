@@ -1,18 +1,18 @@
 package cycle
 
-// reportFaults reports why read r is not a prefix of versions; with r nil, it reports faults in versions itself.
-// reported has the elements reported before, which it skips.
-func (h *transactions) reportFaults(f *findings, l *list, r *read, reported map[string]bool) {
-	got := l.versions
+// reportBadRead reports why read r is not a prefix of l.order. If r is nil, it reports an impossible element of l.order
+// itself. It skips an element v if reported[v] is set.
+func (h *transactions) reportBadRead(f *findings, l *list, r *read, reported map[string]bool) {
+	got := l.order
 	if r != nil {
-		got = h.seen(r)
+		got = h.result(r)
 	}
-	value, name := h.fault(l, got)
+	value, name := h.firstImpossible(l, got)
 	if name == "" && r != nil {
-		other := h.against(l, got)
+		other := h.conflictingRead(l, got)
 		f.addOn(l, "incompatible-order", []int32{r.txn, other.txn},
 			"T1 read %s of %s, and T2 read %s: neither is the beginning of the other.",
-			show(got), l, show(h.seen(other)))
+			formatList(got), l, formatList(h.result(other)))
 	}
 	if name == "" || reported[value] {
 		return
@@ -28,7 +28,7 @@ func (h *transactions) reportFaults(f *findings, l *list, r *read, reported map[
 	}
 	r = h.witness(l, r, value, times)
 	f.addOn(l, name, append([]int32{r.txn}, writer...),
-		"T1 read %s of %s, "+why, show(h.seen(r)), l, quote(value))
+		"T1 read %s of %s, "+why, formatList(h.result(r)), l, quote(value))
 }
 
 // witness returns the read to show in a report: r, or if r is nil, the shortest read that has value the given
@@ -39,11 +39,11 @@ func (h *transactions) witness(l *list, r *read, value string, times int) *read 
 	}
 	for i := range l.reads {
 		w := &l.reads[i]
-		if r != nil && len(h.seen(w)) >= len(h.seen(r)) {
+		if r != nil && len(h.result(w)) >= len(h.result(r)) {
 			continue
 		}
 		n := 0
-		for _, v := range h.seen(w) {
+		for _, v := range h.result(w) {
 			if v == value {
 				n++
 			}
@@ -55,53 +55,53 @@ func (h *transactions) witness(l *list, r *read, value string, times int) *read 
 	return r
 }
 
-// against returns the shortest read that is a prefix of versions and contradicts got.
-func (h *transactions) against(l *list, got []string) *read {
+// conflictingRead returns the shortest read that is a prefix of l.order and contradicts got.
+func (h *transactions) conflictingRead(l *list, got []string) *read {
 	same := 0
-	for same < len(got) && same < len(l.versions) && got[same] == l.versions[same] {
+	for same < len(got) && same < len(l.order) && got[same] == l.order[same] {
 		same++
 	}
 	var best *read
 	for i := range l.reads {
 		w := &l.reads[i]
-		n := len(h.seen(w))
-		if n <= same || n > len(l.versions) || h.seen(w)[same] != l.versions[same] {
+		n := len(h.result(w))
+		if n <= same || n > len(l.order) || h.result(w)[same] != l.order[same] {
 			continue
 		}
-		if best == nil || n < len(h.seen(best)) {
+		if best == nil || n < len(h.result(best)) {
 			best = w
 		}
 	}
 	return best
 }
 
-// lists reports the anomalies of single lists: appends out of order (see misordered), and reads that end between two
-// appends of one transaction.
-func (h *transactions) lists(f *findings) {
-	for _, l := range h.keys {
-		reported := h.misordered(f, l)
+// checkLists reports the anomalies of single lists: appends out of order (see reportMisordered), and reads that end
+// between two appends of one transaction.
+func (h *transactions) checkLists(f *findings) {
+	for _, l := range h.lists {
+		reported := h.reportMisordered(f, l)
 		for i := range l.reads {
 			r := &l.reads[i]
-			n := h.outside(r)
-			if r.bad || !r.first || n == 0 || l.owner[n-1] < 0 {
+			n := h.externalLen(r)
+			if r.bad || !r.first || n == 0 || l.appendIndex[n-1] < 0 {
 				continue
 			}
-			e := &l.appends[l.owner[n-1]]
-			if e.more && e.txn != r.txn && h.txns[e.txn].committed && !reported[e.txn] {
+			e := &l.appends[l.appendIndex[n-1]]
+			if e.notLast && e.txn != r.txn && h.txns[e.txn].committed && !reported[e.txn] {
 				reported[e.txn] = true
-				all := l.of(e.txn)
+				all := l.appendsOf(e.txn)
 				f.covered = append(f.covered, []int32{r.txn, e.txn})
 				f.addOn(l, "G1b", []int32{r.txn, e.txn},
 					"T1 read %s of %s, which ends with the %s of T2, but T2 had appended %s when it ended.",
-					show(h.seen(r)), l, quote(e.value), quote(all[len(all)-1].value))
+					formatList(h.result(r)), l, quote(e.value), quote(all[len(all)-1].value))
 			}
 		}
 	}
 }
 
-// misordered finds transactions with appends to one list that are out of order, or lack an earlier one, and returns
-// them.
-func (h *transactions) misordered(f *findings, l *list) map[int32]bool {
+// reportMisordered finds transactions with appends to one list that are out of order, or lack an earlier one, and
+// returns them.
+func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 	reported := map[int32]bool{}
 	for i := 1; i < len(l.appends); i++ {
 		a, b := &l.appends[i-1], &l.appends[i]
@@ -116,21 +116,21 @@ func (h *transactions) misordered(f *findings, l *list) map[int32]bool {
 		f.covered = append(f.covered, []int32{r.txn, a.txn})
 		f.addOn(l, "incompatible-order", []int32{r.txn, a.txn},
 			"T1 read %s of %s, but T2 appended %s before %s.",
-			show(h.seen(r)), l, quote(a.value), quote(b.value))
+			formatList(h.result(r)), l, quote(a.value), quote(b.value))
 	}
 	return reported
 }
 
-// lostUpdates finds pairs of transactions that read the same state of a list and both appended to it.
-func (h *transactions) lostUpdates(f *findings) {
-	for _, l := range h.keys {
+// reportLostUpdates finds pairs of transactions that read the same state of a list and both appended to it.
+func (h *transactions) reportLostUpdates(f *findings) {
+	for _, l := range h.lists {
 		by := map[int]int32{} // length of the list read -> first transaction that read it and appended
 		for i := range l.reads {
 			r := &l.reads[i]
-			if r.bad || !r.first || len(l.of(r.txn)) == 0 {
+			if r.bad || !r.first || len(l.appendsOf(r.txn)) == 0 {
 				continue
 			}
-			n := h.outside(r)
+			n := h.externalLen(r)
 			first, ok := by[n]
 			if !ok {
 				by[n] = r.txn
@@ -140,7 +140,7 @@ func (h *transactions) lostUpdates(f *findings) {
 			f.addOn(l, "lost-update", []int32{first, r.txn},
 				"T1 and T2 both read %s of %s and both appended to it: "+
 					"whichever came first, the other did not see it.",
-				show(l.versions[:n]), l)
+				formatList(l.order[:n]), l)
 		}
 	}
 }

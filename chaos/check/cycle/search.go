@@ -5,24 +5,24 @@ import (
 	"slices"
 )
 
-// view is the part of a graph in which to search for cycles. If apart is set, a path must not have one rw edge
+// view is the part of a graph in which to search for cycles. If noAdjacentRW is set, a path must not have one rw edge
 // directly after another. So a search state is a node and whether it was reached by rw: 2*node, or 2*node+1.
-// Without apart, only even states are used.
+// Without noAdjacentRW, only even states are used.
 type view struct {
-	g     *graph
-	kinds kind
-	apart bool
+	g            *graph
+	kinds        kind
+	noAdjacentRW bool
 }
 
 // step returns the state after an edge from s. It returns false if the view excludes the edge.
 func (v *view) step(s int32, e *edge) (int32, bool) {
-	if e.kind&(v.kinds|pass) == 0 {
+	if e.kind&(v.kinds|auxiliary) == 0 {
 		return 0, false
 	}
 	switch {
-	case !v.apart:
+	case !v.noAdjacentRW:
 		return 2 * e.to, true
-	case e.kind == pass:
+	case e.kind == auxiliary:
 		return 2*e.to + s&1, true
 	case e.kind == rw:
 		return 2*e.to + 1, s&1 == 0
@@ -30,13 +30,13 @@ func (v *view) step(s int32, e *edge) (int32, bool) {
 	return 2 * e.to, true
 }
 
-// components returns the strongly connected components with more than one state, by Tarjan's algorithm. of[s] is the
-// index in sets of a state's component, or -1 if it is in none.
-func (v *view) components() (sets [][]int32, of []int32) {
+// components returns the strongly connected components with more than one state, by Tarjan's algorithm. componentOf[s]
+// is the index in sets of a state's component, or -1 if it is in none.
+func (v *view) components() (sets [][]int32, componentOf []int32) {
 	const closed = math.MaxInt32
 	var open []int32                         // visited, and not yet in a component
 	depth := make([]int32, 2*len(v.g.edges)) // position in open, from 1; 0: not visited; or closed
-	of = slices.Repeat([]int32{-1}, len(depth))
+	componentOf = slices.Repeat([]int32{-1}, len(depth))
 	var visit func(s int32) (low int32) // returns the least depth of the open states that s reaches
 	visit = func(s int32) (low int32) {
 		if depth[s] != 0 {
@@ -58,7 +58,7 @@ func (v *view) components() (sets [][]int32, of []int32) {
 		depth[s] = closed
 		if len(set) > 1 {
 			for _, m := range set {
-				depth[m], of[m] = closed, int32(len(sets))
+				depth[m], componentOf[m] = closed, int32(len(sets))
 			}
 			sets = append(sets, slices.Sorted(slices.Values(set)))
 		}
@@ -67,7 +67,7 @@ func (v *view) components() (sets [][]int32, of []int32) {
 	for t := range v.g.txns {
 		visit(2 * t)
 	}
-	return sets, of
+	return sets, componentOf
 }
 
 // hop is one step of a cycle, from one transaction to the next.
@@ -76,16 +76,16 @@ type hop struct {
 	edge
 }
 
-// shortest finds a short cycle within the component set, or returns nil. The cycle's first edge has one of the kinds in
-// first, and its other edges have the kinds of v. of is the result of view.components.
-func (v *view) shortest(set, of []int32, first kind) []hop {
+// shortest finds a short cycle within one component, or returns nil. The cycle's first edge has one of the kinds in
+// first, and its other edges have the kinds of v. componentOf is a result of view.components.
+func (v *view) shortest(set, componentOf []int32, first kind) []hop {
 	var best []hop
 	limit, effort := len(set), effortMax
 	for _, root := range set {
 		if root/2 >= v.g.txns || root&1 == 1 {
 			continue
 		}
-		cycle, cost := v.cycle(of, root, first, limit)
+		cycle, cost := v.cycle(componentOf, root, first, limit)
 		if cycle != nil {
 			best, limit = cycle, len(cycle)-1
 		}
@@ -99,22 +99,22 @@ func (v *view) shortest(set, of []int32, first kind) []hop {
 
 // cycle finds a shortest cycle from root, breadth first, of at most limit hops. It also returns the number of edges
 // visited.
-func (v *view) cycle(of []int32, root int32, first kind, limit int) (found []hop, cost int) {
+func (v *view) cycle(componentOf []int32, root int32, first kind, limit int) (_ []hop, cost int) {
 	entry := *v
 	entry.kinds = first
 	reached := map[int32]hop{} // by state: the state before it, and the edge between them
-	now := []int32{root}       // the states at the current distance from the root
-	for hops := 0; hops < limit && len(now) > 0; hops++ {
+	frontier := []int32{root}  // the states at the current distance from the root
+	for hops := 0; hops < limit && len(frontier) > 0; hops++ {
 		var next []int32
-		for i := 0; i < len(now); i++ {
-			from, look := now[i], v
+		for i := 0; i < len(frontier); i++ {
+			from, look := frontier[i], v
 			if from == root {
 				look = &entry
 			}
 			for _, e := range v.g.edges[from/2] {
 				cost++
 				to, ok := look.step(from, &e)
-				if _, seen := reached[to]; seen || !ok || of[to] != of[root] {
+				if _, seen := reached[to]; seen || !ok || componentOf[to] != componentOf[root] {
 					continue
 				}
 				reached[to] = hop{from, e}
@@ -124,11 +124,11 @@ func (v *view) cycle(of []int32, root int32, first kind, limit int) (found []hop
 				case to/2 < v.g.txns:
 					next = append(next, to)
 				default:
-					now = append(now, to) // an auxiliary node: it adds no hop
+					frontier = append(frontier, to) // an auxiliary node: it adds no hop
 				}
 			}
 		}
-		now = next
+		frontier = next
 	}
 	return nil, cost
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// longest bounds the elements of a list, and the steps of a transaction, in a description.
-const longest = 8
+// printedMax bounds the elements of a list, and the steps of a transaction, in a description.
+const printedMax = 8
 
 // quote quotes a value if it has unusual characters.
 func quote(s string) string {
@@ -21,10 +21,10 @@ func quote(s string) string {
 	return s
 }
 
-// show formats a list. Of a long one it shows only the end.
-func show(list []string) string {
+// formatList formats a list. Of a long one it shows only the end.
+func formatList(list []string) string {
 	var words []string
-	if n := len(list) - longest; n > 0 {
+	if n := len(list) - printedMax; n > 0 {
 		words, list = []string{fmt.Sprintf("(%d more)", n)}, list[n:]
 	}
 	for _, v := range list {
@@ -40,27 +40,27 @@ func (l *list) String() string {
 	return quote(l.key) + " of tenant " + quote(l.tenant)
 }
 
-func at(ns int64) string { return time.Duration(ns).Round(time.Microsecond).String() }
+func formatTime(ns int64) string { return time.Duration(ns).Round(time.Microsecond).String() }
 
 // describe returns one line about a transaction, with its steps on the given lists.
 func (h *transactions) describe(number int, t int32, keys map[int32]bool) string {
 	x := &h.txns[t]
 	var steps []string
-	left := 0
+	omitted := 0
 	for i, k := range x.keys {
 		switch m := &x.op.Txn[i]; {
-		case k < 0 || !keys[k] || len(steps) == longest:
-			left++
+		case k < 0 || !keys[k] || len(steps) == printedMax:
+			omitted++
 		case m.Part == history.PartAppend:
 			steps = append(steps, "append "+quote(m.Value)+" to "+quote(m.Key))
 		case x.ok():
-			steps = append(steps, "read "+show(m.List)+" of "+quote(m.Key))
+			steps = append(steps, "read "+formatList(m.List)+" of "+quote(m.Key))
 		default:
 			steps = append(steps, "read "+quote(m.Key))
 		}
 	}
-	if left > 0 {
-		steps = append(steps, fmt.Sprintf("and %d more", left))
+	if omitted > 0 {
+		steps = append(steps, fmt.Sprintf("and %d more", omitted))
 	}
 	outcome := ""
 	switch x.op.Type {
@@ -70,7 +70,7 @@ func (h *transactions) describe(number int, t int32, keys map[int32]bool) string
 		outcome = ", failed"
 	}
 	return fmt.Sprintf("T%d was run by client %d, from %s to %s%s: %s.\n", number, x.op.Client,
-		at(x.op.Invoke), at(x.op.Return), outcome, strings.Join(steps, ", "))
+		formatTime(x.op.Invoke), formatTime(x.op.Return), outcome, strings.Join(steps, ", "))
 }
 
 // introduce describes transactions by their steps on the given lists, as T1, T2 and so on.
@@ -91,57 +91,57 @@ func (h *transactions) reason(e hop, number map[int32]int) string {
 		wait := time.Duration(h.txns[e.to].op.Invoke - h.txns[e.from].op.Return)
 		return fmt.Sprintf("T%d had ended %s before T%d began", from, wait, to)
 	}
-	l := h.keys[e.key]
-	shown := int(e.at) < len(l.versions)
+	l := h.lists[e.key]
+	shown := int(e.at) < len(l.order)
 	value := ""
 	if shown {
-		value = quote(l.versions[e.at])
+		value = quote(l.order[e.at])
 	} else {
-		value = quote(l.hidden(e.to))
+		value = quote(l.firstUnshown(e.to))
 	}
 	switch {
 	case e.kind == wr:
 		return fmt.Sprintf("T%d read %s of %s, where T%d had appended %s",
-			to, show(h.view(e.to, e.key)), l, from, value)
+			to, formatList(h.externalRead(e.to, e.key)), l, from, value)
 	case e.kind == rw && shown:
 		return fmt.Sprintf("T%d read %s of %s, before T%d appended %s",
-			from, show(h.view(e.from, e.key)), l, to, value)
+			from, formatList(h.externalRead(e.from, e.key)), l, to, value)
 	case e.kind == rw:
 		return fmt.Sprintf("T%d read %s of %s, without the %s that T%d appended",
-			from, show(h.view(e.from, e.key)), l, value, to)
+			from, formatList(h.externalRead(e.from, e.key)), l, value, to)
 	case shown:
 		return fmt.Sprintf("T%d appended %s to %s and T%d appended %s after it",
-			from, quote(l.earlier(e.from, e.at)), l, to, value)
+			from, quote(l.lastBefore(e.from, e.at)), l, to, value)
 	}
 	return fmt.Sprintf("T%d appended %s to %s, and no read shows the %s of T%d before it",
-		from, quote(l.earlier(e.from, e.at)), l, value, to)
+		from, quote(l.lastBefore(e.from, e.at)), l, value, to)
 }
 
-// view returns the first state of a list that a transaction read, without its own appends.
-func (h *transactions) view(t, key int32) []string {
-	l := h.keys[key]
+// externalRead returns the first state of a list that a transaction read, without its own appends.
+func (h *transactions) externalRead(t, key int32) []string {
+	l := h.lists[key]
 	for i := range l.reads {
 		if r := &l.reads[i]; r.txn == t && r.first {
-			return h.seen(r)[:h.outside(r)]
+			return h.result(r)[:h.externalLen(r)]
 		}
 	}
 	return nil
 }
 
-// earlier returns the last append of a transaction before index at of versions.
-func (l *list) earlier(t, at int32) string {
+// lastBefore returns the last append of a transaction in l.order[:pos].
+func (l *list) lastBefore(t, pos int32) string {
 	value := ""
-	for _, e := range l.of(t) {
-		if e.at >= 0 && e.at < at {
+	for _, e := range l.appendsOf(t) {
+		if e.at >= 0 && e.at < pos {
 			value = e.value
 		}
 	}
 	return value
 }
 
-// hidden returns the first append of a transaction that is not in versions.
-func (l *list) hidden(t int32) string {
-	for _, e := range l.of(t) {
+// firstUnshown returns the first append of a transaction that is not in list.order.
+func (l *list) firstUnshown(t int32) string {
+	for _, e := range l.appendsOf(t) {
 		if e.at < 0 {
 			return e.value
 		}
