@@ -20,8 +20,8 @@ const (
 	dumpPause    = 100 * time.Millisecond
 )
 
-// again retries a read until it succeeds, up to dumpAttempts times.
-func again[T any](ctx context.Context, read func() (T, error)) (result T, err error) {
+// retry retries a read until it succeeds, up to dumpAttempts times.
+func retry[T any](ctx context.Context, read func() (T, error)) (result T, err error) {
 	for range dumpAttempts {
 		if result, err = read(); err == nil || ctx.Err() != nil {
 			return result, err
@@ -40,7 +40,7 @@ func ReadDump(
 	d := &check.Dump{}
 	for _, tenant := range slices.Sorted(maps.Keys(stores)) {
 		r := dumper{d, stores[tenant], tenant}
-		if err := errors.Join(r.keys(ctx, prefix), r.streams(ctx, ops)); err != nil {
+		if err := errors.Join(r.addKeys(ctx, prefix), r.addStreams(ctx, ops)); err != nil {
 			return nil, fmt.Errorf("read the final state of tenant %q: %w", tenant, err)
 		}
 	}
@@ -54,9 +54,9 @@ type dumper struct {
 	tenant string
 }
 
-// keys adds all versions of the keys with a prefix, the newest first.
-func (d dumper) keys(ctx context.Context, prefix string) error {
-	newest, err := again(ctx, func() (client.ScanPage, error) {
+// addKeys adds all versions of the keys with a prefix, the newest first.
+func (d dumper) addKeys(ctx context.Context, prefix string) error {
+	newest, err := retry(ctx, func() (client.ScanPage, error) {
 		return workload.ScanPrefix(ctx, d.store, prefix)
 	})
 	for _, item := range newest.Items {
@@ -64,7 +64,7 @@ func (d dumper) keys(ctx context.Context, prefix string) error {
 		for found := []client.Item{item}; len(found) > 0 && err == nil; {
 			v := check.DumpVersion{Version: found[0].Version, Value: string(found[0].Value)}
 			k.Versions = append(k.Versions, v)
-			found, err = again(ctx, func() ([]client.Item, error) {
+			found, err = retry(ctx, func() ([]client.Item, error) {
 				older, _, err := d.store.BatchGet(ctx, [][]byte{item.Key}, v.Version-1)
 				return older, err
 			})
@@ -77,15 +77,15 @@ func (d dumper) keys(ctx context.Context, prefix string) error {
 	return err
 }
 
-// streams adds the streams to which the operations have appended.
-func (d dumper) streams(ctx context.Context, ops []history.Op) error {
+// addStreams adds the streams to which the operations have appended.
+func (d dumper) addStreams(ctx context.Context, ops []history.Op) error {
 	done := map[string]bool{}
 	for _, op := range ops {
 		if op.Kind != history.Append || op.Tenant != d.tenant || done[op.Key] {
 			continue
 		}
 		done[op.Key] = true
-		records, err := again(ctx, func() ([]client.Record, error) {
+		records, err := retry(ctx, func() ([]client.Record, error) {
 			return workload.ReadStream(ctx, d.store, op.Key)
 		})
 		if err != nil {

@@ -19,7 +19,7 @@ type Options struct {
 	Level cycle.Level
 	// MinOK is the number of operations that must succeed for the verdicts to count. Default 1.
 	MinOK int
-	// Dump is the final state of the store. All compares the history with it and uses it to resolve unknown
+	// Dump is the final state of the store. judge.All compares the history with it and uses it to resolve unknown
 	// outcomes. nil: not known.
 	Dump *check.Dump
 	// RegisterLimit is the time limit for checking that one register is linearizable. Default 20 s.
@@ -28,7 +28,7 @@ type Options struct {
 	HTML string
 }
 
-// All judges a history: first by the guard, then all operations together, then each workload by itself.
+// All judges a history: first with check.Guard, then all operations together, then each workload by itself.
 func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 	verdicts := []check.Verdict{check.Guard(ops, faults, max(1, o.MinOK))}
 	if o.Dump != nil {
@@ -36,7 +36,7 @@ func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 		v, ops = check.Audit(ops, o.Dump)
 		verdicts = append(verdicts, v)
 	}
-	for _, c := range whole(ops, o) {
+	for _, c := range globalCheckers(ops, o) {
 		verdicts = append(verdicts, c.Check(ops))
 	}
 	byWorkload := map[string][]history.Op{}
@@ -45,7 +45,7 @@ func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 		byWorkload[w] = append(byWorkload[w], ops[i])
 	}
 	for _, w := range slices.Sorted(maps.Keys(byWorkload)) {
-		for _, c := range fitting(traitsOf(byWorkload[w]), o) {
+		for _, c := range workloadCheckers(traitsOf(byWorkload[w]), o) {
 			v := c.Check(byWorkload[w])
 			v.Workload = w
 			verdicts = append(verdicts, v)
@@ -72,8 +72,8 @@ func Err(verdicts []check.Verdict) error {
 	return errors.Join(errs...)
 }
 
-// whole returns the checkers that judge all workloads together.
-func whole(ops []history.Op, o Options) (checkers []check.Checker) {
+// globalCheckers returns the checkers that judge all workloads together.
+func globalCheckers(ops []history.Op, o Options) (checkers []check.Checker) {
 	tenants := map[string]bool{}
 	stamped := false
 	for i := range ops {
@@ -94,9 +94,9 @@ func whole(ops []history.Op, o Options) (checkers []check.Checker) {
 // traits describe a workload's operations: their kinds, and whether it has transactions that add to several keys,
 // append to lists, or only read several keys.
 type traits struct {
-	kinds                         map[history.Kind]bool
-	transfers, lists, sharedReads bool
-	snapshot                      bool // some run under snapshot isolation
+	kinds                           map[history.Kind]bool
+	transfers, lists, multiKeyReads bool
+	snapshot                        bool // some run under snapshot isolation
 }
 
 func traitsOf(ops []history.Op) traits {
@@ -115,38 +115,38 @@ func traitsOf(ops []history.Op) traits {
 		t.lists = t.lists || parts[history.PartAppend] > 0
 		t.snapshot = t.snapshot || o.Way == history.Snapshot
 		reads := parts[history.PartRead]
-		t.sharedReads = t.sharedReads || reads > 1 && reads == len(o.Txn)
+		t.multiKeyReads = t.multiKeyReads || reads > 1 && reads == len(o.Txn)
 	}
 	return t
 }
 
-func (t *traits) any(kinds ...history.Kind) bool {
+func (t *traits) hasAny(kinds ...history.Kind) bool {
 	return slices.ContainsFunc(kinds, func(k history.Kind) bool { return t.kinds[k] })
 }
 
-// fitting returns the checkers for one workload.
-func fitting(t traits, o Options) (checkers []check.Checker) {
+// workloadCheckers returns the checkers for one workload.
+func workloadCheckers(t traits, o Options) (checkers []check.Checker) {
 	add := func(fits bool, c ...check.Checker) {
 		if fits {
 			checkers = append(checkers, c...)
 		}
 	}
 	// In a workload with transfers or lists, the checkers of these transactions replace the register checker.
-	registers := t.any(history.Write, history.CAS) && !t.transfers && !t.lists
+	registers := t.hasAny(history.Write, history.CAS) && !t.transfers && !t.lists
 	add(registers, check.NewRegisters(check.RegisterOptions{Limit: o.RegisterLimit, HTML: o.HTML}))
-	add(t.any(history.Append, history.Stream), check.NewStreams())
-	add(t.any(history.Add, history.Set), check.NewSets())
-	add(t.any(history.Incr, history.Count), check.NewCounter())
+	add(t.hasAny(history.Append, history.Stream), check.NewStreams())
+	add(t.hasAny(history.Add, history.Set), check.NewSets())
+	add(t.hasAny(history.Incr, history.Count), check.NewCounter())
 	add(t.transfers, check.NewBank())
 	if t.snapshot {
 		o.Level = cycle.SnapshotIsolation
 	}
 	add(t.lists, cycle.New(o.Level))
-	add(t.sharedReads && !t.lists, check.NewLongFork())
-	add(t.sharedReads && !t.lists || t.any(history.Set), check.NewCausalReverse())
-	add(t.any(history.Write, history.CAS, history.Incr, history.Stream, history.Txn),
+	add(t.multiKeyReads && !t.lists, check.NewLongFork())
+	add(t.multiKeyReads && !t.lists || t.hasAny(history.Set), check.NewCausalReverse())
+	add(t.hasAny(history.Write, history.CAS, history.Incr, history.Stream, history.Txn),
 		check.NewMonotonic())
-	add(t.any(history.Advance, history.Pull, history.Inbox), check.NewMessenger())
-	add(t.any(history.Touch, history.Peek), check.NewPresence())
+	add(t.hasAny(history.Advance, history.Pull, history.Inbox), check.NewMessenger())
+	add(t.hasAny(history.Touch, history.Peek), check.NewPresence())
 	return checkers
 }
