@@ -1,7 +1,7 @@
 package mutants
 
-// ofKV lists the mutants of nodes and clients.
-func ofKV() []Mutant {
+// kvMutants lists the mutants of nodes and clients.
+func kvMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:    "unconfirmed-timestamps",

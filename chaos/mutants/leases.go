@@ -1,11 +1,11 @@
 package mutants
 
-// ofLeases lists the mutants of leases and of the support between stores.
-func ofLeases() []Mutant {
+// leaseMutants lists the mutants of leases and of the promises between stores (raftstore/support).
+func leaseMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:    "lease-too-long",
-			Does:    "uses a lease after its end, as a process may that was paused",
+			Does:    "uses a lease after its end, as a paused process might",
 			Breaks:  "I15: while a leader has a lease, no other replica leads its keys",
 			Killers: []string{leases, timestamps, history, finalRead},
 			Focus:   "monotonic pause strand",
@@ -180,7 +180,7 @@ func ofLeases() []Mutant {
 		},
 		{
 			Name:    "lead-without-quorum",
-			Does:    "lets a leader go on leading that gets no answers from a quorum",
+			Does:    "keeps a leader in office although no quorum answers it",
 			Breaks:  "raft: a leader steps down when it has lost its quorum",
 			Killers: []string{stepDown},
 			Focus:   "monotonic isolate strand",

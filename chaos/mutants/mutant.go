@@ -12,7 +12,7 @@ type Mutant struct {
 	// the bug has a test for it.
 	Killers []string
 	// Focus names the workloads, script, faults, quirks and settings of chaos/sim that expose the bug, separated by
-	// spaces. Campaigns then make short runs with these alone (docs/mutants.md). Empty: they make ordinary runs.
+	// spaces. The search for the bug makes short runs with these alone (docs/mutants.md). Empty: ordinary runs.
 	Focus string
 	Edits []Edit
 }
@@ -26,8 +26,8 @@ type Edit struct {
 
 // All lists all mutants.
 func All() []Mutant {
-	return slices.Concat(ofKV(), ofTxn(), ofTransactions(), ofPast(), ofPlacement(),
-		ofRaftstore(), ofLeases(), ofEngine())
+	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(),
+		placementMutants(), replicaMutants(), leaseMutants(), engineMutants())
 }
 
 // Simulated lists the mutants that chaos/sim must find.
@@ -38,7 +38,7 @@ func Simulated() []Mutant {
 // ownTest stands for TestMutants in the package of the bug.
 const ownTest = "own-test"
 
-// The names of the checkers of chaos/sim. The name history stands for the checkers of all workloads.
+// The names of the checkers of chaos/sim. "history" stands for the checkers of all workloads.
 const (
 	boot         = "boot"
 	clearText    = "clear-text"

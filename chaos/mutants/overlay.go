@@ -64,7 +64,7 @@ func apply(root string, mutants []Mutant) (map[string]string, error) {
 			}
 		}
 	}
-	out := map[string]string{listFile: list(mutants)}
+	out := map[string]string{listFile: listFileSource(mutants)}
 	for _, files := range t.folders {
 		for _, f := range files {
 			if len(f.changes) == 0 {
@@ -77,8 +77,8 @@ func apply(root string, mutants []Mutant) (map[string]string, error) {
 	return out, errors.Join(errs...)
 }
 
-// list returns the source of listFile in a build with these mutants.
-func list(mutants []Mutant) string {
+// listFileSource returns the source of listFile in a build with these mutants.
+func listFileSource(mutants []Mutant) string {
 	var names []string
 	for _, m := range mutants {
 		names = append(names, m.Name)
@@ -104,7 +104,7 @@ type file struct {
 type change struct {
 	mutant   string
 	from, to int
-	by       string
+	newText  string
 }
 
 // add locates the text of an edit and records the change in its file.
@@ -120,7 +120,7 @@ func (t *tree) add(mutant string, e Edit) error {
 		return err
 	}
 	for _, f := range files {
-		from, to, ok := f.function(name)
+		from, to, ok := f.findFunction(name)
 		if !ok {
 			continue
 		}
@@ -130,8 +130,8 @@ func (t *tree) add(mutant string, e Edit) error {
 				e.Old, n, f.path)
 		}
 		from += strings.Index(body, e.Old)
-		by := strings.ReplaceAll(e.New, "MUTANT", fmt.Sprintf("fault.On(%q)", mutant))
-		f.changes = append(f.changes, change{mutant, from, from + len(e.Old), by})
+		newText := strings.ReplaceAll(e.New, "MUTANT", fmt.Sprintf("fault.On(%q)", mutant))
+		f.changes = append(f.changes, change{mutant, from, from + len(e.Old), newText})
 		return nil
 	}
 	return fmt.Errorf("%s has no function %s", folder, name)
@@ -166,8 +166,8 @@ func (t *tree) files(folder string) ([]*file, error) {
 	return files, nil
 }
 
-// function returns the place of a function, or of a method with a name such as type.method.
-func (f *file) function(name string) (from, to int, ok bool) {
+// findFunction returns the byte offsets of a function, or of a method with a name such as type.method.
+func (f *file) findFunction(name string) (from, to int, ok bool) {
 	for _, d := range f.ast.Decls {
 		if d, ok := d.(*ast.FuncDecl); ok && nameOf(d) == name {
 			return int(d.Pos() - f.ast.FileStart), int(d.End() - f.ast.FileStart), true
@@ -180,11 +180,11 @@ func nameOf(f *ast.FuncDecl) string {
 	if f.Recv == nil {
 		return f.Name.Name
 	}
-	of := f.Recv.List[0].Type
-	if star, ok := of.(*ast.StarExpr); ok {
-		of = star.X
+	recv := f.Recv.List[0].Type
+	if star, ok := recv.(*ast.StarExpr); ok {
+		recv = star.X
 	}
-	if id, ok := of.(*ast.Ident); ok {
+	if id, ok := recv.(*ast.Ident); ok {
 		return id.Name + "." + f.Name.Name
 	}
 	return "" // mutants cannot edit methods of generic types
@@ -199,15 +199,15 @@ func (f *file) edited() (string, error) {
 	if !strings.Contains(f.text, `/proto/fault"`) {
 		out.WriteString(faultImport)
 	}
-	before := ""
+	prevMutant := ""
 	for _, c := range f.changes {
 		if c.from < at {
 			return "", fmt.Errorf("mutants %s and %s: edits of %s overlap",
-				before, c.mutant, f.path)
+				prevMutant, c.mutant, f.path)
 		}
 		out.WriteString(f.text[at:c.from])
-		out.WriteString(c.by)
-		at, before = c.to, c.mutant
+		out.WriteString(c.newText)
+		at, prevMutant = c.to, c.mutant
 	}
 	out.WriteString(f.text[at:])
 	return out.String(), nil

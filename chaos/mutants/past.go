@@ -1,7 +1,7 @@
 package mutants
 
-// ofPast lists the mutants of follower reads and barriers.
-func ofPast() []Mutant {
+// pastReadMutants lists the mutants of follower reads and barriers.
+func pastReadMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:    "read-above-closed",

@@ -1,7 +1,7 @@
 package mutants
 
-// ofPlacement lists the mutants of the placement driver and the timestamp oracle.
-func ofPlacement() []Mutant {
+// placementMutants lists the mutants of the placement driver and the timestamp oracle.
+func placementMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:    "drop-healthy-replica",

@@ -1,7 +1,7 @@
 package mutants
 
-// ofRaftstore lists the mutants of the replica core.
-func ofRaftstore() []Mutant {
+// replicaMutants lists the mutants of the replica core.
+func replicaMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:   "skip-log-sync",
@@ -211,8 +211,8 @@ func ofRaftstore() []Mutant {
 	}
 }
 
-// ofEngine lists the mutants of the engine in memory, which holds the simulated disks.
-func ofEngine() []Mutant {
+// engineMutants lists the mutants of the in-memory engine, which holds the simulated disks.
+func engineMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:   "skip-checksum",

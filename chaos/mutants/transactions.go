@@ -1,7 +1,7 @@
 package mutants
 
-// ofTransactions lists mutants of isolation, of the commit protocol, and of the commands in the simulator's scripts.
-func ofTransactions() []Mutant {
+// transactionMutants lists mutants of isolation, the commit protocol, and the commands in the simulator's scripts.
+func transactionMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:    "read-under-intent",
@@ -52,7 +52,7 @@ func ofTransactions() []Mutant {
 		},
 		{
 			Name:    "retry-unknown",
-			Does:    "runs a transaction again whose outcome is unknown",
+			Does:    "retries a transaction whose outcome is unknown",
 			Breaks:  "kv/client: a transaction takes effect at most once",
 			Killers: []string{history},
 			Focus:   "snapshot client-cut crash-all",
@@ -208,7 +208,7 @@ func ofTransactions() []Mutant {
 		},
 		{
 			Name:    "forget-truncated",
-			Does:    "appends a record again that was truncated",
+			Does:    "appends a resent record again if the original was truncated",
 			Breaks:  "txn/mvcc: a stream recognises a record that is sent again",
 			Killers: []string{script},
 			Focus:   "resend",

@@ -1,7 +1,7 @@
 package mutants
 
-// ofTxn lists the mutants of the evaluation of commands.
-func ofTxn() []Mutant {
+// evaluationMutants lists the mutants of the evaluation of commands.
+func evaluationMutants() []Mutant {
 	return []Mutant{
 		{
 			Name: "unconfirmed-reads",
@@ -256,7 +256,7 @@ func ofTxn() []Mutant {
 		},
 		{
 			Name:    "check-too-early",
-			Does:    "checks the keys that a transaction has only read at its start",
+			Does:    "validates a transaction's reads at its start timestamp, not at its commit",
 			Breaks:  "txn/coordinator: transactions are serializable",
 			Killers: []string{history},
 			Focus:   "write-skew",
