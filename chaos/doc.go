@@ -1,17 +1,17 @@
 // Package chaos is the test harness that injects faults into a cluster and checks what its clients observed. This
-// package contains no code; its subpackages are the parts. ADR 0010 explains why there are several ways of running.
+// package contains no code; its subpackages are the parts. ADR 0010 explains why there are several runners.
 //
-// All ways of running share:
+// A runner provides a cluster and injects faults into it. All runners share:
 //
 //	history   the file format for the clients' operations, their results, and the injected faults
 //	workload  the operations of the clients and the promises that they check; workload/load runs them in real time
 //	nemesis   the names of all faults
-//	observe   the clients, health, ranges and leaders of a cluster of real nodes, and waits for conditions on them
+//	observe   connects to real nodes, reads their health, ranges and leaders, and waits for conditions on them
 //	check     checks a history; check/cycle finds cycles of transactions; judge selects the checkers for a file
 //	mutants   the seeded bugs that the checkers must find
 //	report    writes a page for people, and JSON and JUnit files for programs
 //
-// The ways of running, from the cheapest to the most realistic:
+// The runners, from the cheapest to the most realistic:
 //
 //	sim       one goroutine, virtual time, simulated network, disks and clocks, one seed: thousands of short runs
 //	bubble    real nodes with all their goroutines, in virtual time, with network and disks in memory, for the race
@@ -38,7 +38,7 @@
 //     have taken effect.
 //   - I2. Values and client ids are unique in a run, so each read identifies the write that it returns.
 //   - I3. All resources that a run creates (processes, namespaces, disks, limits) end with it, however it ends.
-//   - I4. A verdict needs evidence that the faults had an effect. Only pass counts as success, not undecided or void.
+//   - I4. A verdict needs evidence that the faults had an effect. "Undecided" and "void" do not count as a pass.
 //   - I5. Each checker is tested with corrupted histories, and the whole harness with seeded bugs (package mutants).
 //
 // Goroutines and locks. A simulation uses one goroutine and coroutines. The other packages describe their goroutines
