@@ -10,7 +10,7 @@ type Counts struct {
 	OK      int           `json:"ok"`
 	Failed  int           `json:"fail"`
 	Unknown int           `json:"info"`
-	Writes  int           `json:"-"` // writes and appends that were acknowledged
+	Writes  int           `json:"-"` // acknowledged operations that changed data
 	Longest time.Duration `json:"-"` // slowest operation
 }
 

@@ -2,7 +2,7 @@
 // processes and live clusters all write it, and checkers read nothing else.
 //
 // A history is newline-delimited JSON, one Op a line, in the order in which operations ended. All times are of one
-// monotonic clock. There are three outcomes, and a writer must never guess between them:
+// monotonic clock. There are three outcomes, and a recorder must never guess which one applies:
 //
 //	ok    it took effect, or read the recorded result
 //	fail  it certainly did not take effect

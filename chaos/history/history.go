@@ -37,7 +37,7 @@ const (
 // Part is the kind of a transaction's step.
 type Part string
 
-// The parts of transactions.
+// The kinds of steps.
 const (
 	PartRead   Part = "r"      // Result is the value read; List its elements, if the key is a list
 	PartWrite  Part = "w"      // Value is the new value
@@ -113,7 +113,7 @@ func (o *Op) Writes() bool {
 	case Write, Append, Add, Incr, Touch:
 		return true
 	case Advance:
-		return o.Arg != AdvanceNot
+		return o.Arg != AdvanceReadOnly
 	case CAS:
 		return o.Result != "false"
 	case Txn:

@@ -13,15 +13,15 @@ const (
 	// Pull reads up to Limit records of a stream: those after number Arg or, if Backward is set, the newest. List
 	// has an Entry for each, and Result is the number of the last record in the stream.
 	Pull Kind = "pull"
-	// Inbox reads a user's cursors, which have the keys Key + "/" + name. List has an Unread for each cursor, which
-	// compares it with the end of the stream Arg + name.
+	// Inbox reads a user's cursors, which have the keys Key + "/" + name. For each cursor, List has an Unread with its
+	// value and the last record number of the stream Arg + name.
 	Inbox Kind = "inbox"
 	Touch Kind = "touch" // writes the value Arg, which expires after TTLMs
 	Peek  Kind = "peek"  // reads such a value; "": there is none
 )
 
-// AdvanceNot is the Arg of an Advance that only reads.
-const AdvanceNot = "0"
+// AdvanceReadOnly is the Arg of an Advance that only reads.
+const AdvanceReadOnly = "0"
 
 // Entry is a record of a stream with its number.
 type Entry struct {

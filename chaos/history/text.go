@@ -16,7 +16,7 @@ func (o *Op) String() string {
 	if o.Tenant != "" {
 		fmt.Fprintf(&b, " of tenant %s", o.Tenant)
 	}
-	fmt.Fprintf(&b, " %s, from %s to %s: ", o.request(), moment(o.Invoke), moment(o.Return))
+	fmt.Fprintf(&b, " %s, from %s to %s: ", o.request(), formatTime(o.Invoke), formatTime(o.Return))
 	switch o.Type {
 	case OK:
 		b.WriteString(o.response())
@@ -61,11 +61,11 @@ func (o *Op) response() string {
 	var s string
 	switch o.Kind {
 	case Read, Count, Peek:
-		s = "saw " + seen(o.Result)
+		s = "saw " + formatValue(o.Result)
 	case Advance:
 		s = "it was " + o.Expect + " and is " + o.Result
 	case Stream, Set, Scan, Pull, Inbox:
-		s = "saw " + elements(o.List)
+		s = "saw " + formatList(o.List)
 	case CAS:
 		s = map[bool]string{true: "done", false: "it did not match"}[o.Result == "true"]
 	case Append:
@@ -94,21 +94,21 @@ func (m *Mop) String() string {
 	case PartIncr:
 		return fmt.Sprintf("%s += %s = %s", m.Key, m.Value, m.Result)
 	}
-	s := m.Key + " is " + seen(m.Result)
+	s := m.Key + " is " + formatValue(m.Result)
 	if m.Version != 0 {
 		s += fmt.Sprintf(" of version %d", m.Version)
 	}
 	return s
 }
 
-func seen(value string) string {
+func formatValue(value string) string {
 	if value == "" {
 		return "nothing"
 	}
 	return fmt.Sprintf("%q", value)
 }
 
-func elements(list []string) string {
+func formatList(list []string) string {
 	if len(list) <= listMax {
 		return "[" + strings.Join(list, " ") + "]"
 	}
@@ -117,8 +117,8 @@ func elements(list []string) string {
 		strings.Join(list[len(list)-half:], " "), len(list))
 }
 
-// moment formats a time of the history's clock.
-func moment(ns int64) string {
+// formatTime formats a time of the history's clock.
+func formatTime(ns int64) string {
 	d := time.Duration(ns)
 	if d > time.Millisecond {
 		d = d.Round(time.Microsecond)
