@@ -111,7 +111,7 @@ func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 		} else if nodes, reason = r.tryReserve(v, s, rnd); reason == "" {
 			return v, nodes, ""
 		}
-		hopeless := s.target.Kind == nemesis.All && s.fault.Away && !r.p.AllowQuorumLoss
+		hopeless := s.target.Kind == nemesis.All && s.fault.RisksQuorum && !r.p.AllowQuorumLoss
 		if hopeless || time.Now().After(until) || pause(ctx, pollInterval) != nil {
 			return nil, nil, reason
 		}
@@ -130,7 +130,7 @@ func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 	for _, n := range nodes {
 		busy[n.ID] = true
 	}
-	keepQuorum := len(nodes) > 0 && s.fault.Away && !r.p.AllowQuorumLoss
+	keepQuorum := len(nodes) > 0 && s.fault.RisksQuorum && !r.p.AllowQuorumLoss
 	if lost := v.quorumLoss(busy); keepQuorum && lost != "" {
 		return nil, "it would lose a quorum: " + lost
 	}
@@ -156,7 +156,7 @@ func (r *run) free(nodes []Node) {
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	free := sync.OnceFunc(func() { r.free(nodes) })
 	defer free()
-	if len(nodes) == 0 || !s.fault.Away {
+	if len(nodes) == 0 || !s.fault.RisksQuorum {
 		return
 	}
 	giveUp := time.AfterFunc(recoveryTimeout, free)

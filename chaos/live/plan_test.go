@@ -67,7 +67,7 @@ func TestSchedule(t *testing.T) {
 				if s.At+s.Hold > p.Duration {
 					t.Errorf("%s: %v, and all is over after %v", suite, &s, p.Duration)
 				}
-				if s.fault.Loses || !s.driver.Can(s.fault.Name) || !slices.Contains(s.fault.Targets, s.target.Kind) {
+				if s.fault.LosesData || !s.driver.Can(s.fault.Name) || !slices.Contains(s.fault.Targets, s.target.Kind) {
 					t.Errorf("%s: %v", suite, &s)
 				}
 			}

@@ -96,7 +96,7 @@ func (p *Plan) suiteScript(drivers []Driver) (steps []Step) {
 	for _, f := range nemesis.Faults() {
 		var targets []nemesis.Kind
 		switch leader := slices.Contains(f.Targets, nemesis.Leader); {
-		case driverFor(f.Name, drivers) == nil || f.Loses:
+		case driverFor(f.Name, drivers) == nil || f.LosesData:
 		case p.Suite == "failover" && leader:
 			targets = slices.Repeat([]nemesis.Kind{nemesis.Leader}, failoverTrials)
 		case p.Suite == "failover" && f.Name == "transfer-leader":
@@ -123,9 +123,9 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 		if named && driverFor(f.Name, drivers) == nil {
 			return nil, fmt.Errorf("no driver of the plan injects %s", f.Name)
 		}
-		if named || len(s.Allow) == 0 && !f.Loses && driverFor(f.Name, drivers) != nil {
+		if named || len(s.Allow) == 0 && !f.LosesData && driverFor(f.Name, drivers) != nil {
 			pick = append(pick, f)
-			if f.Away { // four times as often, because such faults find more bugs
+			if f.RisksQuorum { // four times as often, because such faults find more bugs
 				pick = append(pick, f, f, f)
 			}
 		}

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Capability is the ability that a driver needs to inject a fault.
+// Capability is the ability that a fault driver (see chaos/live) needs to inject a fault.
 type Capability string
 
 // The capabilities.
 const (
-	Process Capability = "process" // end, stop and start a node's process
+	Process Capability = "process" // kill, pause and start a node's process
 	Network Capability = "network" // drop or delay messages of nodes and clients
 	Disk    Capability = "disk"    // act on the disk with a node's data
 	Clock   Capability = "clock"   // change the time that a node sees
@@ -32,7 +32,7 @@ const (
 	Leader    Kind = "leader"    // the node that leads a key's range, or most ranges of the run
 	Placement Kind = "placement" // the node of the placement driver
 	All       Kind = "all"       // all nodes at once
-	Numbered  Kind = "node"      // the node with an id
+	Numbered  Kind = "node"      // the node with a given id
 	Range     Kind = "range"     // a range of the run
 	Harness   Kind = "clients"   // the harness itself
 )
@@ -43,13 +43,13 @@ type Fault struct {
 	Text    string // a description in one sentence
 	Needs   Capability
 	Targets []Kind // possible kinds of targets
-	// Away is true if the targets may drop out of their quorums while the fault lasts, so that a majority can be
+	// RisksQuorum is true if the targets may drop out of their quorums while the fault lasts, so that a majority can be
 	// lost.
-	Away bool
-	// Loses is true if the targets lose data that they had not replicated to other nodes.
-	Loses bool
-	// Also has the names of the simulator's variants of the fault.
-	Also []string
+	RisksQuorum bool
+	// LosesData is true if the targets lose data that they had not replicated to other nodes.
+	LosesData bool
+	// Aliases has the names of the simulator's variants of the fault.
+	Aliases []string
 }
 
 func nodes() []Kind { return []Kind{One, Minority, Leader, Placement, All, Numbered} }
@@ -57,86 +57,87 @@ func nodes() []Kind { return []Kind{One, Minority, Leader, Placement, All, Numbe
 // Faults returns the vocabulary, grouped by the part that a fault affects.
 func Faults() []Fault {
 	return []Fault{
-		{Name: "kill", Needs: Process, Targets: nodes(), Away: true, Also: []string{"crash", "crash-all"},
-			Text: "The process ends without notice, and is started again."},
-		{Name: "restart", Needs: Process, Targets: nodes(), Away: true, Also: []string{"retire"},
-			Text: "The process is asked to end, ends, and is started again."},
-		{Name: "pause", Needs: Process, Targets: nodes(), Away: true,
+		{Name: "kill", Needs: Process, Targets: nodes(), RisksQuorum: true,
+			Aliases: []string{"crash", "crash-all"},
+			Text:    "The process ends without notice, and is started again."},
+		{Name: "restart", Needs: Process, Targets: nodes(), RisksQuorum: true,
+			Aliases: []string{"retire"},
+			Text:    "The process is asked to end, ends, and is started again."},
+		{Name: "pause", Needs: Process, Targets: nodes(), RisksQuorum: true,
 			Text: "The process is suspended with all its connections open, and resumed."},
-		{Name: "power-loss", Needs: Disk, Targets: nodes(), Away: true, Loses: true,
+		{Name: "power-loss", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
 			Text: "The machine loses power and all unsynced writes; it is started again."},
-		{Name: "wipe", Needs: Disk, Targets: nodes(), Away: true, Loses: true,
+		{Name: "wipe", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
 			Text: "The process ends and its data is removed; it comes back as a new node."},
-		{Name: "unmount", Needs: Disk, Targets: nodes(), Away: true,
+		{Name: "unmount", Needs: Disk, Targets: nodes(), RisksQuorum: true,
 			Text: "The process starts without its disk, which is mounted again later."},
-		{Name: "twin", Needs: Process, Targets: nodes(), Away: true,
+		{Name: "twin", Needs: Process, Targets: nodes(), RisksQuorum: true,
 			Text: "A second process runs on a copy of a node's directories."},
 
-		{Name: "isolate", Needs: Network, Targets: nodes(), Away: true, Also: []string{"strand"},
-			Text: "No messages pass between a node and the other nodes."},
-		{Name: "cut", Needs: Network, Targets: nodes(), Away: true,
+		{Name: "isolate", Needs: Network, Targets: nodes(), RisksQuorum: true,
+			Aliases: []string{"strand"},
+			Text:    "No messages pass between a node and the other nodes."},
+		{Name: "cut", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "Messages from one node to one other node are dropped."},
-		{Name: "cut-pair", Needs: Network, Targets: nodes(), Away: true,
+		{Name: "cut-pair", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "A node and one other node do not reach each other; the rest reaches both."},
-		{Name: "cut-send", Needs: Network, Targets: nodes(), Away: true,
+		{Name: "cut-send", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "Messages from a node to other nodes are dropped; it still receives theirs."},
-		{Name: "cut-receive", Needs: Network, Targets: nodes(), Away: true,
+		{Name: "cut-receive", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "Messages from other nodes to a node are dropped; they still receive its own."},
-		{Name: "cut-client", Needs: Network, Targets: nodes(), Also: []string{"client-cut"},
+		{Name: "cut-client", Needs: Network, Targets: nodes(), Aliases: []string{"client-cut"},
 			Text: "Clients do not reach a node; other nodes do."},
-		{Name: "halves", Needs: Network, Targets: []Kind{All}, Away: true,
+		{Name: "halves", Needs: Network, Targets: []Kind{All}, RisksQuorum: true,
 			Text: "The nodes are split into two groups that do not reach each other."},
-		{Name: "clog", Needs: Network, Targets: nodes(), Away: true,
+		{Name: "clog", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "Messages on some links are held back, and arrive late and all at once."},
-		{Name: "swizzle", Needs: Network, Targets: []Kind{Minority, All}, Away: true,
+		{Name: "swizzle", Needs: Network, Targets: []Kind{Minority, All}, RisksQuorum: true,
 			Text: "Links are cut one after the other and restored in another order."},
-		{Name: "loss", Needs: Network, Targets: nodes(),
-			Text: "Some messages are lost."},
-		{Name: "delay", Needs: Network, Targets: nodes(),
-			Text: "Messages arrive late."},
-		{Name: "duplicate", Needs: Network, Targets: nodes(),
-			Text: "Some messages arrive twice."},
-		{Name: "replay", Needs: Network, Targets: nodes(),
-			Text: "Old messages arrive again."},
-		{Name: "bandwidth", Needs: Network, Targets: nodes(), Also: []string{"slow-net"},
+		{Name: "loss", Needs: Network, Targets: nodes(), Text: "Some messages are lost."},
+		{Name: "delay", Needs: Network, Targets: nodes(), Text: "Messages arrive late."},
+		{Name: "duplicate", Needs: Network, Targets: nodes(), Text: "Some messages arrive twice."},
+		{Name: "replay", Needs: Network, Targets: nodes(), Text: "Old messages arrive again."},
+		{Name: "bandwidth", Needs: Network, Targets: nodes(), Aliases: []string{"slow-net"},
 			Text: "Links have little bandwidth."},
 		{Name: "lag", Needs: Network, Targets: nodes(),
 			Text: "A follower receives nothing for long enough to need a range snapshot."},
 
-		{Name: "disk-stall", Needs: Disk, Targets: nodes(), Away: true, Also: []string{"log-stall"},
-			Text: "Writes to the disk hang until the fault ends."},
+		{Name: "disk-stall", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+			Aliases: []string{"log-stall"},
+			Text:    "Writes to the disk hang until the fault ends."},
 		{Name: "apply-stall", Needs: Disk, Targets: nodes(),
 			Text: "Committed entries wait to be applied."},
 		{Name: "disk-slow", Needs: Disk, Targets: nodes(),
 			Text: "The disk is many times slower."},
-		{Name: "disk-full", Needs: Disk, Targets: nodes(), Away: true, Also: []string{"low-disk"},
-			Text: "The disk has no free space for a while."},
-		{Name: "disk-eio", Needs: Disk, Targets: nodes(), Away: true, Also: []string{"disk-error"},
-			Text: "Reads and writes of the disk fail."},
-		{Name: "disk-rot", Needs: Disk, Targets: nodes(), Away: true, Loses: true, Also: []string{"rot"},
-			Text: "Bytes on the disk change by themselves."},
+		{Name: "disk-full", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+			Aliases: []string{"low-disk"},
+			Text:    "The disk has no free space for a while."},
+		{Name: "disk-eio", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+			Aliases: []string{"disk-error"},
+			Text:    "Reads and writes of the disk fail."},
+		{Name: "disk-rot", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
+			Aliases: []string{"rot"},
+			Text:    "Bytes on the disk change by themselves."},
 
-		{Name: "clock-jump", Needs: Clock, Targets: nodes(), Also: []string{"clock-wrong"},
+		{Name: "clock-jump", Needs: Clock, Targets: nodes(), Aliases: []string{"clock-wrong"},
 			Text: "A node's clock jumps ahead or back."},
 		{Name: "clock-rate", Needs: Clock, Targets: nodes(),
 			Text: "A node's clock runs faster or slower."},
 		{Name: "cpu-starve", Needs: Limits, Targets: nodes(),
 			Text: "A node gets a small part of a CPU."},
-		{Name: "memory-limit", Needs: Limits, Targets: nodes(),
-			Text: "A node gets little memory."},
+		{Name: "memory-limit", Needs: Limits, Targets: nodes(), Text: "A node gets little memory."},
 
-		{Name: "add-node", Needs: Members, Targets: []Kind{Harness},
-			Text: "A node joins."},
-		{Name: "remove-node", Needs: Members, Targets: nodes(), Away: true, Loses: true,
+		{Name: "add-node", Needs: Members, Targets: []Kind{Harness}, Text: "A node joins."},
+		{Name: "remove-node", Needs: Members, Targets: nodes(), RisksQuorum: true, LosesData: true,
 			Text: "A node is removed for good."},
 
-		{Name: "transfer-leader", Needs: Admin, Targets: []Kind{Range}, Also: []string{"transfer"},
+		{Name: "transfer-leader", Needs: Admin, Targets: []Kind{Range}, Aliases: []string{"transfer"},
 			Text: "A range's leadership is handed to another node."},
 		{Name: "ping-pong", Needs: Admin, Targets: []Kind{Range},
 			Text: "A range's leadership is handed away and back, several times."},
 		{Name: "split", Needs: Admin, Targets: []Kind{Range},
 			Text: "A range is split; that is not undone."},
-		{Name: "split-crash", Needs: Process, Targets: []Kind{Range}, Away: true,
+		{Name: "split-crash", Needs: Process, Targets: []Kind{Range}, RisksQuorum: true,
 			Text: "A range is split and a node with one of its replicas is killed at that moment."},
 		{Name: "split-behind", Needs: Network, Targets: []Kind{Range},
 			Text: "A range is split while one of its replicas receives nothing."},
@@ -150,10 +151,10 @@ func Faults() []Fault {
 	}
 }
 
-// Find returns the fault that has name as its Name or in Also.
+// Find returns the fault that has name as its Name or in Aliases.
 func Find(name string) (Fault, bool) {
 	for _, f := range Faults() {
-		if f.Name == name || slices.Contains(f.Also, name) {
+		if f.Name == name || slices.Contains(f.Aliases, name) {
 			return f, true
 		}
 	}

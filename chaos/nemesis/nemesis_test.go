@@ -10,7 +10,7 @@ import (
 func TestVocabulary(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range nemesis.Faults() {
-		for _, name := range append([]string{f.Name}, f.Also...) {
+		for _, name := range append([]string{f.Name}, f.Aliases...) {
 			if seen[name] || name == "" || strings.ToLower(name) != name || strings.ContainsAny(name, " _") {
 				t.Errorf("name %q", name)
 			}
@@ -25,7 +25,7 @@ func TestVocabulary(t *testing.T) {
 		if f.Needs == "" || len(f.Targets) == 0 {
 			t.Errorf("%s needs %q and is aimed at %v", f.Name, f.Needs, f.Targets)
 		}
-		if f.Loses && !f.Away {
+		if f.LosesData && !f.RisksQuorum {
 			t.Errorf("%s loses data of nodes that are not away", f.Name)
 		}
 	}

@@ -102,7 +102,7 @@ func newChaosFaults(a *app) *cobra.Command {
 				for i, t := range f.Targets {
 					targets[i] = string(t)
 				}
-				if f.Away {
+				if f.RisksQuorum {
 					quorum = "can lose"
 				}
 				driver := live.BuiltinDriver(f.Name)
@@ -110,7 +110,7 @@ func newChaosFaults(a *app) *cobra.Command {
 					f.Name, cmp.Or(driver, "exec, ssh"), formatTargets(targets), quorum, f.Text})
 				out = append(out, object{
 					"fault": f.Name, "driver": driver, "needs": f.Needs, "targets": targets,
-					"can_lose_quorum": f.Away, "loses_data": f.Loses, "text": f.Text})
+					"can_lose_quorum": f.RisksQuorum, "loses_data": f.LosesData, "text": f.Text})
 			}
 			return a.resultTable(object{"faults": out}, rows)
 		},
