@@ -74,7 +74,7 @@ func (w *world) during(what string, writes int, fault func()) time.Duration {
 	fault()
 	to := w.load.Now()
 	c := w.count(from)
-	gap := check.Longest(check.Measure(w.load.Ops(), func(o *history.Op) string {
+	gap := check.LongestGap(check.Gaps(w.load.Ops(), func(o *history.Op) string {
 		if o.Writes() {
 			return "writes"
 		}

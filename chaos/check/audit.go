@@ -42,26 +42,26 @@ type DumpVersion struct {
 // Anomalies: lost-write, moved-write (there at another version), double-apply, wrong-value, wrong-number,
 // refused-write, phantom-version, torn-transaction, duplicate-version.
 func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
-	a := &audit{f: &findings{}, keys: map[space]*audited{}, streams: map[space]*audited{},
+	a := &audit{f: &findings{}, keys: map[keyID]*auditedKey{}, streams: map[keyID]*auditedKey{},
 		found: map[*history.Op]*foundWrite{}}
 	for i := range d.Keys {
 		k := &d.Keys[i]
-		key := entry(a.keys, space{k.Tenant, k.Key})
-		key.dump(k.Tenant, k.Versions)
+		key := getOrCreate(a.keys, keyID{k.Tenant, k.Key})
+		key.setVersions(k.Tenant, k.Versions)
 		// All keys must be sorted before the first is checked: a transaction's check looks at its other keys.
 		sortBy(key.versions, func(v DumpVersion) uint64 { return v.Version })
 	}
 	for i := range d.Streams {
 		k := &d.Streams[i]
-		entry(a.streams, space{k.Tenant, k.Key}).dump("", k.Versions)
+		getOrCreate(a.streams, keyID{k.Tenant, k.Key}).setVersions("", k.Versions)
 	}
 	for i := range ops {
 		a.collect(&ops[i])
 	}
-	for _, k := range sorted(a.keys) {
+	for _, k := range sortedKeys(a.keys) {
 		a.checkKey(k, a.keys[k])
 	}
-	for _, k := range sorted(a.streams) {
+	for _, k := range sortedKeys(a.streams) {
 		a.checkStream(k, a.streams[k])
 	}
 	a.checkAtomic()
@@ -73,15 +73,15 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 // audit is the state of one call of Audit.
 type audit struct {
 	f       *findings
-	keys    map[space]*audited
-	streams map[space]*audited
+	keys    map[keyID]*auditedKey
+	streams map[keyID]*auditedKey
 	found   map[*history.Op]*foundWrite // writes found without an acknowledged version
 }
 
-// audited is one key or stream of the store, with the writes to it.
-type audited struct {
+// auditedKey is one key or stream of the store, with the writes to it.
+type auditedKey struct {
 	versions []DumpVersion
-	owners   []*history.Op // the writer of each version; nil: not known
+	writers  []*history.Op // the writer of each version; nil: not known
 	writes   []keyWrite
 }
 
@@ -91,43 +91,43 @@ type foundWrite struct {
 	value   string // the stored value, or the number of a record
 }
 
-// dump sets the versions. It strips the tenant's own canary, which workloads put before each value.
-func (k *audited) dump(tenant string, versions []DumpVersion) {
+// setVersions sets the versions. It strips the tenant's own canary, which workloads put before each value.
+func (k *auditedKey) setVersions(tenant string, versions []DumpVersion) {
 	k.versions = slices.Clone(versions)
 	for i := range k.versions {
 		if v := &k.versions[i]; tenant != "" {
 			v.Value = strings.TrimPrefix(v.Value, CanaryValue(tenant, ""))
 		}
 	}
-	k.owners = make([]*history.Op, len(versions))
+	k.writers = make([]*history.Op, len(versions))
 }
 
-func (k *audited) find(version uint64) int {
+func (k *auditedKey) find(version uint64) int {
 	return slices.IndexFunc(k.versions, func(v DumpVersion) bool { return v.Version == version })
 }
 
 func (a *audit) collect(o *history.Op) {
 	if o.Kind == history.Append {
-		a.f.saw(o)
-		s := entry(a.streams, spaceOf(o))
-		s.writes = append(s.writes, keyWrite{spaceOf(o), o.Arg, o.Version, o})
+		a.f.countOp(o)
+		s := getOrCreate(a.streams, keyOf(o))
+		s.writes = append(s.writes, keyWrite{keyOf(o), o.Arg, o.Version, o})
 		return
 	}
 	writes := writesOf(o)
 	if len(writes) > 0 {
-		a.f.saw(o)
+		a.f.countOp(o)
 	}
 	for _, w := range writes {
-		k := entry(a.keys, w.key)
+		k := getOrCreate(a.keys, w.key)
 		k.writes = append(k.writes, w)
 	}
 }
 
-func (a *audit) checkKey(name space, k *audited) {
+func (a *audit) checkKey(name keyID, k *auditedKey) {
 	sortBy(k.writes, func(w keyWrite) int64 { return w.op.Invoke })
 	for i := 1; i < len(k.versions); i++ {
 		if k.versions[i].Version == k.versions[i-1].Version {
-			a.f.found("duplicate-version", nil, "%s holds version %d twice", name, k.versions[i].Version)
+			a.f.report("duplicate-version", nil, "%s holds version %d twice", name, k.versions[i].Version)
 		}
 	}
 	for _, w := range k.writes {
@@ -136,57 +136,57 @@ func (a *audit) checkKey(name space, k *audited) {
 		}
 	}
 	for i := range k.versions {
-		if k.owners[i] == nil {
-			a.attribute(name, k, i)
+		if k.writers[i] == nil {
+			a.findWriter(name, k, i)
 		}
 	}
 	for _, w := range k.writes {
 		if w.op.Type == history.OK && w.version == 0 && a.found[w.op] == nil && w.value != "" {
-			a.f.found("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
+			a.f.report("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
 		}
 	}
 }
 
-func (a *audit) checkAcknowledged(name space, k *audited, w keyWrite) {
+func (a *audit) checkAcknowledged(name keyID, k *auditedKey, w keyWrite) {
 	i := k.find(w.version)
 	if i < 0 {
 		if w.op.TTLMs > 0 {
 			return
 		}
 		moved := slices.IndexFunc(k.versions, func(v DumpVersion) bool {
-			return w.value != "" && v.Value == w.value && !claimed(k, v.Version)
+			return w.value != "" && v.Value == w.value && !isAcknowledged(k, v.Version)
 		})
-		if moved >= 0 && k.owners[moved] == nil {
-			k.owners[moved] = w.op
-			a.f.found("moved-write", evidence(w.op),
+		if moved >= 0 && k.writers[moved] == nil {
+			k.writers[moved] = w.op
+			a.f.report("moved-write", evidence(w.op),
 				"%s: the write is stored as version %d", name, k.versions[moved].Version)
 			return
 		}
-		a.f.found("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
+		a.f.report("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
 		return
 	}
-	if k.owners[i] != nil && k.owners[i] != w.op {
-		a.f.found("duplicate-version", evidence(k.owners[i], w.op),
+	if k.writers[i] != nil && k.writers[i] != w.op {
+		a.f.report("duplicate-version", evidence(k.writers[i], w.op),
 			"%s: two writes were acknowledged as version %d", name, w.version)
 	}
-	k.owners[i] = w.op
+	k.writers[i] = w.op
 	if v := k.versions[i]; w.value != "" && v.Value != w.value {
-		a.f.found("wrong-value", evidence(w.op), "%s: version %d holds %q", name, w.version, v.Value)
+		a.f.report("wrong-value", evidence(w.op), "%s: version %d holds %q", name, w.version, v.Value)
 	}
 }
 
-// claimed tells whether a write was acknowledged at this version.
-func claimed(k *audited, version uint64) bool {
+// isAcknowledged tells whether a write was acknowledged at this version.
+func isAcknowledged(k *auditedKey, version uint64) bool {
 	return slices.ContainsFunc(k.writes, func(w keyWrite) bool {
 		return w.op.Type == history.OK && w.version == version
 	})
 }
 
-// attribute finds the writer of k.versions[i], a version that no acknowledgement names. If several writes fit, it takes
-// the earliest, which is consistent with every read that a later one would be consistent with.
-func (a *audit) attribute(name space, k *audited, i int) {
+// findWriter finds the writer of k.versions[i], a version that no acknowledgement names. If several writes fit, it
+// takes the earliest, which is consistent with every read that a later one would be consistent with.
+func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 	v := k.versions[i]
-	var other, refused, part *history.Op
+	var repeated, refused, partial *history.Op
 	for _, w := range k.writes {
 		o := w.op
 		same := w.value != "" && w.value == v.Value
@@ -197,34 +197,34 @@ func (a *audit) attribute(name space, k *audited, i int) {
 			}
 		case o.Type == history.OK && w.version != 0, a.found[o] != nil && a.found[o].version != v.Version:
 			if same && uniqueValue(k, w.value) {
-				other = o
+				repeated = o
 			}
 		case !a.explains(w, k, v):
 		case !a.storedOnAllKeys(o, v.Version):
-			part = o
+			partial = o
 		default:
-			a.own(o, k, i)
+			a.setWriter(o, k, i)
 			return
 		}
 	}
 	switch {
-	case part != nil:
-		a.own(part, k, i)
-	case other != nil:
-		a.f.found("double-apply", evidence(other),
+	case partial != nil:
+		a.setWriter(partial, k, i)
+	case repeated != nil:
+		a.f.report("double-apply", evidence(repeated),
 			"%s: the write is stored a second time, as version %d", name, v.Version)
 	case refused != nil:
-		a.f.found("refused-write", evidence(refused),
+		a.f.report("refused-write", evidence(refused),
 			"%s: the write is stored as version %d", name, v.Version)
 	default:
-		a.f.found("phantom-version", nil,
+		a.f.report("phantom-version", nil,
 			"%s holds %q as version %d, but no operation wrote it", name, v.Value, v.Version)
 	}
 }
 
-// own records that o wrote k.versions[i].
-func (a *audit) own(o *history.Op, k *audited, i int) {
-	k.owners[i] = o
+// setWriter records that o wrote k.versions[i].
+func (a *audit) setWriter(o *history.Op, k *auditedKey, i int) {
+	k.writers[i] = o
 	if a.found[o] == nil {
 		a.found[o] = &foundWrite{k.versions[i].Version, k.versions[i].Value}
 	}
@@ -242,7 +242,7 @@ func (a *audit) storedOnAllKeys(o *history.Op, version uint64) bool {
 }
 
 // uniqueValue tells whether exactly one write that was not refused writes value to k.
-func uniqueValue(k *audited, value string) bool {
+func uniqueValue(k *auditedKey, value string) bool {
 	n := 0
 	for _, w := range k.writes {
 		if w.value == value && mayHaveHappened(w.op) {
@@ -253,7 +253,7 @@ func uniqueValue(k *audited, value string) bool {
 }
 
 // explains tells whether w may have written version v of k.
-func (a *audit) explains(w keyWrite, k *audited, v DumpVersion) bool {
+func (a *audit) explains(w keyWrite, k *auditedKey, v DumpVersion) bool {
 	if w.value != "" && w.value != v.Value {
 		return false
 	}
@@ -304,10 +304,10 @@ func addDecimal(a, b string) string {
 
 // checkAtomic checks that a transaction of unknown outcome took effect on all of its keys or on none.
 func (a *audit) checkAtomic() {
-	for _, o := range byTime(slices.Collect(maps.Keys(a.found)), invokedAt) {
+	for _, o := range sortedByTime(slices.Collect(maps.Keys(a.found)), invokedAt) {
 		for _, w := range writesOf(o) {
 			if version := a.found[o].version; a.keys[w.key].find(version) < 0 {
-				a.f.found("torn-transaction", evidence(o),
+				a.f.report("torn-transaction", evidence(o),
 					"The transaction is stored as version %d, but is missing on %s", version, w.key)
 			}
 		}

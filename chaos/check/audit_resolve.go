@@ -9,11 +9,11 @@ import (
 )
 
 // checkStream checks the records of a stream. A record's position in the dump is its number.
-func (a *audit) checkStream(name space, s *audited) {
+func (a *audit) checkStream(name keyID, s *auditedKey) {
 	at := map[string]int{}
 	for i, r := range s.versions {
 		if at[r.Value] != 0 {
-			a.f.found("double-apply", evidence(s.writer(r.Value)),
+			a.f.report("double-apply", evidence(s.writer(r.Value)),
 				"Stream %s: %s is there as %d and as %d", name, r.Value, at[r.Value], i+1)
 			continue
 		}
@@ -24,12 +24,12 @@ func (a *audit) checkStream(name space, s *audited) {
 	for _, w := range s.writes {
 		if w.op.Type == history.OK && at[w.value] == 0 && !lost[w.value] {
 			lost[w.value] = true
-			a.f.found("lost-write", evidence(w.op), "Stream %s: an acknowledged record is not there", name)
+			a.f.report("lost-write", evidence(w.op), "Stream %s: an acknowledged record is not there", name)
 		}
 	}
 }
 
-func (s *audited) writer(id string) *history.Op {
+func (s *auditedKey) writer(id string) *history.Op {
 	for _, w := range s.writes {
 		if w.value == id {
 			return w.op
@@ -39,40 +39,40 @@ func (s *audited) writer(id string) *history.Op {
 }
 
 // checkRecord compares one record with all attempts to append it.
-func (a *audit) checkRecord(name space, s *audited, i int) {
+func (a *audit) checkRecord(name keyID, s *auditedKey, i int) {
 	r, number := s.versions[i], strconv.Itoa(i+1)
-	var try *history.Op
-	taken := false
+	var attempt *history.Op
+	possible := false
 	for _, w := range s.writes {
 		o := w.op
 		if w.value != r.Value {
 			continue
 		}
-		try = o
-		taken = taken || mayHaveHappened(o)
+		attempt = o
+		possible = possible || mayHaveHappened(o)
 		switch {
 		case o.Type == history.Info:
 			a.found[o] = &foundWrite{version: r.Version, value: number}
 		case o.Type == history.OK && o.Result != number:
-			a.f.found("wrong-number", evidence(o), "Stream %s: %s is record %s", name, r.Value, number)
+			a.f.report("wrong-number", evidence(o), "Stream %s: %s is record %s", name, r.Value, number)
 		case o.Type == history.OK && o.Version != 0 && o.Version != r.Version:
-			a.f.found("moved-write", evidence(o),
+			a.f.report("moved-write", evidence(o),
 				"Stream %s: %s is there as version %d", name, r.Value, r.Version)
 		}
 	}
 	switch {
-	case try == nil:
-		a.f.found("phantom-version", nil,
+	case attempt == nil:
+		a.f.report("phantom-version", nil,
 			"Stream %s: record %s is %q, but no operation appended it", name, number, r.Value)
-	case !taken:
-		a.f.found("refused-write", evidence(try), "Stream %s: it is there as record %s", name, number)
+	case !possible:
+		a.f.report("refused-write", evidence(attempt), "Stream %s: the write is record %s", name, number)
 	}
 }
 
 // resolve returns the history in which writes of unknown outcome are acknowledged or refused, as the dump shows.
 func (a *audit) resolve(ops []history.Op) []history.Op {
 	out := slices.Clone(ops)
-	latest := latestBy(ops)
+	latest := effectDeadlines(ops)
 	for i := range out {
 		o := &out[i]
 		if o.Type != history.Info || !o.Writes() {
@@ -99,10 +99,10 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 	return out
 }
 
-// latestBy returns a function that finds the time by which a write had certainly taken effect: the earliest end of
-// an operation that saw or wrote this version, or a newer one, of one of its keys. Without such an operation, it is
+// effectDeadlines returns a function that finds the time by which a write had certainly taken effect: the earliest end
+// of an operation that saw or wrote this version, or a newer one, of one of its keys. Without such an operation, it is
 // the end of the history.
-func latestBy(ops []history.Op) func(o *history.Op, version uint64) int64 {
+func effectDeadlines(ops []history.Op) func(o *history.Op, version uint64) int64 {
 	facts, end := knownVersions(ops), int64(math.MinInt64)
 	for i := range ops {
 		end = max(end, ops[i].Return)

@@ -17,14 +17,14 @@ import (
 // Anomalies: total-changed, negative-balance, not-a-number.
 func NewBank() Checker {
 	return checker{"bank", func(ops []history.Op, f *findings) {
-		byTenant := map[space][]*history.Op{}
+		byTenant := map[keyID][]*history.Op{}
 		for i := range ops {
 			if k := ops[i].Kind; k == history.Txn || k == history.Write {
-				t := space{tenant: ops[i].Tenant}
+				t := keyID{tenant: ops[i].Tenant}
 				byTenant[t] = append(byTenant[t], &ops[i])
 			}
 		}
-		for _, t := range sorted(byTenant) {
+		for _, t := range sortedKeys(byTenant) {
 			checkBank(byTenant[t], f)
 		}
 	}}
@@ -44,58 +44,57 @@ func checkBank(ops []*history.Op, f *findings) {
 	}
 	var deposits tally
 	for _, op := range ops {
-		amount, about, err := deposit(op, accounts)
+		amount, touches, err := netDeposit(op, accounts)
 		if err != nil {
-			f.found("not-a-number", evidence(op),
-				"A deposit is not a number: %v", err)
+			f.report("not-a-number", evidence(op), "A deposit is not a number: %v", err)
 			return
 		}
-		if about {
-			f.saw(op)
+		if touches {
+			f.countOp(op)
 			deposits.add(op, amount)
 		}
 	}
-	deposits.sort()
-	var good *history.Op
-	whole := 0
+	deposits.accumulate()
+	var lastGood *history.Op
+	fullReads := 0
 	for _, op := range ops {
 		if op.Type != history.OK || op.Kind != history.Txn {
 			continue
 		}
-		total, all := checkBalances(op, accounts, f)
-		if !all {
+		total, readAll := checkBalances(op, accounts, f)
+		if !readAll {
 			continue
 		}
-		whole++
+		fullReads++
 		if low, high := deposits.bounds(op); total < low || total > high {
-			f.found("total-changed", evidence(good, op),
+			f.report("total-changed", evidence(lastGood, op),
 				"All accounts together hold %d, but the total must be %s%s",
-				total, span(low, high), torn(op, ops, total, low))
+				total, formatBounds(low, high), tornTransferHint(op, ops, total, low))
 			continue
 		}
-		good = op
+		lastGood = op
 	}
-	if whole == 0 {
+	if fullReads == 0 {
 		names := slices.Sorted(maps.Keys(accounts))
-		f.tooLittle("no transaction read all accounts: %s", strings.Join(names, ", "))
+		f.markVoid("no transaction read all accounts: %s", strings.Join(names, ", "))
 	}
 }
 
-func span(low, high int64) string {
+func formatBounds(low, high int64) string {
 	if low == high {
 		return fmt.Sprint(low)
 	}
 	return fmt.Sprintf("between %d and %d", low, high)
 }
 
-// deposit returns the amount that an operation adds to all accounts together. about is true if it touches an
+// netDeposit returns the amount that an operation adds to all accounts together. touches is true if it touches an
 // account.
-func deposit(o *history.Op, accounts map[string]bool) (amount int64, about bool, err error) {
+func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches bool, err error) {
 	sum := func(key, value string) {
 		if !accounts[key] || err != nil {
 			return
 		}
-		about = true
+		touches = true
 		var n int64
 		if n, err = strconv.ParseInt(value, 10, 64); err == nil {
 			amount += n
@@ -103,23 +102,23 @@ func deposit(o *history.Op, accounts map[string]bool) (amount int64, about bool,
 	}
 	if o.Kind == history.Write {
 		sum(o.Key, o.Arg)
-		return amount, about, err
+		return amount, touches, err
 	}
 	for i := range o.Txn {
 		m := &o.Txn[i]
 		switch m.Part {
 		case history.PartRead:
-			about = about || accounts[m.Key]
+			touches = touches || accounts[m.Key]
 		case history.PartWrite, history.PartIncr:
 			sum(m.Key, m.Value)
 		}
 	}
-	return amount, about, err
+	return amount, touches, err
 }
 
-// checkBalances checks each balance that a transaction received, and returns the total of those that it read. all
+// checkBalances checks each balance that a transaction received, and returns the total of those that it read. readAll
 // is true if the transaction read every account and changed none.
-func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (total int64, all bool) {
+func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum int64, readAll bool) {
 	read := map[string]bool{}
 	moved := false // it changed an account, so its results mix old and new balances
 	for i := range o.Txn {
@@ -132,27 +131,25 @@ func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (total 
 			balance, err = strconv.ParseInt(m.Result, 10, 64)
 		}
 		if err != nil {
-			f.found("not-a-number", evidence(o),
-				"Account %s does not hold a number", m.Key)
+			f.report("not-a-number", evidence(o), "Account %s does not hold a number", m.Key)
 			return 0, false
 		}
 		if balance < 0 {
-			f.found("negative-balance", evidence(o),
-				"Account %s holds %d", m.Key, balance)
+			f.report("negative-balance", evidence(o), "Account %s holds %d", m.Key, balance)
 		}
 		if m.Part == history.PartIncr {
 			moved = true
 		} else if !read[m.Key] {
 			read[m.Key] = true
-			total += balance
+			sum += balance
 		}
 	}
-	return total, len(read) == len(accounts) && !moved
+	return sum, len(read) == len(accounts) && !moved
 }
 
-// torn looks for a transfer of which the read r may have seen only one half, which would explain the difference between
-// total and want. It returns a hint to add to the anomaly's text, or "".
-func torn(r *history.Op, ops []*history.Op, total, want int64) string {
+// tornTransferHint looks for a transfer of which the read r may have seen only one half, which would explain the
+// difference between total and want. It returns a hint to add to the anomaly's text, or "".
+func tornTransferHint(r *history.Op, ops []*history.Op, total, want int64) string {
 	for _, o := range ops {
 		if !mayHaveHappened(o) || o.Invoke > r.Return || o == r {
 			continue

@@ -10,14 +10,14 @@ import (
 // they are not encrypted. A canary contains an incompressible token, so that a search of the disks finds every canary
 // that was stored unencrypted, even in a compressed block.
 const (
-	canaryMark  = "canary:"
-	canaryToken = 24 // length of the token: 18 bytes of a hash, in base64
+	canaryMark     = "canary:"
+	canaryTokenLen = 24 // length of the token: 18 bytes of a hash, in base64
 )
 
 // CanaryToken returns the part of a tenant's values that no other tenant's values have.
 func CanaryToken(tenant string) string {
 	sum := sha256.Sum256([]byte("canary of " + tenant))
-	return base64.RawURLEncoding.EncodeToString(sum[:])[:canaryToken]
+	return base64.RawURLEncoding.EncodeToString(sum[:])[:canaryTokenLen]
 }
 
 // CanaryValue returns a value of a tenant: its canary, followed by unique. CanaryValue(tenant, "") is the common

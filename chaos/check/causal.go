@@ -12,23 +12,23 @@ import (
 // Anomaly: causal-reverse.
 func NewCausalReverse() Checker {
 	return checker{"causal-reverse", func(ops []history.Op, f *findings) {
-		adds, keys := group(ops, &findings{}, history.Add), keyHistories(ops)
+		adds, keys := groupByKey(ops, &findings{}, history.Add), keyHistories(ops)
 		for o := range succeeded(ops) {
-			c := causal{read: o}
+			c := causalRead{read: o}
 			if read := txnObservations(o); len(read) > 1 {
 				for _, s := range read {
-					k := entry(keys, s.key)
+					k := getOrCreate(keys, s.key)
 					c.see(k.writer(&s))
-					c.miss(k.missing(&s))
+					c.miss(k.firstMissed(&s))
 				}
 			} else if o.Kind == history.Set {
-				c.readSet(adds[spaceOf(o)])
+				c.readSet(adds[keyOf(o)])
 			} else {
 				continue
 			}
-			f.saw(o)
-			if c.missing != nil && c.seen != nil && before(c.missing, c.seen) {
-				f.found("causal-reverse", evidence(c.missing, c.seen, o),
+			f.countOp(o)
+			if c.missing != nil && c.seen != nil && endedBefore(c.missing, c.seen) {
+				f.report("causal-reverse", evidence(c.missing, c.seen, o),
 					"A read saw a write, but missed another acknowledged %d ns before that write began",
 					c.seen.Invoke-c.missing.Return)
 			}
@@ -36,27 +36,27 @@ func NewCausalReverse() Checker {
 	}}
 }
 
-// causal is a read with two writes of other operations.
-type causal struct {
+// causalRead is a read, with the two writes that decide whether it saw writes out of order.
+type causalRead struct {
 	read    *history.Op
 	seen    *history.Op // of the writes that it saw, the one that began last
 	missing *history.Op // of the acknowledged writes that it missed, the one that ended first
 }
 
-func (c *causal) see(w *history.Op) {
+func (c *causalRead) see(w *history.Op) {
 	if w != nil && w != c.read && mayHaveHappened(w) && (c.seen == nil || w.Invoke > c.seen.Invoke) {
 		c.seen = w
 	}
 }
 
-func (c *causal) miss(w *history.Op) {
+func (c *causalRead) miss(w *history.Op) {
 	if w != nil && w != c.read && w.Type == history.OK {
 		c.missing = endedFirst(c.missing, w)
 	}
 }
 
-func (c *causal) readSet(adds []*history.Op) {
-	in := listed(c.read)
+func (c *causalRead) readSet(adds []*history.Op) {
+	in := listAsSet(c.read)
 	for _, a := range adds {
 		if in[a.Arg] {
 			c.see(a)
@@ -73,8 +73,8 @@ type keyHistory struct {
 	earliest []*history.Op
 }
 
-func keyHistories(ops []history.Op) map[space]*keyHistory {
-	keys := map[space]*keyHistory{}
+func keyHistories(ops []history.Op) map[keyID]*keyHistory {
+	keys := map[keyID]*keyHistory{}
 	for key, l := range timelines(ops) {
 		k := &keyHistory{*l, make([]*history.Op, len(l.versions)+1)}
 		for i, v := range slices.Backward(k.versions) {
@@ -85,9 +85,9 @@ func keyHistories(ops []history.Op) map[space]*keyHistory {
 	return keys
 }
 
-// missing returns the write that was acknowledged first among those that are newer than the state that s saw.
-func (k *keyHistory) missing(s *observation) *history.Op {
-	if i, _ := k.find(s.version + 1); s.known && i < len(k.versions) {
+// firstMissed returns the write that was acknowledged first among those that are newer than the state that s saw.
+func (k *keyHistory) firstMissed(s *observation) *history.Op {
+	if i, _ := k.find(s.version + 1); s.hasVersion && i < len(k.versions) {
 		return k.earliest[i]
 	}
 	return nil
@@ -98,7 +98,7 @@ func (k *keyHistory) writer(s *observation) *history.Op {
 	if i, ok := k.find(s.version); ok {
 		return k.versions[i].op
 	}
-	if fit := k.open[s.value]; len(fit) == 1 && len(k.open[""]) == 0 {
+	if fit := k.unresolved[s.value]; len(fit) == 1 && len(k.unresolved[""]) == 0 {
 		return fit[0].op
 	}
 	return nil

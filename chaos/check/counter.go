@@ -23,13 +23,13 @@ type sumRead struct {
 	sum int64
 }
 
-func checkCounter(name space, ops []*history.Op, f *findings) {
+func checkCounter(name keyID, ops []*history.Op, f *findings) {
 	var t tally
 	var reads []sumRead
 	for _, o := range ops {
 		amount, received, ok := counterNumbers(o)
 		if !ok {
-			f.found("not-a-number", evidence(o),
+			f.report("not-a-number", evidence(o),
 				"Counter %s does not hold a number", name)
 			return
 		}
@@ -40,15 +40,15 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 			reads = append(reads, sumRead{o, received})
 		}
 	}
-	t.sort()
+	t.accumulate()
 	for _, r := range reads {
 		low, high := t.bounds(r.op)
 		if r.sum < low {
-			f.found("lost-increment", evidence(t.lastBefore(r.op), r.op),
+			f.report("lost-increment", evidence(t.lastBefore(r.op), r.op),
 				"Counter %s: the sum is %d, but at least %d had been acknowledged before",
 				name, r.sum, low)
 		} else if r.sum > high {
-			f.found("double-apply", evidence(t.lastBefore(r.op), r.op),
+			f.report("double-apply", evidence(t.lastBefore(r.op), r.op),
 				"Counter %s: the sum is %d, but at most %d had been requested", name, r.sum, high)
 		}
 	}
@@ -60,7 +60,7 @@ func checkCounter(name space, ops []*history.Op, f *findings) {
 			return
 		}
 	}
-	f.tooLittle("%s: no read follows all acknowledged additions", name)
+	f.markVoid("%s: no read follows all acknowledged additions", name)
 }
 
 // followsAll tells whether r is a read that must include all acknowledged additions: each of them either ended before r
@@ -88,25 +88,25 @@ func counterNumbers(o *history.Op) (amount, received int64, ok bool) {
 
 // checkRising checks counters without negative additions: an operation that begins after another has ended does not
 // receive a smaller sum, and no two additions return the same sum.
-func checkRising(name space, reads []sumRead, f *findings) {
+func checkRising(name keyID, reads []sumRead, f *findings) {
 	var sums peaks
 	for _, r := range reads {
 		sums.add(r.op.Return, uint64(max(0, r.sum)), r.op) // a negative sum is a lost increment
 	}
-	sums.checkRises(func(from, to peak) {
-		f.found("went-back", evidence(from.op, to.op),
+	sums.forEachDrop(func(from, to peak) {
+		f.report("went-back", evidence(from.op, to.op),
 			"Counter %s went back from %d to %d", name, from.value, to.value)
 	})
-	ends := map[int64]*history.Op{}
+	bySum := map[int64]*history.Op{}
 	for _, r := range reads {
 		if r.op.Kind != history.Incr || r.op.Arg == "0" {
 			continue
 		}
-		if other := ends[r.sum]; other != nil {
-			f.found("same-sum", evidence(other, r.op),
+		if other := bySum[r.sum]; other != nil {
+			f.report("same-sum", evidence(other, r.op),
 				"Counter %s: two additions return the sum %d, so one of them is lost", name, r.sum)
 		}
-		ends[r.sum] = r.op
+		bySum[r.sum] = r.op
 	}
 }
 
@@ -118,12 +118,12 @@ type tally struct {
 // amounts holds the additions of one sign. started lists them all by their start time; ended lists the acknowledged
 // ones by their end time.
 type amounts struct {
-	started, ended []timed
+	started, ended []addend
 }
 
-type timed struct {
+type addend struct {
 	at     int64
-	amount int64 // after sort: the sum up to here
+	amount int64 // after accumulate: the sum up to here
 	op     *history.Op
 }
 
@@ -136,23 +136,23 @@ func (t *tally) add(o *history.Op, amount int64) {
 	if amount < 0 {
 		a = &t.losses
 	}
-	a.started = append(a.started, timed{o.Invoke, amount, o})
+	a.started = append(a.started, addend{o.Invoke, amount, o})
 	if o.Type == history.OK {
-		a.ended = append(a.ended, timed{o.Return, amount, o})
+		a.ended = append(a.ended, addend{o.Return, amount, o})
 	}
 }
 
-func (t *tally) sort() {
-	for _, list := range [][]timed{t.gains.started, t.gains.ended, t.losses.started, t.losses.ended} {
-		slices.SortStableFunc(list, func(a, b timed) int { return cmp.Compare(a.at, b.at) })
+func (t *tally) accumulate() {
+	for _, list := range [][]addend{t.gains.started, t.gains.ended, t.losses.started, t.losses.ended} {
+		slices.SortStableFunc(list, func(a, b addend) int { return cmp.Compare(a.at, b.at) })
 		for i := 1; i < len(list); i++ {
 			list[i].amount += list[i-1].amount
 		}
 	}
 }
 
-// upTo returns the sum of all amounts at or before a moment.
-func upTo(list []timed, at int64) int64 {
+// sumUpTo returns the sum of all amounts at or before a moment.
+func sumUpTo(list []addend, at int64) int64 {
 	i := sort.Search(len(list), func(i int) bool { return list[i].at > at })
 	if i == 0 {
 		return 0
@@ -162,15 +162,15 @@ func upTo(list []timed, at int64) int64 {
 
 // bounds returns the least and the greatest sum that r can have seen.
 func (t *tally) bounds(r *history.Op) (low, high int64) {
-	low = upTo(t.gains.ended, r.Invoke-1) + upTo(t.losses.started, r.Return)
-	high = upTo(t.gains.started, r.Return) + upTo(t.losses.ended, r.Invoke-1)
+	low = sumUpTo(t.gains.ended, r.Invoke-1) + sumUpTo(t.losses.started, r.Return)
+	high = sumUpTo(t.gains.started, r.Return) + sumUpTo(t.losses.ended, r.Invoke-1)
 	return low, high
 }
 
 // lastBefore returns the addition that was acknowledged last before r began.
 func (t *tally) lastBefore(r *history.Op) *history.Op {
 	var last *history.Op
-	for _, list := range [][]timed{t.gains.ended, t.losses.ended} {
+	for _, list := range [][]addend{t.gains.ended, t.losses.ended} {
 		i := sort.Search(len(list), func(i int) bool { return list[i].at >= r.Invoke })
 		if i > 0 && (last == nil || last.Return < list[i-1].at) {
 			last = list[i-1].op

@@ -14,28 +14,28 @@ import (
 // anomaliesMax is the number of anomalies of one name that a verdict lists. Further ones are only counted.
 const anomaliesMax = 5
 
-// findings collects the results of a checker, from which verdict makes its Verdict.
+// findings collects the results of a checker, for its Verdict.
 type findings struct {
 	ops       int    // operations judged
 	workload  string // of these operations; empty if there are several
 	anomalies []Anomaly
 	counts    map[string]int // anomalies by name, including those beyond anomaliesMax
-	undecided []string       // reasons recorded by giveUp
-	void      []string       // reasons recorded by tooLittle
+	undecided []string       // reasons recorded by markUndecided
+	void      []string       // reasons recorded by markVoid
 }
 
-// giveUp records why a search could not be finished.
-func (f *findings) giveUp(format string, args ...any) {
+// markUndecided records why a search could not be finished.
+func (f *findings) markUndecided(format string, args ...any) {
 	f.undecided = append(f.undecided, fmt.Sprintf(format, args...))
 }
 
-// tooLittle records why the history has too few operations for a verdict.
-func (f *findings) tooLittle(format string, args ...any) {
+// markVoid records why the history has too few operations for a verdict.
+func (f *findings) markVoid(format string, args ...any) {
 	f.void = append(f.void, fmt.Sprintf(format, args...))
 }
 
-// saw counts an operation as judged.
-func (f *findings) saw(o *history.Op) {
+// countOp counts an operation as judged.
+func (f *findings) countOp(o *history.Op) {
 	if f.ops++; f.ops == 1 {
 		f.workload = o.Workload
 	} else if f.workload != o.Workload {
@@ -46,8 +46,8 @@ func (f *findings) saw(o *history.Op) {
 // evidence lists the operations that show an anomaly, in the order of the explanation. nil ones are left out.
 func evidence(ops ...*history.Op) []*history.Op { return ops }
 
-// found records an anomaly. Its text begins with the formatted message, followed by a sentence for each operation.
-func (f *findings) found(name string, ops []*history.Op, format string, args ...any) {
+// report records an anomaly. Its text begins with the formatted message, followed by a sentence for each operation.
+func (f *findings) report(name string, ops []*history.Op, format string, args ...any) {
 	if f.counts == nil {
 		f.counts = map[string]int{}
 	}
@@ -87,41 +87,41 @@ func (f *findings) verdict() Verdict {
 	return v
 }
 
-// space identifies a key, stream, set or counter of a tenant.
-type space struct{ tenant, key string }
+// keyID identifies a key, stream, set or counter of a tenant.
+type keyID struct{ tenant, key string }
 
-func (s space) String() string {
+func (s keyID) String() string {
 	if s.tenant == "" {
 		return s.key
 	}
 	return s.key + " of tenant " + s.tenant
 }
 
-func (s space) compare(t space) int {
+func (s keyID) compare(t keyID) int {
 	return cmp.Or(strings.Compare(s.tenant, t.tenant), strings.Compare(s.key, t.key))
 }
 
-func spaceOf(o *history.Op) space { return space{o.Tenant, o.Key} }
+func keyOf(o *history.Op) keyID { return keyID{o.Tenant, o.Key} }
 
-// group returns the operations of the given kinds by key.
-func group(ops []history.Op, f *findings, kinds ...history.Kind) map[space][]*history.Op {
-	out := map[space][]*history.Op{}
+// groupByKey returns the operations of the given kinds by key.
+func groupByKey(ops []history.Op, f *findings, kinds ...history.Kind) map[keyID][]*history.Op {
+	out := map[keyID][]*history.Op{}
 	for i := range ops {
 		o := &ops[i]
 		if slices.Contains(kinds, o.Kind) {
-			f.saw(o)
-			out[spaceOf(o)] = append(out[spaceOf(o)], o)
+			f.countOp(o)
+			out[keyOf(o)] = append(out[keyOf(o)], o)
 		}
 	}
 	return out
 }
 
 // perKey returns a checker that judges the operations of the given kinds, one key at a time.
-func perKey(name string, judge func(space, []*history.Op, *findings), of ...history.Kind) Checker {
+func perKey(name string, run func(keyID, []*history.Op, *findings), kinds ...history.Kind) Checker {
 	return checker{name, func(ops []history.Op, f *findings) {
-		keys := group(ops, f, of...)
-		for _, key := range sorted(keys) {
-			judge(key, keys[key], f)
+		keys := groupByKey(ops, f, kinds...)
+		for _, key := range sortedKeys(keys) {
+			run(key, keys[key], f)
 		}
 	}}
 }
@@ -137,8 +137,8 @@ func succeeded(ops []history.Op) iter.Seq[*history.Op] {
 	}
 }
 
-// listed returns the elements of o.List as a set.
-func listed(o *history.Op) map[string]bool {
+// listAsSet returns the elements of o.List as a set.
+func listAsSet(o *history.Op) map[string]bool {
 	in := make(map[string]bool, len(o.List))
 	for _, id := range o.List {
 		in[id] = true
@@ -146,13 +146,13 @@ func listed(o *history.Op) map[string]bool {
 	return in
 }
 
-// sorted returns the keys of a map in order.
-func sorted[V any](m map[space]V) []space {
-	return slices.SortedFunc(maps.Keys(m), space.compare)
+// sortedKeys returns the keys of a map in order.
+func sortedKeys[V any](m map[keyID]V) []keyID {
+	return slices.SortedFunc(maps.Keys(m), keyID.compare)
 }
 
-// entry returns m[k], which it creates if necessary.
-func entry[K comparable, V any](m map[K]*V, k K) *V {
+// getOrCreate returns m[k], which it creates if necessary.
+func getOrCreate[K comparable, V any](m map[K]*V, k K) *V {
 	if m[k] == nil {
 		m[k] = new(V)
 	}
@@ -167,5 +167,5 @@ func sortBy[T any, K cmp.Ordered](list []T, key func(T) K) {
 // mayHaveHappened is true unless the operation was refused.
 func mayHaveHappened(o *history.Op) bool { return o.Type != history.Fail }
 
-// before tells whether a had ended when b began. An operation of unknown outcome never ends.
-func before(a, b *history.Op) bool { return a.Type == history.OK && a.Return < b.Invoke }
+// endedBefore tells whether a had ended when b began. An operation of unknown outcome never ends.
+func endedBefore(a, b *history.Op) bool { return a.Type == history.OK && a.Return < b.Invoke }

@@ -23,21 +23,21 @@ func (g Gap) Within(from, to int64) time.Duration {
 	return time.Duration(max(0, min(g.To, to)-max(g.From, from)))
 }
 
-// Longest returns the longest time between from and to that one of the gaps covers.
-func Longest(gaps []Gap, from, to int64) (longest time.Duration) {
+// LongestGap returns the longest time between from and to that one of the gaps covers.
+func LongestGap(gaps []Gap, from, to int64) (longest time.Duration) {
 	for _, g := range gaps {
 		longest = max(longest, g.Within(from, to))
 	}
 	return longest
 }
 
-// ByKey groups operations by their keys, for Measure.
+// ByKey groups operations by their keys, for Gaps.
 func ByKey(o *history.Op) string { return o.Key }
 
-// Measure returns the gaps of each group of operations, the longest first. A group has gaps from its first call until
-// its last return. group returns the name of an operation's group; it leaves out operations for which it returns "".
+// Gaps returns the gaps of each group of operations, the longest first. A group has gaps from its first call until
+// its last return. group(o) names the group of o, or is "" to leave o out.
 // The load should be steady, because a pause of the clients looks like a gap.
-func Measure(ops []history.Op, group func(o *history.Op) string) (gaps []Gap) {
+func Gaps(ops []history.Op, group func(o *history.Op) string) (gaps []Gap) {
 	open := map[string]Gap{}
 	var ended []*history.Op
 	for i := range ops {
@@ -48,7 +48,7 @@ func Measure(ops []history.Op, group func(o *history.Op) string) (gaps []Gap) {
 		}
 	}
 	delete(open, "")
-	for _, o := range byTime(ended, func(o *history.Op) int64 { return o.Return }) {
+	for _, o := range sortedByTime(ended, func(o *history.Op) int64 { return o.Return }) {
 		g, ok := open[group(o)]
 		if !ok {
 			continue

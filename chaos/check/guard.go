@@ -12,18 +12,18 @@ import (
 func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 	f := &findings{}
 	for i := range ops {
-		f.saw(&ops[i])
+		f.countOp(&ops[i])
 	}
 	if acknowledged := history.CountAll(ops).OK; acknowledged < minOK {
-		f.tooLittle("%d operations were acknowledged, at least %d must be", acknowledged, minOK)
+		f.markVoid("%d operations were acknowledged, at least %d must be", acknowledged, minOK)
 	}
 	for _, x := range faults {
 		if !x.Effective {
-			f.tooLittle("the fault %s of %s at %v had no effect: %s", x.Name, x.Target,
+			f.markVoid("the fault %s of %s at %v had no effect: %s", x.Name, x.Target,
 				time.Duration(x.Start).Round(time.Millisecond), cmp.Or(x.Evidence, "there is no evidence"))
 		}
 	}
-	f.ops++ // keeps verdict from reporting an empty history on its own
+	f.ops++ // minOK alone decides whether an empty history is void
 	v := f.verdict()
 	v.Checker, v.Ops = "guard", len(ops)
 	return v

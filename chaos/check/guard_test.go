@@ -30,8 +30,8 @@ func steady() []history.Op {
 
 // Gaps before the first and after the last acknowledgement count.
 func TestMeasure(t *testing.T) {
-	gaps := check.Measure(steady(), check.ByKey)
-	if got := check.Longest(gaps, 400e6, 900e6); got != 102e6 {
+	gaps := check.Gaps(steady(), check.ByKey)
+	if got := check.LongestGap(gaps, 400e6, 900e6); got != 102e6 {
 		t.Errorf("%v", got)
 	}
 	if g := gaps[0]; g.Group != "b" || g.From != 292e6 || g.Length() != 210e6 || g.Within(300e6, 400e6) != 100e6 {
@@ -50,12 +50,12 @@ func TestMeasure(t *testing.T) {
 		{[]history.Op{{Invoke: 0, Return: 5, Type: history.Fail}, {Invoke: 6, Return: 9, Type: history.OK},
 			{Invoke: 10, Return: 12, Type: history.OK}}, 0, 9},
 	} {
-		all := check.Measure(c.ops, func(*history.Op) string { return "all" })
+		all := check.Gaps(c.ops, func(*history.Op) string { return "all" })
 		if want := (check.Gap{Group: "all", From: c.from, To: c.to}); all[0] != want {
 			t.Errorf("%+v: %+v, not %+v", c.ops, all[0], want)
 		}
 	}
-	if left := check.Measure(steady(), func(*history.Op) string { return "" }); len(left) > 0 {
+	if left := check.Gaps(steady(), func(*history.Op) string { return "" }); len(left) > 0 {
 		t.Errorf("%d gaps of operations without a group", len(left))
 	}
 }

@@ -15,15 +15,15 @@ import (
 // Anomaly: long-fork.
 func NewLongFork() Checker {
 	return checker{"long-fork", func(ops []history.Op, f *findings) {
-		groups := map[space][]*history.Op{}
+		groups := map[keyID][]*history.Op{}
 		for o := range succeeded(ops) {
 			if s := txnObservations(o); len(s) > 1 && !o.Writes() {
-				f.saw(o)
-				g := space{o.Tenant, namesOf(s)}
+				f.countOp(o)
+				g := keyID{o.Tenant, namesOf(s)}
 				groups[g] = append(groups[g], o)
 			}
 		}
-		for _, name := range sorted(groups) {
+		for _, name := range sortedKeys(groups) {
 			checkForks(groups[name], f)
 		}
 	}}
@@ -61,7 +61,7 @@ func checkForks(reads []*history.Op, f *findings) {
 			}
 		}
 		if newer >= 0 && older >= 0 {
-			f.found("long-fork", evidence(a[0].op, b[0].op),
+			f.report("long-fork", evidence(a[0].op, b[0].op),
 				"The first read has %s newer and %s older, the second the reverse", a[newer].key, a[older].key)
 		}
 	}

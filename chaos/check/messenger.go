@@ -19,14 +19,14 @@ import (
 // future-record; cursor-went-back, phantom-cursor; negative-unread, phantom-head; malformed.
 func NewMessenger() Checker {
 	return checker{"messenger", func(ops []history.Op, f *findings) {
-		m := messenger{f: f, streams: map[space]*streamFacts{}, cursors: map[space]*cursor{}}
+		m := messenger{f: f, streams: map[keyID]*streamFacts{}, cursors: map[keyID]*cursor{}}
 		m.gather(ops)
 		for o := range succeeded(ops) {
 			m.judge(o)
 		}
-		for _, name := range sorted(m.streams) {
-			m.streams[name].heads.checkRises(func(from, to peak) {
-				f.found("stale-read", evidence(from.op, to.op),
+		for _, name := range sortedKeys(m.streams) {
+			m.streams[name].heads.forEachDrop(func(from, to peak) {
+				f.report("stale-read", evidence(from.op, to.op),
 					"Stream %s: a read reports %d records, and a later one %d", name, from.value, to.value)
 			})
 		}
@@ -35,24 +35,24 @@ func NewMessenger() Checker {
 
 type messenger struct {
 	f       *findings
-	streams map[space]*streamFacts
-	cursors map[space]*cursor
+	streams map[keyID]*streamFacts
+	cursors map[keyID]*cursor
 }
 
 // streamFacts holds the appends to one stream, and the results of the reads that were checked so far.
 type streamFacts struct {
 	*elements
 	numbers peaks                  // record numbers, by the time of their acknowledgement
-	asked   []int64                // start times of appends that may have taken effect
-	shown   map[uint64]*history.Op // a read that returned each record number
+	starts  []int64                // start times of appends that may have taken effect
+	readBy  map[uint64]*history.Op // a read that returned each record number
 	ids     map[uint64]string      // the record id that this read returned
 	heads   peaks                  // the numbers that reads reported for the last record
 }
 
 // cursor holds the values of one cursor that clients requested and received.
 type cursor struct {
-	got   peaks // values that clients received, by the time of the response
-	asked peaks // values that clients requested, by the time of the request
+	received  peaks // values that clients received, by the time of the response
+	requested peaks // values that clients requested, by the time of the request
 }
 
 func (m *messenger) gather(ops []history.Op) {
@@ -61,7 +61,7 @@ func (m *messenger) gather(ops []history.Op) {
 			m.gatherCursor(&ops[i])
 		}
 	}
-	for name, as := range group(ops, &findings{}, history.Append) {
+	for name, as := range groupByKey(ops, &findings{}, history.Append) {
 		t := m.stream(name)
 		t.elements = newElements(as, history.Append)
 		for _, e := range t.all {
@@ -69,38 +69,38 @@ func (m *messenger) gather(ops []history.Op) {
 				t.numbers.add(e.acknowledged.Return, uint64(e.number), e.acknowledged)
 			}
 			if !e.failed {
-				t.asked = append(t.asked, e.first.Invoke)
+				t.starts = append(t.starts, e.first.Invoke)
 			}
 		}
-		t.numbers.sort()
-		slices.Sort(t.asked)
+		t.numbers.accumulate()
+		slices.Sort(t.starts)
 	}
 	for _, c := range m.cursors {
-		c.got.sort()
-		c.asked.sort()
+		c.received.accumulate()
+		c.requested.accumulate()
 	}
 }
 
 func (m *messenger) gatherCursor(o *history.Op) {
-	c := entry(m.cursors, spaceOf(o))
+	c := getOrCreate(m.cursors, keyOf(o))
 	asked, err := strconv.ParseUint(o.Arg, 10, 64)
 	if err != nil {
-		m.f.found("malformed", evidence(o), "The requested cursor is not a number")
+		m.f.report("malformed", evidence(o), "The requested cursor is not a number")
 		return
 	}
 	if o.Type != history.Fail {
-		c.asked.add(o.Invoke, asked, o)
+		c.requested.add(o.Invoke, asked, o)
 	}
 	if got, err := strconv.ParseUint(o.Result, 10, 64); o.Type == history.OK && err == nil {
-		c.got.add(o.Return, got, o)
+		c.received.add(o.Return, got, o)
 	}
 }
 
-func (m *messenger) stream(name space) *streamFacts {
+func (m *messenger) stream(name keyID) *streamFacts {
 	if m.streams[name] == nil {
 		m.streams[name] = &streamFacts{
 			elements: newElements(nil, history.Append),
-			shown:    map[uint64]*history.Op{},
+			readBy:   map[uint64]*history.Op{},
 			ids:      map[uint64]string{},
 		}
 	}
@@ -110,34 +110,34 @@ func (m *messenger) stream(name space) *streamFacts {
 func (m *messenger) judge(o *history.Op) {
 	switch o.Kind {
 	case history.Pull:
-		m.f.saw(o)
+		m.f.countOp(o)
 		m.checkPull(o)
 	case history.Advance:
-		m.f.saw(o)
+		m.f.countOp(o)
 		was, err1 := strconv.ParseUint(o.Expect, 10, 64)
 		got, err2 := strconv.ParseUint(o.Result, 10, 64)
 		if err1 != nil || err2 != nil {
-			m.f.found("malformed", evidence(o), "A cursor is not a number")
+			m.f.report("malformed", evidence(o), "A cursor is not a number")
 			return
 		}
-		m.checkCursor(spaceOf(o), was, o)
-		m.checkCursor(spaceOf(o), got, o)
+		m.checkCursor(keyOf(o), was, o)
+		m.checkCursor(keyOf(o), got, o)
 		if asked, _ := strconv.ParseUint(o.Arg, 10, 64); got < asked {
-			m.f.found("cursor-went-back", evidence(o), "The cursor is less than the value just requested")
+			m.f.report("cursor-went-back", evidence(o), "The cursor is less than the value just requested")
 		}
 	case history.Inbox:
-		m.f.saw(o)
+		m.f.countOp(o)
 		m.checkInbox(o)
 	}
 }
 
 // checkPull checks a partial read of a stream.
 func (m *messenger) checkPull(o *history.Op) {
-	name := spaceOf(o)
+	name := keyOf(o)
 	t := m.stream(name)
 	head, err := strconv.ParseUint(o.Result, 10, 64)
 	if err != nil {
-		m.f.found("malformed", evidence(o), "The last number of the stream is not a number")
+		m.f.report("malformed", evidence(o), "The last number of the stream is not a number")
 		return
 	}
 	after, _ := strconv.ParseUint(o.Arg, 10, 64)
@@ -148,11 +148,11 @@ func (m *messenger) checkPull(o *history.Op) {
 	for _, text := range o.List {
 		e, err := history.ParseEntry(text)
 		if err != nil {
-			m.f.found("malformed", evidence(o), "%v", err)
+			m.f.report("malformed", evidence(o), "%v", err)
 			return
 		}
 		if e.Number != next {
-			m.f.found("hole", evidence(o), "Stream %s: number %d where %d belongs", name, e.Number, next)
+			m.f.report("hole", evidence(o), "Stream %s: number %d where %d belongs", name, e.Number, next)
 			return
 		}
 		m.checkShown(name, t, e, o)
@@ -163,83 +163,83 @@ func (m *messenger) checkPull(o *history.Op) {
 		}
 	}
 	m.checkHead(name, t, head, o)
-	newest, by := t.numbers.before(o.Invoke)
+	newest, by := t.numbers.maxBefore(o.Invoke)
 	end := next - 1 // the last number in the list, or Arg if the list is empty
 	missing := end < newest && len(o.List) < o.Limit
 	if o.Backward {
 		missing = head < newest || next > 0 && len(o.List) < o.Limit
 	}
 	if missing {
-		m.f.found("lost-record", evidence(by, o),
+		m.f.report("lost-record", evidence(by, o),
 			"Stream %s: a read ends before the acknowledged record %d", name, newest)
 	}
 }
 
 // checkHead checks that a stream has no more records than may have been appended.
-func (m *messenger) checkHead(name space, t *streamFacts, last uint64, o *history.Op) {
+func (m *messenger) checkHead(name keyID, t *streamFacts, last uint64, o *history.Op) {
 	t.heads.add(o.Return, last, o)
-	asked := sort.Search(len(t.asked), func(i int) bool { return t.asked[i] > o.Return })
+	asked := sort.Search(len(t.starts), func(i int) bool { return t.starts[i] > o.Return })
 	if last > uint64(asked) {
-		m.f.found("phantom-head", evidence(o),
+		m.f.report("phantom-head", evidence(o),
 			"Stream %s: it has %d records, of %d that may have been appended", name, last, asked)
 	}
 }
 
 // checkShown checks one record at its number.
-func (m *messenger) checkShown(name space, t *streamFacts, e history.Entry, o *history.Op) {
+func (m *messenger) checkShown(name keyID, t *streamFacts, e history.Entry, o *history.Op) {
 	if !t.checkPresent(name, o, e.ID, m.f) {
 		return
 	}
 	if w := t.byID[e.ID]; w.number != 0 && uint64(w.number) != e.Number {
-		m.f.found("wrong-number", evidence(w.acknowledged, o),
+		m.f.report("wrong-number", evidence(w.acknowledged, o),
 			"Stream %s: %s is record %d, but was acknowledged as %d", name, e.ID, e.Number, w.number)
 	}
-	if first := t.shown[e.Number]; first != nil && t.ids[e.Number] != e.ID {
-		m.f.found("diverging-reads", evidence(first, o),
+	if first := t.readBy[e.Number]; first != nil && t.ids[e.Number] != e.ID {
+		m.f.report("diverging-reads", evidence(first, o),
 			"Stream %s: record %d is %s in one read and %s in another", name, e.Number,
 			t.ids[e.Number], e.ID)
 		return
 	}
-	t.shown[e.Number], t.ids[e.Number] = o, e.ID
+	t.readBy[e.Number], t.ids[e.Number] = o, e.ID
 }
 
 // checkCursor checks the value of a cursor that a client received; 0 if the cursor does not exist.
-func (m *messenger) checkCursor(name space, got uint64, o *history.Op) {
+func (m *messenger) checkCursor(name keyID, got uint64, o *history.Op) {
 	c := cmp.Or(m.cursors[name], &cursor{})
-	if least, by := c.got.before(o.Invoke); got < least {
-		m.f.found("cursor-went-back", evidence(by, o),
+	if least, by := c.received.maxBefore(o.Invoke); got < least {
+		m.f.report("cursor-went-back", evidence(by, o),
 			"Cursor %s: it was %d, and is %d", name, least, got)
 	}
-	if most, by := c.asked.before(o.Return + 1); got > most {
-		m.f.found("phantom-cursor", evidence(by, o),
+	if most, by := c.requested.maxBefore(o.Return + 1); got > most {
+		m.f.report("phantom-cursor", evidence(by, o),
 			"Cursor %s: it is %d, but no client requested more than %d", name, got, most)
 	}
 }
 
 func (m *messenger) checkInbox(o *history.Op) {
-	shown := map[space]bool{}
+	shown := map[keyID]bool{}
 	for _, text := range o.List {
 		u, err := history.ParseUnread(text)
 		if err != nil {
-			m.f.found("malformed", evidence(o), "%v", err)
+			m.f.report("malformed", evidence(o), "%v", err)
 			return
 		}
-		name := space{o.Tenant, o.Key + "/" + u.Name}
+		name := keyID{o.Tenant, o.Key + "/" + u.Name}
 		shown[name] = true
 		m.checkCursor(name, u.Cursor, o)
-		stream := space{o.Tenant, o.Arg + u.Name}
+		stream := keyID{o.Tenant, o.Arg + u.Name}
 		t := m.stream(stream)
-		if newest, by := t.numbers.before(o.Invoke); u.Last < newest {
-			m.f.found("lost-record", evidence(by, o),
+		if newest, by := t.numbers.maxBefore(o.Invoke); u.Last < newest {
+			m.f.report("lost-record", evidence(by, o),
 				"Stream %s: an inbox shows an end before the acknowledged record %d", stream, newest)
 		}
 		m.checkHead(stream, t, u.Last, o)
 		if u.Last < u.Cursor {
-			m.f.found("negative-unread", evidence(o),
+			m.f.report("negative-unread", evidence(o),
 				"Stream %s: the cursor is at %d, but there are only %d records", stream, u.Cursor, u.Last)
 		}
 	}
-	for _, name := range sorted(m.cursors) {
+	for _, name := range sortedKeys(m.cursors) {
 		if name.tenant == o.Tenant && strings.HasPrefix(name.key, o.Key+"/") && !shown[name] {
 			m.checkCursor(name, 0, o)
 		}

@@ -13,7 +13,7 @@ import (
 func NewMonotonic() Checker {
 	return checker{"monotonic", func(ops []history.Op, f *findings) {
 		m := monotonic{map[session]*observation{}, f}
-		for _, o := range byTime(slices.Collect(succeeded(ops)), invokedAt) {
+		for _, o := range sortedByTime(slices.Collect(succeeded(ops)), invokedAt) {
 			if !o.Past {
 				m.step(o)
 			}
@@ -24,7 +24,7 @@ func NewMonotonic() Checker {
 // session identifies one client's view of one key.
 type session struct {
 	client int
-	key    space
+	key    keyID
 	stream bool // key is the name of a stream
 }
 
@@ -36,12 +36,13 @@ type monotonic struct {
 func (m *monotonic) step(o *history.Op) {
 	observations, writes := observedBy(o), writesOf(o)
 	if o.Kind == history.Stream { // the length of a stream serves as its version
-		observations = []observation{{key: spaceOf(o), version: uint64(len(o.List)), known: true, op: o}}
+		length := uint64(len(o.List))
+		observations = []observation{{key: keyOf(o), version: length, hasVersion: true, op: o}}
 	}
 	if len(observations)+len(writes) == 0 {
 		return
 	}
-	m.f.saw(o)
+	m.f.countOp(o)
 	for i := range observations {
 		m.see(&observations[i], false)
 	}
@@ -50,7 +51,7 @@ func (m *monotonic) step(o *history.Op) {
 	}
 }
 
-// see compares s with the newest state of the key that its client knows. own is true if the client wrote s itself.
+// see compares s with the newest state of the key that its client knows. If own is set, the client wrote s itself.
 func (m *monotonic) see(s *observation, own bool) {
 	at := session{s.op.Client, s.key, s.op.Kind == history.Stream}
 	had := m.newest[at]
@@ -58,7 +59,7 @@ func (m *monotonic) see(s *observation, own bool) {
 		return // concurrent operations of one client have no order
 	}
 	switch {
-	case !s.known:
+	case !s.hasVersion:
 	case had == nil || own || had.version < s.version:
 		m.newest[at] = s
 	case s.version < had.version:
@@ -66,7 +67,7 @@ func (m *monotonic) see(s *observation, own bool) {
 		if slices.ContainsFunc(writesOf(had.op), func(w keyWrite) bool { return w.key == s.key }) {
 			name, what = "not-own-write", "its own write"
 		}
-		m.f.found(name, evidence(had.op, s.op),
+		m.f.report(name, evidence(had.op, s.op),
 			"%s: a client saw something older than %s", s.key, what)
 	}
 }

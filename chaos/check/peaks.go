@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// peaks is a series of timed values. Its method before returns the greatest value before a given time.
+// peaks is a series of timed values. maxBefore returns the greatest value before a given time.
 type peaks []peak
 
 // peak is the fact that a value existed at a time, with the operation that shows it.
@@ -20,9 +20,9 @@ type peak struct {
 
 func (p *peaks) add(at int64, value uint64, op *history.Op) { *p = append(*p, peak{at, value, op}) }
 
-// sort orders the series by time and replaces each value by the maximum so far. It must be called once, after the last
-// add.
-func (p peaks) sort() {
+// accumulate orders the series by time and replaces each value by the maximum so far. It must be called once, after the
+// last add.
+func (p peaks) accumulate() {
 	slices.SortStableFunc(p, func(a, b peak) int { return cmp.Compare(a.at, b.at) })
 	for i := 1; i < len(p); i++ {
 		if p[i].value <= p[i-1].value {
@@ -31,8 +31,8 @@ func (p peaks) sort() {
 	}
 }
 
-// before returns the greatest value before t and the first operation that showed it, or 0 and nil.
-func (p peaks) before(t int64) (value uint64, op *history.Op) {
+// maxBefore returns the greatest value before t and the first operation that showed it, or 0 and nil.
+func (p peaks) maxBefore(t int64) (value uint64, op *history.Op) {
 	i := sort.Search(len(p), func(i int) bool { return p[i].at >= t })
 	if i == 0 {
 		return 0, nil
@@ -40,14 +40,14 @@ func (p peaks) before(t int64) (value uint64, op *history.Op) {
 	return p[i-1].value, p[i-1].op
 }
 
-// checkRises calls fell for each value of p that is less than the value of an operation that had ended before its own
-// operation began. The times in p must be those at which the operations ended.
-func (p peaks) checkRises(fell func(from, to peak)) {
+// forEachDrop calls onDrop for each operation in p whose value is below that of an operation that ended before it
+// began. The times in p must be those at which the operations ended.
+func (p peaks) forEachDrop(onDrop func(from, to peak)) {
 	highest := slices.Clone(p)
-	highest.sort()
+	highest.accumulate()
 	for _, to := range p {
-		if most, by := highest.before(to.op.Invoke); to.value < most {
-			fell(peak{by.Return, most, by}, to)
+		if most, by := highest.maxBefore(to.op.Invoke); to.value < most {
+			onDrop(peak{by.Return, most, by}, to)
 		}
 	}
 }

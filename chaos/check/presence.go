@@ -15,18 +15,18 @@ import (
 // Anomalies: gone-too-early, there-too-long, replaced-value, phantom-value, refused-value.
 func NewPresence() Checker {
 	return checker{"presence", func(ops []history.Op, f *findings) {
-		keys := group(ops, f, history.Touch, history.Peek)
+		keys := groupByKey(ops, f, history.Touch, history.Peek)
 		if len(keys) == 0 {
 			return
 		}
 		c := clockOf(ops)
-		for _, name := range sorted(keys) {
+		for _, name := range sortedKeys(keys) {
 			checkPresence(name, keys[name], c, f)
 		}
 	}}
 }
 
-func checkPresence(name space, ops []*history.Op, c *storeClock, f *findings) {
+func checkPresence(name keyID, ops []*history.Op, c *storeClock, f *findings) {
 	byValue := map[string]*history.Op{}
 	var written []*history.Op // in the order of their versions
 	var unknown []*history.Op // writes of unknown outcome
@@ -74,25 +74,25 @@ func (p *peek) replacedByExpired(c *storeClock) bool {
 	})
 }
 
-func (p *peek) check(name space, c *storeClock, f *findings) {
+func (p *peek) check(name keyID, c *storeClock, f *findings) {
 	o, writer, newest := p.read, p.writer, p.newest
 	if o.Result == "" {
 		if newest != nil && c.latest(o) < expiry(newest) && !p.replacedByExpired(c) {
-			f.found("gone-too-early", evidence(newest, o),
+			f.report("gone-too-early", evidence(newest, o),
 				"%s: a value is gone %d ms before it expires", name, expiry(newest)-c.latest(o))
 		}
 		return
 	}
 	switch {
 	case writer == nil || writer.Invoke > o.Return:
-		f.found("phantom-value", evidence(o), "%s: no operation wrote the value read", name)
+		f.report("phantom-value", evidence(o), "%s: no operation wrote the value read", name)
 	case writer.Type == history.Fail:
-		f.found("refused-value", evidence(writer, o), "%s: the value read is from a refused write", name)
+		f.report("refused-value", evidence(writer, o), "%s: the value read is from a refused write", name)
 	case writer.Version == 0:
 	case newest != nil && writer.Version < newest.Version:
-		f.found("replaced-value", evidence(writer, newest, o), "%s: the value had been replaced", name)
+		f.report("replaced-value", evidence(writer, newest, o), "%s: the value had been replaced", name)
 	case c.earliest(o) >= expiry(writer):
-		f.found("there-too-long", evidence(writer, o),
+		f.report("there-too-long", evidence(writer, o),
 			"%s: a value is read %d ms after it expired", name, c.earliest(o)-expiry(writer))
 	}
 }
@@ -105,7 +105,7 @@ func expiry(touch *history.Op) int64 {
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
 	ended peaks // timestamps, by the end of their operations
-	// begun has the timestamps by the start of their operations. Times and values are inverted, so that peaks.before
+	// begun has the timestamps by the start of their operations. Times and values are inverted, so that peaks.maxBefore
 	// finds the least timestamp after a moment.
 	begun peaks
 }
@@ -124,18 +124,18 @@ func clockOf(ops []history.Op) *storeClock {
 		c.ended.add(o.Return, at, o)
 		c.begun.add(-o.Invoke, ^at, o)
 	}
-	c.ended.sort()
-	c.begun.sort()
+	c.ended.accumulate()
+	c.begun.accumulate()
 	return c
 }
 
 // earliest and latest bound the millisecond in which a read took place.
 func (c *storeClock) earliest(o *history.Op) int64 {
-	ts, _ := c.ended.before(o.Invoke)
+	ts, _ := c.ended.maxBefore(o.Invoke)
 	return proto.Timestamp(ts).Physical()
 }
 
 func (c *storeClock) latest(o *history.Op) int64 {
-	ts, _ := c.begun.before(-o.Return)
+	ts, _ := c.begun.maxBefore(-o.Return)
 	return proto.Timestamp(^ts).Physical()
 }

@@ -38,15 +38,15 @@ func NewRegisters(o RegisterOptions) Checker {
 	return checker{"registers", func(ops []history.Op, f *findings) { checkRegisters(ops, f, o) }}
 }
 
-// ruling is porcupine's result for one register.
-type ruling struct {
+// registerResult is porcupine's result for one register.
+type registerResult struct {
 	result porcupine.CheckResult
 	ops    []*history.Op // a small set of operations that is not linearizable
 	err    error         // from writing the picture
 }
 
 func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
-	registers := group(ops, f, history.Read, history.Write, history.CAS)
+	registers := groupByKey(ops, f, history.Read, history.Write, history.CAS)
 	for i := range ops {
 		if k := ops[i].Kind; k != history.Txn && k != history.Incr {
 			continue
@@ -56,38 +56,38 @@ func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 			delete(registers, w.key)
 		}
 	}
-	names := sorted(registers)
-	rulings := make([]ruling, len(names))
+	names := sortedKeys(registers)
+	results := make([]registerResult, len(names))
 	var wait sync.WaitGroup
 	free := make(chan struct{}, runtime.GOMAXPROCS(0))
 	for i, name := range names {
 		free <- struct{}{}
 		wait.Go(func() {
-			rulings[i] = ruleRegister(name, registers[name], o)
+			results[i] = checkRegister(name, registers[name], o)
 			<-free
 		})
 	}
 	wait.Wait()
 	for i, name := range names {
-		r := &rulings[i]
+		r := &results[i]
 		switch r.result {
 		case porcupine.Ok:
 		case porcupine.Illegal:
 			last := r.ops[len(r.ops)-1]
-			kind, what := nameRegister(last, registers[name])
-			f.found(kind, evidence(r.ops...),
+			kind, what := classifyAnomaly(last, registers[name])
+			f.report(kind, evidence(r.ops...),
 				"Register %s: %s", name, what)
 		default:
-			f.giveUp("register %s: %d operations were not decided in %v",
+			f.markUndecided("register %s: %d operations were not decided in %v",
 				name, len(registers[name]), o.Limit)
 		}
 		if r.err != nil {
-			f.giveUp("register %s: write the picture: %v", name, r.err)
+			f.markUndecided("register %s: write the picture: %v", name, r.err)
 		}
 	}
 }
 
-func ruleRegister(name space, ops []*history.Op, o RegisterOptions) (r ruling) {
+func checkRegister(name keyID, ops []*history.Op, o RegisterOptions) (r registerResult) {
 	model := registerModel()
 	searched := registerOperations(ops, math.MaxInt64)
 	r.result = porcupine.CheckOperationsTimeout(model, searched, o.Limit)
@@ -102,13 +102,13 @@ func ruleRegister(name space, ops []*history.Op, o RegisterOptions) (r ruling) {
 	return r
 }
 
-func fileName(name space) string {
+func fileName(name keyID) string {
 	s := strings.TrimPrefix(name.tenant+"-"+name.key, "-")
 	return regexp.MustCompile(`[^A-Za-z0-9._-]+`).ReplaceAllString(s, "-")
 }
 
-// nameRegister names and describes the anomaly, from the operation that completes the contradiction.
-func nameRegister(last *history.Op, all []*history.Op) (name, what string) {
+// classifyAnomaly names and describes the anomaly, from the operation that completes the contradiction.
+func classifyAnomaly(last *history.Op, all []*history.Op) (name, what string) {
 	if last.Kind != history.Read {
 		if last.Kind == history.CAS {
 			return "wrong-cas", "the outcome of a compare-and-set cannot be explained"
@@ -160,12 +160,12 @@ func registerModel() porcupine.Model {
 	}
 }
 
-// registerOperations converts operations for porcupine, as they were known at the moment until: an operation that
+// registerOperations converts operations for porcupine, as they were known at the time cutoff: an operation that
 // had not returned by then has an unknown outcome.
-func registerOperations(ops []*history.Op, until int64) []porcupine.Operation {
+func registerOperations(ops []*history.Op, cutoff int64) []porcupine.Operation {
 	out := make([]porcupine.Operation, 0, len(ops))
 	for _, o := range ops {
-		if op, ok := registerOperation(o, until); ok {
+		if op, ok := registerOperation(o, cutoff); ok {
 			out = append(out, op)
 		}
 	}
@@ -173,13 +173,13 @@ func registerOperations(ops []*history.Op, until int64) []porcupine.Operation {
 }
 
 // registerOperation returns false for refused operations, for reads without a response, and for operations that
-// begin after until.
-func registerOperation(o *history.Op, until int64) (porcupine.Operation, bool) {
-	answered := o.Type == history.OK && o.Return <= until
+// begin after cutoff.
+func registerOperation(o *history.Op, cutoff int64) (porcupine.Operation, bool) {
+	answered := o.Type == history.OK && o.Return <= cutoff
 	op := porcupine.Operation{
 		ClientId: o.Client, Input: o, Output: answered, Call: o.Invoke, Return: o.Return}
 	if !answered {
 		op.Return = math.MaxInt64
 	}
-	return op, mayHaveHappened(o) && o.Invoke <= until && (answered || o.Kind != history.Read)
+	return op, mayHaveHappened(o) && o.Invoke <= cutoff && (answered || o.Kind != history.Read)
 }

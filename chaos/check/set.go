@@ -10,7 +10,7 @@ import (
 // Anomalies: lost-element, duplicate-element, refused-element, phantom-element, future-element, stale-read.
 func NewSets() Checker { return perKey("sets", checkSet, history.Add, history.Set) }
 
-func checkSet(name space, ops []*history.Op, f *findings) {
+func checkSet(name keyID, ops []*history.Op, f *findings) {
 	s := newElements(ops, history.Add)
 	for _, r := range s.reads {
 		s.checkRead(name, r, f)
@@ -20,7 +20,7 @@ func checkSet(name space, ops []*history.Op, f *findings) {
 }
 
 // checkSeen checks that an element of unknown outcome, once a read has seen it, is in every read that begins later.
-func (s *elements) checkSeen(name space, f *findings) {
+func (s *elements) checkSeen(name keyID, f *findings) {
 	firstSeen := map[string]*history.Op{} // the read that saw the element and ended first
 	for _, r := range s.reads {
 		for _, id := range r.List {
@@ -28,11 +28,11 @@ func (s *elements) checkSeen(name space, f *findings) {
 		}
 	}
 	for _, r := range s.reads {
-		in := listed(r)
+		in := listAsSet(r)
 		for _, e := range s.all {
 			seen := firstSeen[e.id]
-			if seen != nil && seen.Return < r.Invoke && !in[e.id] && e.end() >= r.Invoke {
-				f.found("lost-element", evidence(e.first, seen, r),
+			if seen != nil && seen.Return < r.Invoke && !in[e.id] && e.ackedAt() >= r.Invoke {
+				f.report("lost-element", evidence(e.first, seen, r),
 					"Set %s: %s was read, but is missing in a later read", name, e.id)
 				break
 			}

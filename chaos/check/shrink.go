@@ -11,11 +11,11 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// shrinkStep bounds the search for one smaller contradiction.
-const shrinkStep = 300 * time.Millisecond
+// shrinkStepLimit bounds the search for one smaller contradiction.
+const shrinkStepLimit = 300 * time.Millisecond
 
-// shrinkTime bounds all of these searches together.
-const shrinkTime = 5 * time.Second
+// shrinkLimit bounds all of these searches together.
+const shrinkLimit = 5 * time.Second
 
 // shrinkRegister finds a small set of a register's operations that is not linearizable. The operation that
 // completes the contradiction comes last.
@@ -25,18 +25,18 @@ const shrinkTime = 5 * time.Second
 // linearizable history contradictory, so a contradiction in the result is also one in the whole history. If a search
 // takes too long, the operation stays.
 func shrinkRegister(ops []*history.Op) []*history.Op {
-	until := earliestContradiction(ops)
+	cutoff := earliestContradiction(ops)
 	kept := slices.DeleteFunc(slices.Clone(ops), func(o *history.Op) bool {
-		_, used := registerOperation(o, until)
+		_, used := registerOperation(o, cutoff)
 		return !used
 	})
 	slices.SortFunc(kept, func(a, b *history.Op) int { return cmp.Compare(a.Return, b.Return) })
-	deadline := time.Now().Add(shrinkTime)
+	deadline := time.Now().Add(shrinkLimit)
 	for _, removable := range []func(o *history.Op, rest []*history.Op) bool{readsOnly, unseenWrite} {
 		for i := len(kept) - 1; i >= 0; i-- {
 			without := slices.Delete(slices.Clone(kept), i, i+1)
 			if removable(kept[i], without) && time.Now().Before(deadline) &&
-				illegal(without, until, shrinkStep) {
+				illegal(without, cutoff, shrinkStepLimit) {
 				kept = without
 			}
 		}
@@ -44,7 +44,7 @@ func shrinkRegister(ops []*history.Op) []*history.Op {
 	// The last operation with a response completes the contradiction.
 	last := 0
 	for i, o := range kept {
-		if o.Type == history.OK && o.Return <= until {
+		if o.Type == history.OK && o.Return <= cutoff {
 			last = i
 		}
 	}
@@ -62,12 +62,12 @@ func earliestContradiction(ops []*history.Op) int64 {
 		}
 	}
 	slices.Sort(returns)
-	i := sort.Search(len(returns)-1, func(i int) bool { return illegal(ops, returns[i], shrinkTime) })
+	i := sort.Search(len(returns)-1, func(i int) bool { return illegal(ops, returns[i], shrinkLimit) })
 	return returns[i]
 }
 
-func illegal(ops []*history.Op, until int64, limit time.Duration) bool {
-	r := porcupine.CheckOperationsTimeout(registerModel(), registerOperations(ops, until), limit)
+func illegal(ops []*history.Op, cutoff int64, limit time.Duration) bool {
+	r := porcupine.CheckOperationsTimeout(registerModel(), registerOperations(ops, cutoff), limit)
 	return r == porcupine.Illegal
 }
 
@@ -97,7 +97,7 @@ func unseenWrite(o *history.Op, rest []*history.Op) bool {
 
 // mayHaveReplaced tells whether r may have failed to match because o had replaced the value that r expected.
 func mayHaveReplaced(o, r *history.Op, rest []*history.Op) bool {
-	if before(r, o) {
+	if endedBefore(r, o) {
 		return false
 	}
 	writer := slices.IndexFunc(rest, func(w *history.Op) bool {
@@ -106,5 +106,5 @@ func mayHaveReplaced(o, r *history.Op, rest []*history.Op) bool {
 	if writer < 0 {
 		return r.Expect == ""
 	}
-	return !before(o, rest[writer])
+	return !endedBefore(o, rest[writer])
 }

@@ -18,7 +18,7 @@ import (
 // wrong-order, refused-record, phantom-record, future-record, stale-read, diverging-reads.
 func NewStreams() Checker { return perKey("streams", checkStream, history.Append, history.Stream) }
 
-func checkStream(name space, ops []*history.Op, f *findings) {
+func checkStream(name keyID, ops []*history.Op, f *findings) {
 	s := newElements(ops, history.Append)
 	s.checkRetries(name, ops, f)
 	s.checkNumbers(name, f)
@@ -38,19 +38,19 @@ type element struct {
 	number       int         // acknowledged record number; 0: none
 }
 
-// end returns the time from which the element certainly exists.
-func (e *element) end() int64 {
+// ackedAt returns the time of the earliest acknowledgement, or math.MaxInt64 if there is none.
+func (e *element) ackedAt() int64 {
 	if e.acknowledged == nil {
 		return math.MaxInt64
 	}
 	return e.acknowledged.Return
 }
 
-// elements are the writes to a stream or a set and all complete reads of it, in the order of their invocation.
+// elements holds the writes to a stream or a set, and its complete reads. The reads are sorted by invocation.
 type elements struct {
 	noun  string // "record" or "element", for names and texts of anomalies
 	byID  map[string]*element
-	all   []*element // in order of end
+	all   []*element // sorted by ackedAt
 	reads []*history.Op
 }
 
@@ -81,26 +81,26 @@ func newElements(ops []*history.Op, write history.Kind) *elements {
 			e.number, _ = strconv.Atoi(o.Result) // an element of a set has no result
 		}
 	}
-	slices.SortStableFunc(s.all, func(a, b *element) int { return cmp.Compare(a.end(), b.end()) })
-	s.reads = byTime(s.reads, invokedAt)
+	sortBy(s.all, (*element).ackedAt)
+	s.reads = sortedByTime(s.reads, invokedAt)
 	return s
 }
 
 // checkRetries checks that all acknowledgements of one record have the same number.
-func (s *elements) checkRetries(name space, ops []*history.Op, f *findings) {
+func (s *elements) checkRetries(name keyID, ops []*history.Op, f *findings) {
 	for _, o := range ops {
 		if o.Kind != history.Append || o.Type != history.OK {
 			continue
 		}
 		if e := s.byID[o.Arg]; o.Result != e.acknowledged.Result {
-			f.found("two-numbers", evidence(e.acknowledged, o),
+			f.report("two-numbers", evidence(e.acknowledged, o),
 				"Stream %s: %s was acknowledged under two numbers", name, e.id)
 		}
 	}
 }
 
 // checkNumbers compares acknowledged numbers with each other and with real time.
-func (s *elements) checkNumbers(name space, f *findings) {
+func (s *elements) checkNumbers(name keyID, f *findings) {
 	holder := map[int]*element{}
 	var numbers peaks
 	for _, e := range s.all {
@@ -108,40 +108,40 @@ func (s *elements) checkNumbers(name space, f *findings) {
 			continue
 		}
 		if e.number < 1 {
-			f.found("wrong-number", evidence(e.acknowledged),
+			f.report("wrong-number", evidence(e.acknowledged),
 				"Stream %s: %q is not a valid record number", name, e.acknowledged.Result)
 			continue
 		}
 		if other := holder[e.number]; other != nil {
-			f.found("wrong-number", evidence(other.acknowledged, e.acknowledged),
+			f.report("wrong-number", evidence(other.acknowledged, e.acknowledged),
 				"Stream %s: two records were acknowledged as %d", name, e.number)
 		}
 		holder[e.number] = e
-		numbers.add(e.end(), uint64(e.number), e.acknowledged)
+		numbers.add(e.ackedAt(), uint64(e.number), e.acknowledged)
 	}
-	numbers.sort()
+	numbers.accumulate()
 	for _, e := range s.all {
-		if highest, by := numbers.before(e.first.Invoke); e.number > 0 && int(highest) > e.number {
-			f.found("wrong-order", evidence(by, e.acknowledged),
+		if highest, by := numbers.maxBefore(e.first.Invoke); e.number > 0 && int(highest) > e.number {
+			f.report("wrong-order", evidence(by, e.acknowledged),
 				"Stream %s: a record got a smaller number than one acknowledged before it", name)
 		}
 	}
 }
 
 // checkRead checks a read of a whole stream or set. A record's position in the list is its number.
-func (s *elements) checkRead(name space, r *history.Op, f *findings) {
+func (s *elements) checkRead(name keyID, r *history.Op, f *findings) {
 	at := map[string]int{}
 	for i, id := range r.List {
 		number := i + 1
 		e := s.byID[id]
 		if at[id] != 0 {
-			f.found("duplicate-"+s.noun, evidence(cmp.Or(e, &element{}).first, r),
+			f.report("duplicate-"+s.noun, evidence(cmp.Or(e, &element{}).first, r),
 				"%s: %s is there twice, as %d and %d", name, id, at[id], number)
 			continue
 		}
 		at[id] = number
 		if s.checkPresent(name, r, id, f) && e.number != 0 && e.number != number {
-			f.found("wrong-number", evidence(e.acknowledged, r),
+			f.report("wrong-number", evidence(e.acknowledged, r),
 				"Stream %s: %s is record %d, but was acknowledged as %d", name, id, number, e.number)
 		}
 	}
@@ -149,17 +149,17 @@ func (s *elements) checkRead(name space, r *history.Op, f *findings) {
 }
 
 // checkPresent checks that the read r may have seen id.
-func (s *elements) checkPresent(name space, r *history.Op, id string, f *findings) bool {
+func (s *elements) checkPresent(name keyID, r *history.Op, id string, f *findings) bool {
 	e := s.byID[id]
 	switch {
 	case e == nil:
-		f.found("phantom-"+s.noun, evidence(r),
+		f.report("phantom-"+s.noun, evidence(r),
 			"%s: %q is there, but no operation wrote it", name, id)
 	case e.failed:
-		f.found("refused-"+s.noun, evidence(e.first, r),
+		f.report("refused-"+s.noun, evidence(e.first, r),
 			"%s: %s is there, although it was refused", name, id)
 	case e.first.Invoke > r.Return:
-		f.found("future-"+s.noun, evidence(r, e.first),
+		f.report("future-"+s.noun, evidence(r, e.first),
 			"%s: %s is there before it was written", name, id)
 	default:
 		return true
@@ -169,9 +169,9 @@ func (s *elements) checkPresent(name space, r *history.Op, id string, f *finding
 
 // checkMissing checks that the read has every element acknowledged before it began. If a missing element is in a
 // later read, the read is stale; otherwise the element is lost.
-func (s *elements) checkMissing(name space, r *history.Op, at map[string]int, f *findings) {
+func (s *elements) checkMissing(name keyID, r *history.Op, at map[string]int, f *findings) {
 	for _, e := range s.all {
-		if e.end() >= r.Invoke {
+		if e.ackedAt() >= r.Invoke {
 			return // all that follow end later
 		}
 		if at[e.id] != 0 {
@@ -180,10 +180,10 @@ func (s *elements) checkMissing(name space, r *history.Op, at map[string]int, f 
 		later := s.reads[slices.Index(s.reads, r)+1:]
 		i := slices.IndexFunc(later, func(l *history.Op) bool { return slices.Contains(l.List, e.id) })
 		if i >= 0 {
-			f.found("stale-read", evidence(e.acknowledged, r, later[i]),
+			f.report("stale-read", evidence(e.acknowledged, r, later[i]),
 				"%s: %s had been acknowledged and is not there; a later read has it", name, e.id)
 		} else {
-			f.found("lost-"+s.noun, evidence(e.acknowledged, r),
+			f.report("lost-"+s.noun, evidence(e.acknowledged, r),
 				"%s: %s had been acknowledged and is not there", name, e.id)
 		}
 		return // one anomaly per read is enough
@@ -192,7 +192,7 @@ func (s *elements) checkMissing(name space, r *history.Op, at map[string]int, f 
 
 // checkAgreement checks that of two reads the shorter is a prefix of the longer, and that no read is shorter than
 // one that ended before it began.
-func (s *elements) checkAgreement(name space, f *findings) {
+func (s *elements) checkAgreement(name keyID, f *findings) {
 	if len(s.reads) == 0 {
 		return
 	}
@@ -207,26 +207,26 @@ func (s *elements) checkAgreement(name space, f *findings) {
 			for r.List[i] == longest.List[i] {
 				i++
 			}
-			f.found("diverging-reads", evidence(r, longest),
+			f.report("diverging-reads", evidence(r, longest),
 				"Stream %s: record %d is %s in one read and %s in another",
 				name, i+1, r.List[i], longest.List[i])
 		}
 	}
-	lengths.checkRises(func(from, to peak) {
-		f.found("stale-read", evidence(from.op, to.op),
+	lengths.forEachDrop(func(from, to peak) {
+		f.report("stale-read", evidence(from.op, to.op),
 			"Stream %s: a read saw fewer records than one before it", name)
 	})
 }
 
-// checkFinal makes the verdict void unless there is a final read: one that contains every acknowledged write that had
-// not yet ended when the read began.
-func (s *elements) checkFinal(name space, f *findings) {
+// checkFinal makes the verdict void unless there is a final read. A read is final if each acknowledged write either
+// ended before the read began or is in its result.
+func (s *elements) checkFinal(name keyID, f *findings) {
 	for i := len(s.reads) - 1; i >= 0; i-- {
 		if r := s.reads[i]; !slices.ContainsFunc(s.all, func(e *element) bool {
-			return e.acknowledged != nil && e.end() > r.Invoke && !slices.Contains(r.List, e.id)
+			return e.acknowledged != nil && e.ackedAt() > r.Invoke && !slices.Contains(r.List, e.id)
 		}) {
 			return
 		}
 	}
-	f.tooLittle("%s: no read follows all acknowledged writes", name)
+	f.markVoid("%s: no read follows all acknowledged writes", name)
 }

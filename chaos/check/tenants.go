@@ -14,11 +14,11 @@ func NewTenants() Checker {
 		heard := map[string]bool{} // tenants that received a value
 		for i := range ops {
 			o := &ops[i]
-			f.saw(o)
+			f.countOp(o)
 			for _, text := range received(o) {
 				for _, t := range Canaries(text) {
 					if t != o.Tenant {
-						f.found("foreign-value", evidence(o),
+						f.report("foreign-value", evidence(o),
 							"Tenant %s received a value of tenant %s", o.Tenant, t)
 					}
 				}
@@ -28,7 +28,7 @@ func NewTenants() Checker {
 			}
 		}
 		if n := len(heard); n < 2 {
-			f.tooLittle("%d tenants received values: two are needed", n)
+			f.markVoid("%d tenants received values: two are needed", n)
 		}
 	}}
 }

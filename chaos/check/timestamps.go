@@ -37,11 +37,11 @@ func NewTimestamps(o TimestampOptions) Checker {
 		for o := range succeeded(ops) {
 			if o.Version != 0 || o.At != 0 ||
 				slices.ContainsFunc(o.Txn, func(m history.Mop) bool { return m.Version != 0 }) {
-				f.saw(o)
+				f.countOp(o)
 			}
 		}
 		if f.ops == 0 {
-			f.tooLittle("the history has no timestamps")
+			f.markVoid("the history has no timestamps")
 			return
 		}
 		t.resolve(ops)
@@ -60,52 +60,52 @@ func NewTimestamps(o TimestampOptions) Checker {
 type timestamps struct {
 	o        TimestampOptions
 	f        *findings
-	keys     map[space]*timeline
+	keys     map[keyID]*timeline
 	resolved map[*history.Op]uint64 // versions of writes of unknown outcome that a read saw
 }
 
 // timeline is the versions of one key.
 type timeline struct {
-	versions []stamp // sorted
-	// open are the writes that may have taken effect at an unknown version, by value; "": the value is not known.
-	open    map[string][]keyWrite
-	refused []keyWrite
+	versions []keyVersion // sorted
+	// unresolved holds writes that may have taken effect at an unknown version, by value; "": the value is not known.
+	unresolved map[string][]keyWrite
+	refused    []keyWrite
 }
 
-// stamp is one version of a key.
-type stamp struct {
+// keyVersion is one version of a key.
+type keyVersion struct {
 	version uint64
 	value   string      // "": not known
 	op      *history.Op // nil: the writer is not certain
 }
 
 func (l *timeline) find(version uint64) (at int, ok bool) {
-	return slices.BinarySearchFunc(l.versions, version, func(s stamp, v uint64) int {
+	return slices.BinarySearchFunc(l.versions, version, func(s keyVersion, v uint64) int {
 		return cmp.Compare(s.version, v)
 	})
 }
 
-func (l *timeline) insert(s stamp) {
+func (l *timeline) insert(s keyVersion) {
 	at, _ := l.find(s.version)
 	l.versions = slices.Insert(l.versions, at, s)
 }
 
-func (t *timestamps) timeline(k space) *timeline { return entry(t.keys, k) }
+func (t *timestamps) timeline(k keyID) *timeline { return getOrCreate(t.keys, k) }
 
 // timelines gathers the writes of each key.
-func timelines(ops []history.Op) map[space]*timeline {
-	keys := map[space]*timeline{}
+func timelines(ops []history.Op) map[keyID]*timeline {
+	keys := map[keyID]*timeline{}
 	for i := range ops {
 		for _, w := range writesOf(&ops[i]) {
-			switch l := entry(keys, w.key); {
+			switch l := getOrCreate(keys, w.key); {
 			case w.op.Type == history.Fail:
 				l.refused = append(l.refused, w)
 			case w.op.Type == history.OK && w.version != 0:
-				l.insert(stamp{w.version, w.value, w.op})
-			case l.open == nil:
-				l.open = map[string][]keyWrite{w.value: {w}}
+				l.insert(keyVersion{w.version, w.value, w.op})
+			case l.unresolved == nil:
+				l.unresolved = map[string][]keyWrite{w.value: {w}}
 			default:
-				l.open[w.value] = append(l.open[w.value], w)
+				l.unresolved[w.value] = append(l.unresolved[w.value], w)
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func timelines(ops []history.Op) map[space]*timeline {
 func (t *timestamps) resolve(ops []history.Op) {
 	for i := range ops {
 		for _, s := range observedBy(&ops[i]) {
-			if s.known && s.version != 0 {
+			if s.hasVersion && s.version != 0 {
 				t.explain(&s)
 			}
 		}
@@ -127,29 +127,29 @@ func (t *timestamps) resolve(ops []history.Op) {
 func (t *timestamps) explain(s *observation) {
 	l := t.timeline(s.key)
 	if at, ok := l.find(s.version); ok {
-		if v := &l.versions[at]; v.value != "" && s.valued && v.value != s.value {
-			t.f.found("wrong-value", evidence(v.op, s.op),
+		if v := &l.versions[at]; v.value != "" && s.hasValue && v.value != s.value {
+			t.f.report("wrong-value", evidence(v.op, s.op),
 				"%s: version %d is %q, and was read as %q", s.key, s.version, v.value, s.value)
 		}
 		return
 	}
-	fit := l.open[s.value] // writes of unknown outcome with this value
-	switch unsure := len(l.open[""]) > 0; {
-	case !s.valued && len(l.open) > 0, s.valued && unsure, len(fit) > 1:
-		l.insert(stamp{s.version, s.value, nil})
-	case s.valued && len(fit) == 1:
-		t.settle(fit[0].op, s)
+	fit := l.unresolved[s.value] // writes of unknown outcome with this value
+	switch unsure := len(l.unresolved[""]) > 0; {
+	case !s.hasValue && len(l.unresolved) > 0, s.hasValue && unsure, len(fit) > 1:
+		l.insert(keyVersion{s.version, s.value, nil})
+	case s.hasValue && len(fit) == 1:
+		t.setVersion(fit[0].op, s)
 	default:
-		l.insert(stamp{s.version, s.value, nil})
-		t.unexplained(s, l)
+		l.insert(keyVersion{s.version, s.value, nil})
+		t.reportUnexplained(s, l)
 	}
 }
 
-// settle records that o took effect at the version that s saw, on all its keys.
-func (t *timestamps) settle(o *history.Op, s *observation) {
+// setVersion records that o took effect at the version that s saw, on all its keys.
+func (t *timestamps) setVersion(o *history.Op, s *observation) {
 	if had, ok := t.resolved[o]; ok {
-		t.timeline(s.key).insert(stamp{s.version, s.value, o})
-		t.f.found("double-apply", evidence(o, s.op),
+		t.timeline(s.key).insert(keyVersion{s.version, s.value, o})
+		t.f.report("double-apply", evidence(o, s.op),
 			"One write was seen as version %d and as version %d", had, s.version)
 		return
 	}
@@ -157,32 +157,33 @@ func (t *timestamps) settle(o *history.Op, s *observation) {
 	for _, w := range writesOf(o) {
 		l := t.timeline(w.key)
 		if _, there := l.find(s.version); !there {
-			l.insert(stamp{s.version, w.value, o})
+			l.insert(keyVersion{s.version, w.value, o})
 		}
 	}
 }
 
-// unexplained reports a version that no write of unknown outcome explains.
-func (t *timestamps) unexplained(s *observation, l *timeline) {
-	same := func(value string) bool { return s.valued && value == s.value }
-	if i := slices.IndexFunc(l.versions, func(v stamp) bool {
+// reportUnexplained reports a version that no write of unknown outcome explains.
+func (t *timestamps) reportUnexplained(s *observation, l *timeline) {
+	same := func(value string) bool { return s.hasValue && value == s.value }
+	if i := slices.IndexFunc(l.versions, func(v keyVersion) bool {
 		return v.op != nil && v.version != s.version && same(v.value)
-	}); i >= 0 && once(l, s.value) {
-		t.f.found("double-apply", evidence(l.versions[i].op, s.op),
+	}); i >= 0 && writtenOnce(l, s.value) {
+		t.f.report("double-apply", evidence(l.versions[i].op, s.op),
 			"%s: the write of version %d was also seen as version %d", s.key, l.versions[i].version,
 			s.version)
 		return
 	}
 	if i := slices.IndexFunc(l.refused, func(w keyWrite) bool { return same(w.value) }); i >= 0 {
-		t.f.found("refused-write", evidence(l.refused[i].op, s.op),
+		t.f.report("refused-write", evidence(l.refused[i].op, s.op),
 			"%s: version %d was seen, and its write had been refused", s.key, s.version)
 		return
 	}
-	t.f.found("phantom-version", evidence(s.op), "%s: no operation wrote version %d", s.key, s.version)
+	t.f.report("phantom-version", evidence(s.op),
+		"%s: no operation wrote version %d", s.key, s.version)
 }
 
-// once tells whether exactly one operation wrote the value.
-func once(l *timeline, value string) bool {
+// writtenOnce tells whether exactly one operation wrote the value.
+func writtenOnce(l *timeline, value string) bool {
 	n := 0
 	for _, v := range l.versions {
 		if v.op != nil && v.value == value {
@@ -204,11 +205,11 @@ func (t *timestamps) versionOf(o *history.Op) uint64 {
 }
 
 func (t *timestamps) checkUnique() {
-	for _, k := range sorted(t.keys) {
+	for _, k := range sortedKeys(t.keys) {
 		l := t.keys[k]
 		for i := 1; i < len(l.versions); i++ {
 			if a, b := l.versions[i-1], l.versions[i]; a.version == b.version && a.op != b.op {
-				t.f.found("duplicate-version", evidence(a.op, b.op),
+				t.f.report("duplicate-version", evidence(a.op, b.op),
 					"%s: two writes have version %d", k, a.version)
 			}
 		}

@@ -6,11 +6,11 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// checkRealTime checks that an operation has a greater timestamp than every operation that had ended before it began,
-// on any key.
+// checkRealTime checks that an operation's timestamp is not below that of any operation, on any key, that ended before
+// it began. A commit's timestamp must be greater.
 func (t *timestamps) checkRealTime(ops []history.Op) {
 	var facts peaks
-	first := map[space]*history.Op{} // the earliest attempt to append each record
+	first := map[keyID]*history.Op{} // the earliest attempt to append each record
 	for i := range ops {
 		o := &ops[i]
 		if o.Kind == history.Append {
@@ -30,7 +30,7 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			facts.add(o.Return, greatest, o)
 		}
 	}
-	facts.sort()
+	facts.accumulate()
 	for i := range ops {
 		o := &ops[i]
 		begun := o.Invoke
@@ -38,13 +38,13 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			// A retry returns the version of the first attempt.
 			begun = first[elementKey(o.Tenant, o.Key, o.Arg)].Invoke
 		}
-		newest, by := facts.before(begun)
+		newest, by := facts.maxBefore(begun)
 		if v := t.versionOf(o); v != 0 && v <= newest {
-			t.f.found("commit-order", evidence(by, o),
+			t.f.report("commit-order", evidence(by, o),
 				"A commit has timestamp %d, and %d was known before it began", v, newest)
 		}
 		if o.Type == history.OK && o.At != 0 && !o.Past && o.At < newest {
-			t.f.found("read-order", evidence(by, o),
+			t.f.report("read-order", evidence(by, o),
 				"A read took place at timestamp %d, and %d was known before it began", o.At, newest)
 		}
 	}
@@ -52,25 +52,25 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 
 // checkStreams checks that the versions of a stream's records rise with their numbers.
 func (t *timestamps) checkStreams(ops []history.Op) {
-	records := map[space][]*history.Op{}
+	records := map[keyID][]*history.Op{}
 	for i := range ops {
 		o := &ops[i]
 		if o.Kind == history.Append && o.Type == history.OK && o.Version != 0 {
-			records[spaceOf(o)] = append(records[spaceOf(o)], o)
+			records[keyOf(o)] = append(records[keyOf(o)], o)
 		}
 	}
 	number := func(o *history.Op) int {
 		n, _ := strconv.Atoi(o.Result)
 		return n
 	}
-	for _, k := range sorted(records) {
+	for _, k := range sortedKeys(records) {
 		r := records[k]
 		sortBy(r, number)
 		for i := 1; i < len(r); i++ {
 			a, b := r[i-1], r[i]
 			same := number(a) == number(b)
 			if same && a.Version != b.Version || !same && a.Version >= b.Version {
-				t.f.found("stream-order", evidence(a, b),
+				t.f.report("stream-order", evidence(a, b),
 					"Stream %s: record %s has version %d, and record %s has %d",
 					k, a.Result, a.Version, b.Result, b.Version)
 			}

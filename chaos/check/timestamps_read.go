@@ -7,7 +7,7 @@ import (
 )
 
 // newestUpTo returns the newest version at or below ts that an operation other than o wrote.
-func (l *timeline) newestUpTo(ts uint64, o *history.Op) *stamp {
+func (l *timeline) newestUpTo(ts uint64, o *history.Op) *keyVersion {
 	at, ok := l.find(ts)
 	if ok {
 		at++
@@ -26,30 +26,30 @@ func (t *timestamps) checkObservations(o *history.Op) {
 		return
 	}
 	for _, s := range observedBy(o) {
-		if !s.known {
+		if !s.hasVersion {
 			continue
 		}
 		if s.version > o.At {
-			t.f.found("future-read", evidence(o),
+			t.f.report("future-read", evidence(o),
 				"%s: version %d was seen at timestamp %d", s.key, s.version, o.At)
 			continue
 		}
 		if n := t.timeline(s.key).newestUpTo(o.At, o); n != nil && n.version > s.version {
-			t.f.found("missed-write", evidence(n.op, o),
+			t.f.report("missed-write", evidence(n.op, o),
 				"%s: a read at timestamp %d did not see version %d", s.key, o.At, n.version)
 		}
 	}
 }
 
 // checkConditions checks that no other write came between the versions that a conditional operation found and its
-// commit. Other writes have neither observations nor a read timestamp.
+// commit. Unconditional writes observe nothing, so they always pass.
 func (t *timestamps) checkConditions(o *history.Op) {
 	version := t.versionOf(o)
 	if version == 0 {
 		return
 	}
 	if version <= o.At {
-		t.f.found("early-commit", evidence(o),
+		t.f.report("early-commit", evidence(o),
 			"A transaction committed at or below the timestamp of its reads")
 	}
 	done := *o // it took effect, so its conditions held, even if its client got no response
@@ -57,7 +57,7 @@ func (t *timestamps) checkConditions(o *history.Op) {
 	writes := writesOf(o)
 	for _, s := range observedBy(&done) {
 		written := slices.ContainsFunc(writes, func(w keyWrite) bool { return w.key == s.key })
-		if !s.known || !written && (t.o.Snapshot || o.Way == history.Snapshot) {
+		if !s.hasVersion || !written && (t.o.Snapshot || o.Way == history.Snapshot) {
 			continue
 		}
 		n := t.timeline(s.key).newestUpTo(version-1, o)
@@ -68,7 +68,7 @@ func (t *timestamps) checkConditions(o *history.Op) {
 		if written {
 			name = "lost-update"
 		}
-		t.f.found(name, evidence(n.op, o),
+		t.f.report(name, evidence(n.op, o),
 			"%s: version %d came between version %d, which was read, and version %d, which was written",
 			s.key, n.version, s.version, version)
 	}
@@ -79,21 +79,21 @@ func (t *timestamps) checkConditions(o *history.Op) {
 func (t *timestamps) checkPointReads(ops []history.Op) {
 	known := knownVersions(ops)
 	for _, versions := range known {
-		versions.sort()
+		versions.accumulate()
 	}
 	for o := range succeeded(ops) {
 		for _, s := range observedBy(o) {
-			if !s.known || o.At != 0 {
+			if !s.hasVersion || o.At != 0 {
 				continue
 			}
-			if newest, by := known[s.key].before(o.Invoke); newest > s.version {
-				t.f.found("stale-read", evidence(by, o),
+			if newest, by := known[s.key].maxBefore(o.Invoke); newest > s.version {
+				t.f.report("stale-read", evidence(by, o),
 					"%s: version %d was read, and version %d was known before", s.key, s.version, newest)
 			}
 			l := t.timeline(s.key)
 			at, ok := l.find(s.version)
 			if ok && l.versions[at].op != nil && l.versions[at].op.Invoke > o.Return {
-				t.f.found("future-read", evidence(o, l.versions[at].op),
+				t.f.report("future-read", evidence(o, l.versions[at].op),
 					"%s: version %d was read before its write began", s.key, s.version)
 			}
 		}
@@ -103,23 +103,23 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 // checkSets checks that a scan at a timestamp has exactly the elements added at or below it. Each element is added
 // once. If its version is unknown, it must be in all scans from the first one that has it.
 func (t *timestamps) checkSets(ops []history.Op) {
-	adds, scans := group(ops, &findings{}, history.Add), group(ops, &findings{}, history.Set)
+	adds, scans := groupByKey(ops, &findings{}, history.Add), groupByKey(ops, &findings{}, history.Set)
 	seenBy := map[*history.Op]*history.Op{} // for an add, a scan with its element
-	for _, k := range sorted(scans) {
+	for _, k := range sortedKeys(scans) {
 		sortBy(scans[k], func(o *history.Op) uint64 { return o.At })
 		for _, scan := range scans[k] {
 			if scan.Type != history.OK || scan.At == 0 {
 				continue
 			}
-			in := listed(scan)
+			in := listAsSet(scan)
 			for _, a := range adds[k] {
 				switch version := t.versionOf(a); {
 				case in[a.Arg] && version > scan.At:
-					t.f.found("future-read", evidence(a, scan), "%s is in a scan at timestamp %d", a.Arg, scan.At)
+					t.f.report("future-read", evidence(a, scan), "%s is in a scan at timestamp %d", a.Arg, scan.At)
 				case in[a.Arg]:
 					seenBy[a] = scan
 				case seenBy[a] != nil || version != 0 && version <= scan.At:
-					t.f.found("missed-write", evidence(a, seenBy[a], scan),
+					t.f.report("missed-write", evidence(a, seenBy[a], scan),
 						"%s is not in a scan at timestamp %d", a.Arg, scan.At)
 				}
 			}

@@ -10,7 +10,7 @@ import (
 
 // keyWrite is the write of one operation to one key.
 type keyWrite struct {
-	key     space
+	key     keyID
 	value   string // "": not known
 	version uint64 // 0: not known
 	op      *history.Op
@@ -18,17 +18,17 @@ type keyWrite struct {
 
 // observation is the state of one key as an operation saw it, before any write of its own to that key.
 type observation struct {
-	key     space
-	value   string
-	version uint64 // 0: the key did not exist, if known is true
-	known   bool   // version is valid
-	valued  bool   // value is valid
-	op      *history.Op
+	key        keyID
+	value      string
+	version    uint64 // 0: the key did not exist, if hasVersion is true
+	hasVersion bool   // version is valid
+	hasValue   bool   // value is valid
+	op         *history.Op
 }
 
 // writesOf lists the writes of o to keys, even if o failed. The elements of a set are keys of their own.
 func writesOf(o *history.Op) []keyWrite {
-	w := keyWrite{key: spaceOf(o), value: o.Arg, version: o.Version, op: o}
+	w := keyWrite{key: keyOf(o), value: o.Arg, version: o.Version, op: o}
 	switch {
 	case o.Kind == history.Txn:
 		return txnWrites(o)
@@ -45,7 +45,7 @@ func writesOf(o *history.Op) []keyWrite {
 }
 
 // elementKey returns the key of a set's element.
-func elementKey(tenant, set, element string) space { return space{tenant, set + "/" + element} }
+func elementKey(tenant, set, element string) keyID { return keyID{tenant, set + "/" + element} }
 
 // txnWrites returns the last write of a transaction to each key, in the order of its steps.
 func txnWrites(o *history.Op) []keyWrite {
@@ -55,7 +55,7 @@ func txnWrites(o *history.Op) []keyWrite {
 		if m.Part == history.PartRead {
 			continue
 		}
-		w := keyWrite{key: space{o.Tenant, m.Key}, version: o.Version, op: o}
+		w := keyWrite{key: keyID{o.Tenant, m.Key}, version: o.Version, op: o}
 		switch m.Part {
 		case history.PartWrite:
 			w.value = m.Value
@@ -76,35 +76,35 @@ func observedBy(o *history.Op) []observation {
 	if o.Type != history.OK {
 		return nil
 	}
-	s := observation{key: spaceOf(o), value: o.Result, version: o.Version, op: o}
+	s := observation{key: keyOf(o), value: o.Result, version: o.Version, op: o}
 	switch o.Kind {
 	case history.Read, history.Count:
-		s.valued, s.known = true, s.version != 0 || s.value == ""
+		s.hasValue, s.hasVersion = true, s.version != 0 || s.value == ""
 		return []observation{s}
 	case history.CAS:
-		s.value, s.version, s.valued = o.Expect, o.Base, true
-		s.known = s.version != 0 || s.value == "" && o.Version != 0
+		s.value, s.version, s.hasValue = o.Expect, o.Base, true
+		s.hasVersion = s.version != 0 || s.value == "" && o.Version != 0
 		if o.Result != "true" {
 			return nil // it did not match, and the value that it found is not recorded
 		}
 		return []observation{s}
 	case history.Incr:
-		s.version, s.value, s.valued = o.Base, sumBefore(o), true
-		s.known = s.version != 0 || s.value == "0" && o.Version != 0
+		s.version, s.value, s.hasValue = o.Base, sumBefore(o), true
+		s.hasVersion = s.version != 0 || s.value == "0" && o.Version != 0
 		if s.value == "0" && s.version == 0 {
 			s.value = ""
 		}
 		return []observation{s}
 	case history.Advance:
-		s.version, s.value, s.valued = o.Base, o.Expect, true
+		s.version, s.value, s.hasValue = o.Base, o.Expect, true
 		if s.value == "0" {
 			s.value = ""
 		}
-		s.known = s.version != 0 || s.value == ""
+		s.hasVersion = s.version != 0 || s.value == ""
 		return []observation{s}
 	case history.Peek: // an empty result may also mean that the value has expired
-		s.valued, s.known = true, s.version != 0
-		if s.known {
+		s.hasValue, s.hasVersion = true, s.version != 0
+		if s.hasVersion {
 			return []observation{s}
 		}
 	case history.Txn:
@@ -133,19 +133,19 @@ func txnObservations(o *history.Op) []observation {
 			continue
 		}
 		seen[m.Key] = true
-		s := observation{key: space{o.Tenant, m.Key}, version: m.Version, op: o}
+		s := observation{key: keyID{o.Tenant, m.Key}, version: m.Version, op: o}
 		if m.Part == history.PartRead {
-			s.value, s.valued = m.Result, true
+			s.value, s.hasValue = m.Result, true
 		}
-		s.known = m.Version != 0 || o.At != 0 || s.valued && s.value == ""
+		s.hasVersion = m.Version != 0 || o.At != 0 || s.hasValue && s.value == ""
 		out = append(out, s)
 	}
 	return out
 }
 
 // knownVersions returns the versions of each key that successful operations saw or wrote, with the times of their ends.
-func knownVersions(ops []history.Op) map[space]peaks {
-	known := map[space]peaks{}
+func knownVersions(ops []history.Op) map[keyID]peaks {
+	known := map[keyID]peaks{}
 	for o := range succeeded(ops) {
 		for _, w := range writesOf(o) {
 			known[w.key] = append(known[w.key], peak{o.Return, w.version, o})
@@ -165,8 +165,8 @@ func endedFirst(a, b *history.Op) *history.Op {
 	return a
 }
 
-// byTime sorts operations by a time, such as invokedAt.
-func byTime(ops []*history.Op, at func(*history.Op) int64) []*history.Op {
+// sortedByTime sorts operations by a time, such as invokedAt.
+func sortedByTime(ops []*history.Op, at func(*history.Op) int64) []*history.Op {
 	return slices.SortedStableFunc(slices.Values(ops), func(a, b *history.Op) int {
 		return cmp.Compare(at(a), at(b))
 	})

@@ -166,17 +166,17 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	time.Sleep(coolDown)
 	stop := probe.Now()
 	writes := probe.Stop()
-	counts, gaps := history.CountAll(writes), check.Measure(writes, check.ByKey)
+	counts, gaps := history.CountAll(writes), check.Gaps(writes, check.ByKey)
 	t.Writes, t.Failed, t.Errors = counts.Writes, counts.Failed+counts.Unknown, map[string]int{}
 	for i := range writes {
 		if writes[i].Err != "" {
 			t.Errors[writes[i].Err]++
 		}
 	}
-	gap := check.Longest(gaps, from, end)
+	gap := check.LongestGap(gaps, from, end)
 	t.Gap, t.Open = gap.Milliseconds(), silence > steadyGap && silence >= gap-pollEvery
-	t.Quiet = check.Longest(gaps, from-int64(warmUp), from).Milliseconds()
-	t.After = check.Longest(gaps, end, stop).Milliseconds()
+	t.Quiet = check.LongestGap(gaps, from-int64(warmUp), from).Milliseconds()
+	t.After = check.LongestGap(gaps, end, stop).Milliseconds()
 	t.Target, t.Evidence = done.Target, done.Evidence
 	return t, b.settle(ctx)
 }

@@ -103,7 +103,7 @@ const aftermath = 5 * time.Second
 // longestGap returns the longest time between two acknowledged writes of one key. It counts only gaps that overlap a
 // fault for which match returns true, or that fault's aftermath. If match is nil, it counts all gaps.
 func (m *measurements) longestGap(match func(history.Fault) bool) time.Duration {
-	for _, gap := range check.Measure(m.probes, check.ByKey) { // the longest first
+	for _, gap := range check.Gaps(m.probes, check.ByKey) { // the longest first
 		if match == nil || slices.ContainsFunc(m.faults, func(f history.Fault) bool {
 			return match(f) && gap.Within(f.Start, f.End+int64(aftermath)) > 0
 		}) {

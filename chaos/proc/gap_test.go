@@ -53,8 +53,8 @@ func TestAcceptWriteGap(t *testing.T) {
 		}
 		end := probe.Now()
 		writes := probe.Stop()
-		all := check.Measure(writes, check.ByKey)
-		before, after := check.Longest(all, killed-int64(gapWarm), killed), check.Longest(all, killed, end)
+		all := check.Gaps(writes, check.ByKey)
+		before, after := check.LongestGap(all, killed-int64(gapWarm), killed), check.LongestGap(all, killed, end)
 		t.Logf("trial %d: node %d killed: gap %v (%v before); %v", trial+1, victim,
 			after.Round(time.Millisecond), before.Round(time.Millisecond), history.CountAll(writes))
 		gaps, quiet = append(gaps, after), append(quiet, before)

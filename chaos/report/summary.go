@@ -86,7 +86,7 @@ func (s *summary) findGroups(r *Run) {
 		}
 	}
 	by := map[string]int{}
-	for _, gap := range check.Measure(r.Ops, group) { // the longest first
+	for _, gap := range check.Gaps(r.Ops, group) { // the longest first
 		if _, seen := by[gap.Group]; !seen {
 			by[gap.Group] = len(s.groups)
 			g := groupStats{Name: gap.Group, Gap: gap.To - gap.From, GapAt: gap.From}
