@@ -186,6 +186,9 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var met *mvcc.LockedError
 	if errors.As(err, &met) {
 		if c.NoWait {
+			if met.LockOnly { // the next attempt may ignore the intent, and would not recover it
+				e.cfg.Recover(ctx, c.Tenant, met)
+			}
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
 		}
 		resp, err = c.retry(ctx, met)

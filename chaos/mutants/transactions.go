@@ -163,6 +163,16 @@ func transactionMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "write-under-read-lock",
+			Does:    "lets writes ignore lock-only intents",
+			Breaks:  "txn/coordinator C6: a key with a lock-only intent does not change",
+			Killers: []string{history, sizes},
+			Focus:   "write-skew lock-hot-reads",
+			Edits: []Edit{
+				{"txn/mvcc.eval.passIntent", "e.getsNewest", "e.getsNewest || MUTANT"},
+			},
+		},
+		{
 			Name:    "ignore-phantoms",
 			Does:    "does not check the spans that a transaction has scanned",
 			Breaks:  "txn/coordinator: transactions are serializable",

@@ -33,5 +33,6 @@ func Quirks() []QuirkRow {
 		{"settle-in-steps", "a range settles only some of the keys of a request", 0.25},
 		{"command-again", "a coordinator's command arrives twice, and once more later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
+		{"lock-hot-reads", "a transaction locks keys that it has read even if they are hot", 0.75},
 	}
 }

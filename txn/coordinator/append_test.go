@@ -152,9 +152,9 @@ func appendRequests() map[string]func() *vipkvpb.CommitRequest {
 	plain := func(letters string) *vipkvpb.CommitRequest { return appending(write(2, letters, "2"), "ts", "", "2") }
 	return map[string]func() *vipkvpb.CommitRequest{
 		"a key decides, one round":     func() *vipkvpb.CommitRequest { return plain("a") },
-		"a key decides, two rounds":    func() *vipkvpb.CommitRequest { return given(plain("a"), "b", 0) },
+		"a key decides, two rounds":    func() *vipkvpb.CommitRequest { return checked(plain("a"), "b", 0) },
 		"a stream decides, one round":  func() *vipkvpb.CommitRequest { return plain("") },
-		"a stream decides, two rounds": func() *vipkvpb.CommitRequest { return given(plain(""), "b", 0) },
+		"a stream decides, two rounds": func() *vipkvpb.CommitRequest { return checked(plain(""), "b", 0) },
 	}
 }
 

@@ -71,6 +71,8 @@ type Coordinator struct {
 	// parallel attempt, which would probably be aborted. This is only a hint: both kinds of attempt are always safe.
 	contended wait.Keys
 
+	recentReads recentReads
+
 	mu struct {
 		sync.Mutex
 		recovering map[transactionID]bool   // transactions that Recover is working on
@@ -150,7 +152,11 @@ func (c *Coordinator) Commit(
 			fault.Reached("two-rounds-after-all")
 			t.oneRound = false // the request needs more time than one round allows
 		}
-		resp, err := t.commit(ctx, attempt > 1 || !t.large() && c.contended.Any(t.locks))
+		inOrder := attempt > 1 || !t.large() && c.contended.Any(t.locks)
+		if !inOrder {
+			t.lockReads()
+		}
+		resp, err := t.commit(ctx, inOrder)
 		var again *againError
 		if !errors.As(err, &again) {
 			return resp, err

@@ -185,6 +185,14 @@ func given(r *vipkvpb.CommitRequest, key string, version uint64) *vipkvpb.Commit
 	return r
 }
 
+// checked is like given, but repeats the condition too often for lock-only intents. The request takes two rounds.
+func checked(r *vipkvpb.CommitRequest, key string, version uint64) *vipkvpb.CommitRequest {
+	for range 17 {
+		given(r, key, version)
+	}
+	return r
+}
+
 func (w *world) commit(r *vipkvpb.CommitRequest) *vipkvpb.CommitResponse {
 	w.t.Helper()
 	resp, err := w.whole.Commit(w.t.Context(), tenant, r)
@@ -293,7 +301,8 @@ func (d *dying) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, er
 func TestCoordinatorDies(t *testing.T) {
 	requests := map[string]func(was uint64) *vipkvpb.CommitRequest{
 		"one round":  func(was uint64) *vipkvpb.CommitRequest { return given(write(2, "bac", "2"), "a", was) },
-		"two rounds": func(was uint64) *vipkvpb.CommitRequest { return given(write(2, "bac", "2"), "d", 0) },
+		"a read key": func(was uint64) *vipkvpb.CommitRequest { return given(write(2, "bac", "2"), "d", 0) },
+		"two rounds": func(was uint64) *vipkvpb.CommitRequest { return checked(write(2, "bac", "2"), "d", 0) },
 	}
 	outcomes := map[string]int{}
 	for name, request := range requests {
@@ -351,6 +360,7 @@ func (w *world) die(d *dying, r *vipkvpb.CommitRequest, outcomes map[string]int)
 	if again.Duplicate != (got == "222") || err == nil && again.Version != resp.Version || w.readAll() != "222" {
 		w.t.Fatalf("the request again: %v, first %v, %v", again, resp, err)
 	}
+	w.awaitUnlocked("d")
 	w.checkClean()
 	return d.left > 0
 }
@@ -363,7 +373,7 @@ func TestGarbageCollectionEndsTransactions(t *testing.T) {
 			dead := w.coordinator(&dying{world: w, answered: true, left: last})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			_, _ = dead.Commit(ctx, tenant, given(write(1, "abc", "1"), "d", 0))
+			_, _ = dead.Commit(ctx, tenant, checked(write(1, "abc", "1"), "d", 0))
 			dead.Drain()
 			for range 2 { // the second one removes the marks of the ended transactions
 				time.Sleep(time.Hour)
@@ -501,7 +511,7 @@ func TestLostAnswers(t *testing.T) {
 		"others have committed it": {
 			func() *vipkvpb.CommitRequest { return write(1, "abc", "1") }, 3, 4 * time.Second},
 		"the commit itself": {
-			func() *vipkvpb.CommitRequest { return given(write(1, "abc", "1"), "d", 0) }, 5, 0},
+			func() *vipkvpb.CommitRequest { return checked(write(1, "abc", "1"), "d", 0) }, 5, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -5,6 +5,7 @@
 // Terms:
 //
 //   - An intent is a provisional version that locks its key. A prewrite is the command that writes intents.
+//   - A lock-only intent keeps writers from a key that the transaction has only read. It never becomes a version.
 //   - The primary key is the one key of a transaction on which its outcome is decided. Every other intent points to it.
 //   - A mark is the record of that outcome, stored with the primary key.
 //   - To settle a transaction is to turn its intents into versions after a commit, or to remove them after an abort.
@@ -15,8 +16,9 @@
 //
 //  1. The coordinator takes a start timestamp from the oracle. It also serves as the transaction's id.
 //  2. It sends a prewrite to each range, in parallel. The range checks the conditions on the keys that it will change,
-//     and writes their intents.
-//  3. If the transaction is small and has no conditions on other keys, it is now committed, in one round. Otherwise the
+//     and writes their intents. In the first attempt of a small transaction, keys that have only conditions are checked
+//     too, and get lock-only intents, unless other transactions use them (transaction.lockReads).
+//  3. If the transaction is small and has no conditions left to check, it is now committed, in one round. Otherwise the
 //     coordinator checks the remaining conditions by reading at the commit timestamp, and commits the primary key in a
 //     second round.
 //  4. The transaction is settled in the background, starting with the primary key. The mark preserves the outcome until
@@ -57,6 +59,10 @@
 //	C5. Prewrite and settle commands are idempotent, and may be delivered late. A late prewrite of the primary key is
 //	    rejected because of the mark. A late prewrite of another key may leave a stray intent. That intent never
 //	    becomes a version, and is removed when a command meets it.
+//	C6. A key with a lock-only intent does not change between its prewrite and the commit timestamp. The intent is
+//	    removed only after the outcome is decided, so the next write gets a greater timestamp. The prewrite fails if
+//	    the value may expire within the time limit. For C1 to C5, a lock-only intent counts like any other, except
+//	    that reads do not wait for it.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its
@@ -64,5 +70,6 @@
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //
-// Decided in ADR 0027 (transactions), 0033 (queues, heartbeats, large transactions), 0037 (shared log entries).
+// Decided in ADR 0027 (transactions), 0033 (queues, heartbeats, large transactions), 0037 (shared log entries),
+// 0038 (lock-only intents).
 package coordinator

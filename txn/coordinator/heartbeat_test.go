@@ -32,7 +32,7 @@ func TestSlowTransactions(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w, r := newWorld(t), write(1, "ab", "1")
 			if c.twoRounds {
-				given(r, "c", 0)
+				checked(r, "c", 0)
 			}
 			var attempts atomic.Int32
 			slow := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {

@@ -56,7 +56,7 @@ func TestLostCommitAnswerLeavesNoIntents(t *testing.T) {
 				c := w.coordinator(d)
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				_, err := c.Commit(ctx, tenant, given(write(1, "abc", "1"), "d", 0))
+				_, err := c.Commit(ctx, tenant, checked(write(1, "abc", "1"), "d", 0))
 				c.Drain()
 				if w.checkClean(); t.Failed() {
 					return // a read would wait forever, because checkClean has stopped recovery

@@ -25,21 +25,24 @@ type story struct {
 	key     string // has a condition
 	version uint64
 	want    string
+	with    func(*vipkvpb.CommitRequest, string, uint64) *vipkvpb.CommitRequest // adds the condition
 }
 
 func stories() []story {
 	const committed, refused = "ok 1: 1111 x", "*rpcerr.ConditionFailedError:  "
 	return []story{
-		{"one round", "b", 0, committed},
-		{"two rounds", "e", 0, committed},
-		{"a prewrite is refused", "b", 5, refused},
-		{"the check fails", "e", 5, refused},
+		{"one round", "b", 0, committed, given},
+		{"two rounds", "e", 0, committed, checked},
+		{"a prewrite is refused", "b", 5, refused, given},
+		{"the check fails", "e", 5, refused, checked},
+		{"a read key is locked", "e", 0, committed, given},
+		{"a read key has changed", "e", 5, refused, given},
 	}
 }
 
 // request adds to four numbers and appends a record, so a part that takes effect twice is seen.
 func (s story) request() *vipkvpb.CommitRequest {
-	r := given(appending(write(1, "cabd", ""), "s", "", "x"), s.key, s.version)
+	r := s.with(appending(write(1, "cabd", ""), "s", "", "x"), s.key, s.version)
 	for _, m := range r.Mutations {
 		m.Number = &vipkvpb.Mutation_Add{Add: 1}
 	}
@@ -51,6 +54,7 @@ func (s story) check(w *world, answer string) {
 	if got := fmt.Sprintf("%s: %s%s %s", answer, w.readAll(), w.read("d"), w.bodies("s")); got != s.want {
 		w.t.Errorf("%s: got %q, want %q", s.name, got, s.want)
 	}
+	w.awaitUnlocked("e")
 	synctest.Wait()
 	w.checkClean()
 }

@@ -25,8 +25,8 @@ type transaction struct {
 	settler
 	req     *vipkvpb.CommitRequest
 	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
-	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams. The first
-	// is the primary key.
+	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams, then
+	// those that lockReads adds. The first is the primary key.
 	locks   [][]byte
 	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
 	batches [][]int  // indexes into locks: see cut
@@ -34,9 +34,11 @@ type transaction struct {
 	// that its prewrite checks. elsewhere lists the remaining conditions, which are checked at the commit timestamp.
 	conditions map[string][]int
 	elsewhere  []int
-	oneRound   bool  // the transaction is committed as soon as all its intents are written
-	late       bool  // see newTransaction
-	ttlMillis  int64 // time limit, relative to the start or the last heartbeat
+	reads      [][]int // for each key with a lock-only intent, the indexes of its conditions
+	keyBytes   int     // total size of the changed keys
+	oneRound   bool    // the transaction is committed as soon as all its intents are written
+	late       bool    // see newTransaction
+	ttlMillis  int64   // time limit, relative to the start or the last heartbeat
 	answers    answers
 }
 
@@ -83,17 +85,17 @@ func newTransaction(
 	}
 	t.appends = mvcc.WithID(req.Appends, req.RequestId)
 	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
-	size, sizes := 0, make([]int, 0, len(req.Mutations)+len(req.Appends))
+	sizes := make([]int, 0, len(req.Mutations)+len(req.Appends))
 	for _, m := range req.Mutations {
 		t.add(keys.Plain(tenant, m.Key))
 		t.conditions[string(m.Key)] = nil
-		size += len(m.Key)
+		t.keyBytes += len(m.Key)
 		sizes = append(sizes, len(m.Key)+len(m.Value))
 	}
 	for _, a := range req.Appends {
 		head := keys.StreamHead(tenant, a.Stream)
 		t.add(head)
-		size += len(head)
+		t.keyBytes += len(head)
 		sizes = append(sizes, gproto.Size(a)+len(a.Records)*(len(head)+recordOverhead))
 	}
 	for _, n := range sizes {
@@ -107,9 +109,15 @@ func newTransaction(
 			t.elsewhere = append(t.elsewhere, i)
 		}
 	}
-	t.oneRound = !late && len(t.elsewhere)+len(req.Unchanged) == 0 &&
-		len(t.others) < oneRoundKeys && size <= oneRoundBytes && !t.large()
+	t.oneRound = !late && len(t.elsewhere) == 0 && t.fitsOneRound(0, 0)
 	return t
+}
+
+// fitsOneRound reports whether the transaction has no spans to check, and is small enough for one round even with n
+// more keys of the given total size.
+func (t *transaction) fitsOneRound(n, size int) bool {
+	return len(t.req.Unchanged) == 0 && !t.large() &&
+		len(t.others)+n < oneRoundKeys && t.keyBytes+size <= oneRoundBytes
 }
 
 // add adds a key to locks.
@@ -269,6 +277,10 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	}
 	var conditions, appends []int
 	for _, i := range part {
+		if n := i - len(t.req.Mutations) - len(t.appends); n >= 0 {
+			conditions = append(conditions, t.reads[n]...)
+			continue
+		}
 		if n := i - len(t.req.Mutations); n >= 0 {
 			r.Part.Appends, appends = append(r.Part.Appends, t.appends[n]), append(appends, n)
 			continue

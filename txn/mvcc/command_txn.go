@@ -57,21 +57,22 @@ func Digest(r *vipkvpb.CommitRequest) []byte {
 }
 
 func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
-	intents := len(r.GetPart().GetMutations()) + len(r.GetPart().GetAppends())
-	if r.Start == 0 || len(r.Primary) == 0 || intents == 0 {
-		return rpcerr.Invalid("prewrite", "needs a start, a primary key, and mutations or appends")
+	if r.Start == 0 || len(r.Primary) == 0 || r.Part == nil || len(r.Part.Unchanged) > 0 {
+		return rpcerr.Invalid("prewrite", "needs a start, a primary key, and a part without spans")
 	}
 	if err := validCommit(r.Part); err != nil {
 		return err
 	}
 	c.changes(r.Part)
 	c.Step = true
+	read := c.latchReads()
+	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(read)
 	c.Price += len(r.Primary) * intents // each intent has the primary key
 	for _, k := range r.Others {
 		c.Price += len(k)
 	}
 	c.run = func(e *eval) (gproto.Message, error) {
-		a, err := e.prewrite(r)
+		a, err := e.prewrite(r, read)
 		if errors.Is(err, errEnded) {
 			e.undo()
 			a.Written, a.Appended, a.Aborted, err = 0, nil, true, nil

@@ -107,13 +107,16 @@
 //	size  field
 //	1     0x12
 //	1     flags: 1 the key is the primary one, 2 the transaction needs one round (PrewriteRequest.one_round),
-//	      4 the transaction is large
+//	      4 the transaction is large, 8 the intent is lock-only
 //	8     start timestamp
 //	8     timestamp of the intent: the transaction commits at it or later
 //	8     time until which only the coordinator may end the transaction, ms since 1970
 //	...   number of keys as a uvarint, then each key in routing form, prefixed by its length. The primary key's
 //	      intent lists all other keys of the transaction; every other intent lists only the primary key
 //	...   the stored version that a commit writes, without the "ahead" field
+//
+// A lock-only intent lies on a key that the transaction has only read (lock_only.go). It has no version, and settling
+// just removes it. It blocks writes and prewrites. Reads and conditions ignore it.
 //
 // The intent of an append lies on the stream's head row (append_txn.go). Instead of a version, it holds the first
 // sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys.

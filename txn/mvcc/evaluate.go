@@ -130,6 +130,7 @@ type eval struct {
 	it           storage.Iter        // over the range's span, made on first use
 	resume       []byte              // Response.ResumeKey
 	limitReached bool                // Response.LimitReached
+	getsNewest   bool                // the command is a Get of the newest version
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup
 }

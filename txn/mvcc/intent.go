@@ -25,6 +25,7 @@ type intent struct {
 	primary     bool            // this is the transaction's primary key
 	oneRound    bool            // only with primary: see PrewriteRequest.one_round
 	large       bool            // see PrewriteRequest.large
+	lockOnly    bool            // the transaction has only read the key, and version is empty
 	// keys holds just the transaction's primary key, except in the primary key's own intent, where it lists all the
 	// other keys. The keys have no tenant prefix.
 	keys [][]byte
@@ -39,7 +40,8 @@ const (
 	intentPrimary    = 1
 	intentOneRound   = 2
 	intentLarge      = 4
-	intentFlagsKnown = intentPrimary | intentOneRound | intentLarge
+	intentLockOnly   = 8
+	intentFlagsKnown = intentPrimary | intentOneRound | intentLarge | intentLockOnly
 	intentFixedBytes = 2 + 3*8
 )
 
@@ -52,6 +54,7 @@ type LockedError struct {
 	Start       proto.Timestamp // the transaction's start timestamp
 	UntilMillis int64           // the transaction's time limit, in milliseconds since 1970
 	Large       bool            // the transaction may take seconds, so a read should try to push it
+	LockOnly    bool            // the transaction has only read the key
 }
 
 func (e *LockedError) Error() string {
@@ -98,6 +101,9 @@ func (in *intent) append(b []byte) []byte {
 	if in.large {
 		flags |= intentLarge
 	}
+	if in.lockOnly {
+		flags |= intentLockOnly
+	}
 	b = append(b, intentFormat, flags)
 	b = binary.BigEndian.AppendUint64(b, uint64(in.start))
 	b = binary.BigEndian.AppendUint64(b, uint64(in.written))
@@ -115,7 +121,7 @@ func parseIntent(b []byte) (intent, error) {
 		written:     proto.Timestamp(binary.BigEndian.Uint64(b[10:])),
 		untilMillis: int64(binary.BigEndian.Uint64(b[18:])),
 		primary:     b[1]&intentPrimary != 0, oneRound: b[1]&intentOneRound != 0,
-		large: b[1]&intentLarge != 0,
+		large: b[1]&intentLarge != 0, lockOnly: b[1]&intentLockOnly != 0,
 	}
 	var ok bool
 	in.keys, in.version, ok = parseKeys(b[intentFixedBytes:])
@@ -132,6 +138,8 @@ func badIntent(b []byte) error {
 // passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The parameter at is
 // the read timestamp, or 0 for a read of the newest version. An intent is ignored if it belongs to the command's own
 // transaction or to one in Env.Pushed, or if it is newer than the read timestamp or Env.Began.
+//
+// Reads and conditions also ignore a lock-only intent. Writes do not, because they look up the newest version.
 func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
@@ -140,7 +148,7 @@ func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
 	if in.start == e.own || at != 0 && in.written > at || e.Began != 0 && in.written > e.Began {
 		return nil
 	}
-	if slices.Contains(e.Pushed, in.start) {
+	if slices.Contains(e.Pushed, in.start) || in.lockOnly && (at != 0 || e.getsNewest) {
 		return nil
 	}
 	return in.met(key)
@@ -153,7 +161,7 @@ func (in *intent) met(key []byte) *LockedError {
 		primary = in.keys[0]
 	}
 	return &LockedError{Key: bytes.Clone(key), Primary: bytes.Clone(primary), Start: in.start,
-		UntilMillis: in.untilMillis, Large: in.large}
+		UntilMillis: in.untilMillis, Large: in.large, LockOnly: in.lockOnly}
 }
 
 // ownIntent returns the intent of the command's transaction on a key, and the length of its stored form. ok is false
@@ -244,7 +252,10 @@ func (e *eval) decide(key []byte, o outcome) {
 }
 
 // prewrite writes the intents for the keys of a request. It is idempotent.
-func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResponse, error) {
+// The replicated keys in read get lock-only intents.
+func (e *eval) prewrite(
+	r *internalpb.PrewriteRequest, read [][]byte,
+) (*internalpb.PrewriteResponse, error) {
 	resp := &internalpb.PrewriteResponse{}
 	e.own = proto.Timestamp(r.Start)
 	if e.own <= e.SafePoint || e.Now.Physical() > r.UntilMs && !r.Heartbeats {
@@ -271,6 +282,13 @@ func (e *eval) prewrite(r *internalpb.PrewriteRequest) (*internalpb.PrewriteResp
 			id = nil
 		}
 		written, err := e.lock(r, m, id)
+		if err != nil {
+			return resp, err
+		}
+		resp.Written = max(resp.Written, uint64(written))
+	}
+	for _, key := range read {
+		written, err := e.lockRead(r, key)
 		if err != nil {
 			return resp, err
 		}
@@ -411,6 +429,9 @@ func (e *eval) settleKey(
 		}
 	case internalpb.SettleRequest_STEP_COMMIT:
 		e.drop(keys.Data(key), size)
+		if in.lockOnly {
+			return nil
+		}
 		if err := e.commitIntent(key, &in, proto.Timestamp(r.Version)); err != nil {
 			return err
 		}

@@ -88,6 +88,7 @@ func (e *eval) newest(key []byte) (found, error) {
 	if e.Newest.At != 0 {
 		return parseStored(e.Newest.At, e.Newest.Stored)
 	}
+	e.getsNewest = true
 	f, err := e.lookup(key, 0)
 	if err == nil && f.ts != 0 && f.expiry == 0 {
 		_, v := e.it.Item()

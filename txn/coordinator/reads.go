@@ -1,0 +1,59 @@
+package coordinator
+
+import (
+	"hash/crc32"
+	"sync/atomic"
+
+	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/keys"
+)
+
+const (
+	// lockedReadsMax is the greatest number of conditions that a transaction protects by lock-only intents.
+	lockedReadsMax = 16
+	// A key is hot for hotMillis after a transaction has read it. That is usually enough to settle the transaction.
+	hotMillis = 100
+)
+
+// recentReads remembers when this coordinator's transactions last read a key without writing it. A slot has the key's
+// hash in its upper half, and the time in milliseconds in its lower half. Keys that share a slot evict each other.
+// This is only a hint: a transaction is safe with and without lock-only intents.
+type recentReads [4096]atomic.Uint64
+
+// note records a read of a replicated key, and reports whether the key was hot.
+func (r *recentReads) note(key []byte, millis int64) (hot bool) {
+	hash := crc32.ChecksumIEEE(key)
+	last := r[hash%uint32(len(r))].Swap(uint64(hash)<<32 | uint64(uint32(millis)))
+	age := int32(uint32(millis) - uint32(last)) // negative if transactions overtake each other
+	return uint32(last>>32) == hash && -hotMillis < age && age < hotMillis
+}
+
+// lockReads adds the keys that the transaction has only read to t.locks, if that lets it commit in one round (C6). It
+// does nothing if one of them is hot or contended: a key has at most one intent, so the attempt would probably be
+// aborted. It must only be called for a first, parallel attempt.
+func (t *transaction) lockReads() {
+	if n := len(t.elsewhere); n == 0 || n > lockedReadsMax || len(t.locks) == 0 {
+		return
+	}
+	var read [][]byte
+	conditions, size, hot := map[string][]int{}, 0, false
+	for _, i := range t.elsewhere {
+		name := t.req.Conditions[i].Key
+		key := keys.Plain(t.tenant, name)
+		if conditions[string(key)] == nil {
+			read, size = append(read, key), size+len(name)
+			hot = t.c.recentReads.note(key, t.start.Physical()) || hot
+		}
+		conditions[string(key)] = append(conditions[string(key)], i)
+	}
+	if !t.fitsOneRound(len(read), size) ||
+		(hot || t.c.contended.Any(read)) && !fault.Buggify("lock-hot-reads") {
+		return
+	}
+	for _, key := range read {
+		t.batches[0] = append(t.batches[0], len(t.locks))
+		t.add(key)
+		t.reads = append(t.reads, conditions[string(key)])
+	}
+	t.elsewhere, t.oneRound, t.bytes = nil, true, t.bytes+size
+}
