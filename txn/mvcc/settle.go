@@ -1,0 +1,130 @@
+package mvcc
+
+import (
+	"fmt"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// settle applies r.Step (check, commit or abort) to a transaction's keys. It is idempotent.
+func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, error) {
+	e.own = proto.Timestamp(r.Start)
+	resp := &internalpb.SettleResponse{}
+	for i, k := range r.Keys {
+		if e.batch.Len() >= settleBytes || i > 0 && fault.Buggify("settle-in-steps") {
+			resp.Left = uint32(len(r.Keys) - i)
+			break
+		}
+		key := keys.FromRouting(e.Tenant, k)
+		if err := e.checkHolds(key); err != nil {
+			return nil, err
+		}
+		if err := e.settleKey(r, key, resp); err != nil {
+			return nil, err
+		}
+	}
+	return resp, nil
+}
+
+func (e *eval) settleKey(
+	r *internalpb.SettleRequest, key []byte, resp *internalpb.SettleResponse,
+) error {
+	in, size, ok, err := e.ownIntent(key)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return e.settled(r, key, resp)
+	}
+	if in.primary {
+		resp.Others, resp.OneRound = in.keys, in.oneRound
+	}
+	switch r.Step {
+	case internalpb.SettleRequest_STEP_CHECK:
+		resp.Written = max(resp.Written, uint64(in.written))
+	case internalpb.SettleRequest_STEP_ABORT:
+		e.drop(keys.Data(key), size)
+		if in.primary {
+			resp.Aborted = true
+			e.decide(key, outcome{})
+		}
+	case internalpb.SettleRequest_STEP_COMMIT:
+		e.drop(keys.Data(key), size)
+		if in.lockOnly {
+			return nil
+		}
+		if err := e.commitIntent(key, &in, proto.Timestamp(r.Version)); err != nil {
+			return err
+		}
+		if in.primary {
+			resp.Committed = r.Version
+			e.decide(key, outcome{committed: proto.Timestamp(r.Version), others: in.keys})
+		}
+	}
+	return nil
+}
+
+// settled handles a key without an intent of the transaction. Either an earlier attempt settled the key, or it never
+// had one.
+func (e *eval) settled(
+	r *internalpb.SettleRequest, key []byte, resp *internalpb.SettleResponse,
+) error {
+	if !r.Primary {
+		resp.Aborted = r.Step == internalpb.SettleRequest_STEP_CHECK
+		return nil
+	}
+	o, marked, err := e.outcomeOf(key)
+	if err != nil {
+		return err
+	}
+	if o.ended && r.Step == internalpb.SettleRequest_STEP_CHECK {
+		o.committed = 0 // the caller has met the intent of a late prewrite, and must remove it
+	}
+	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
+	if !marked {
+		e.decide(key, outcome{}) // write an abort mark, in case the prewrite is still in flight
+	}
+	return nil
+}
+
+// commitIntent writes the version of an intent at the commit timestamp. If the key has a version at or above it, an
+// earlier attempt wrote the version, and the intent comes from a prewrite that was delivered late.
+func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) error {
+	if prefix, _, ok := streamPart(key); ok {
+		return e.commitStream(prefix, in, commit)
+	}
+	last, err := e.lookup(key, 0)
+	if err != nil || last.ts >= commit {
+		return err
+	}
+	if commit < in.written {
+		return fmt.Errorf("%w: commit at %s, intent of %s", ErrTimestampOrder, commit, in.written)
+	}
+	h, rest, err := parseVersion(in.version)
+	if err != nil {
+		return err
+	}
+	h.ahead = e.aheadAfter(&last, &h, commit)
+	e.set(keys.Version(key, commit), append(h.append(nil), rest...))
+	return nil
+}
+
+// forget removes the list of keys from the mark of a committed transaction, once all its intents are gone.
+func (e *eval) forget(t *internalpb.ForgetRequest_Transaction) error {
+	key := keys.FromRouting(e.Tenant, t.Primary)
+	if err := e.checkHolds(key); err != nil {
+		return err
+	}
+	e.own = proto.Timestamp(t.Start)
+	o, _, err := e.outcomeOf(key)
+	if err != nil || o.committed == 0 || o.ended {
+		return err
+	}
+	if e.drop(keys.Mark(key, e.own), o.size) > 0 { // 0 if the request lists the transaction twice
+		e.decide(key, outcome{committed: o.committed, ended: true})
+	}
+	return nil
+}
