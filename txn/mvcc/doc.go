@@ -101,7 +101,7 @@
 //
 // # Transactions over several ranges
 //
-// Package coordinator sends the commands prewrite, check and settle (intent.go, settle.go). A prewrite stores an intent for each
+// Package coordinator sends the commands prewrite, check and settle. A prewrite stores an intent for each
 // key at keys.Data(key), before the key's versions:
 //
 //	size  field
