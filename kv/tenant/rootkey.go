@@ -147,7 +147,14 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 		}
 		record.Next = key
 	}
-	record.Done = len(keys) < resealPageSize
+	if len(keys) == 0 {
+		// Saving the progress of the previous page has resealed the RootKeyRecord itself. Its history is erased before
+		// Done is saved, so that a failure is retried.
+		if err := s.cfg.Records.EraseHistory(ctx, RootKeyRecordKey); err != nil {
+			return false, fmt.Errorf("erase the history of %s: %w", RootKeyRecordKey, err)
+		}
+		record.Done = true
+	}
 	m, err := putRecord(RootKeyRecordKey, record)
 	if err != nil {
 		return false, err
@@ -157,7 +164,6 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 		return false, nil // another root key was activated
 	}
 	if err == nil && record.Done {
-		err = s.cfg.Records.EraseHistory(ctx, RootKeyRecordKey)
 		s.cfg.Logger.Info("the root key is replaced: no other one is needed", "key", record.Id)
 	}
 	return !record.Done, err

@@ -134,3 +134,42 @@ func TestRootKeyIsReplaced(t *testing.T) {
 		}
 	})
 }
+
+// flakyRecords fails the second EraseHistory of the RootKeyRecord, which is the last step of a rotation.
+type flakyRecords struct {
+	records
+	erases int // of the RootKeyRecord
+}
+
+// EraseHistory implements tenant.Records.
+func (r *flakyRecords) EraseHistory(_ context.Context, key string) error {
+	if key == tenant.RootKeyRecordKey {
+		if r.erases++; r.erases == 2 {
+			return errors.New("the range is busy")
+		}
+	}
+	return nil
+}
+
+// A rotation counted as done although its last step had failed, which left a version sealed by the old root key.
+func TestRotationRetriesItsLastErase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, both, _ := rotated(t)
+		if err := f.registry.ActivateRootKey(t.Context(), both.RootKeys()[1]); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		data := &flakyRecords{records: records{f: f}}
+		s := tenant.NewResealer(tenant.ResealerConfig{KV: f.kv, Service: both, Records: data,
+			IsLeader: func() bool { return true }, SkipRewrite: func(string) bool { return false },
+			UseRootKey: func(string) error { return nil }})
+		if err := s.Run(ctx); err != nil {
+			t.Fatal(err)
+		}
+		record, err := f.registry.RootKey(t.Context())
+		if err != nil || !record.Done || data.erases != 3 {
+			t.Errorf("%d erases, want 3: %v, %v", data.erases, record, err)
+		}
+	})
+}
