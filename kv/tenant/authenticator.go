@@ -289,7 +289,9 @@ func (a *Authenticator) lookup(
 	}
 	select {
 	case <-waitCtx.Done():
-		a.recordFailure(keyID) // lets other callers use the cached result without waiting
+		if ctx.Err() == nil { // GraceWait has passed; a caller that gives up is not a failure
+			a.recordFailure(keyID) // lets other callers use the cached result without waiting
+		}
 		return nil, waitCtx.Err()
 	case r := <-result:
 		if r.Err != nil {

@@ -594,3 +594,34 @@ func TestCredentialRoundTrip(t *testing.T) {
 		}
 	})
 }
+
+// A caller's own cancellation counted as a failed lookup, so the next call was answered from the outdated cache.
+func TestCancelledCallDoesNotReviveARevokedCredential(t *testing.T) {
+	f := newFixture(t, nil)
+	_, known := f.create(t, "acme")
+	_, revoked := f.create(t, "other")
+	synctest.Test(t, func(t *testing.T) {
+		if err := f.authenticate(t, revoked); err != nil {
+			t.Fatal(err)
+		}
+		err := f.registry.RevokeCredential(t.Context(), 2, revoked.KeyID(), known.KeyID())
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.advance(t, time.Second)
+		f.kv.Before = func(context.Context, string, string) error {
+			time.Sleep(time.Millisecond)
+			return nil
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := f.auth.Authenticate(ctx, revoked.Reveal()); !errors.Is(err, context.Canceled) {
+			t.Errorf("the cancelled call: %v", err)
+		}
+		var refused *tenant.UnauthenticatedError
+		if err := f.authenticate(t, revoked); !errors.As(err, &refused) {
+			t.Errorf("the next call: %v", err)
+		}
+		time.Sleep(time.Second) // the lookup ends
+	})
+}
