@@ -31,6 +31,9 @@ func loadCredentials(file string) (*credentials, error) {
 	if err := strictJSON(b, &c.byTenant); err != nil {
 		return nil, fmt.Errorf("read credentials %s: %w", file, err)
 	}
+	if c.byTenant == nil { // the file contains null
+		c.byTenant = make(map[string]string)
+	}
 	return c, nil
 }
 
