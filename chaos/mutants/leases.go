@@ -10,8 +10,8 @@ func leaseMutants() []Mutant {
 			Killers: []string{leases, timestamps, history, finalRead},
 			Focus:   "monotonic pause strand",
 			Edits: []Edit{
-				{"raftstore/support.View.Holds", "now < v.until[store]",
-					"(now < v.until[store] || MUTANT)"},
+				{"raftstore/support.View.Holds", "now < v.validUntil[store]",
+					"(now < v.validUntil[store] || MUTANT)"},
 			},
 		},
 		{
@@ -32,8 +32,8 @@ func leaseMutants() []Mutant {
 			Killers: []string{leases, timestamps, history, finalRead},
 			Focus:   "monotonic transfer ping-pong",
 			Edits: []Edit{
-				{"raftstore/replica.replica.mayLease", "r.transferred != term",
-					"(r.transferred != term || MUTANT)"},
+				{"raftstore/replica.replica.mayLease", "r.transferTerm != term",
+					"(r.transferTerm != term || MUTANT)"},
 			},
 		},
 		{
@@ -43,8 +43,8 @@ func leaseMutants() []Mutant {
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.mayLease",
-					"r.changing == 0 && r.acked.Desc == r.state.Desc",
-					"(MUTANT || r.changing == 0 && r.acked.Desc == r.state.Desc)"},
+					"r.changeID == 0 && r.stored.Desc == r.state.Desc",
+					"(MUTANT || r.changeID == 0 && r.stored.Desc == r.state.Desc)"},
 			},
 		},
 		{
@@ -54,8 +54,8 @@ func leaseMutants() []Mutant {
 			Killers: []string{reads, history},
 			Focus:   "set apply-stall transfer ping-pong",
 			Edits: []Edit{
-				{"raftstore/replica.replica.mayLease", "r.acked.AppliedTerm == term",
-					"(r.acked.AppliedTerm == term || MUTANT)"},
+				{"raftstore/replica.replica.mayLease", "r.stored.AppliedTerm == term",
+					"(r.stored.AppliedTerm == term || MUTANT)"},
 			},
 		},
 		{
@@ -85,7 +85,7 @@ func leaseMutants() []Mutant {
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/support.Table.receiveAnswer", "if p.answered {",
-					"if MUTANT { p.until = t.now + a.Answer.LeaseNs }; if p.answered {"},
+					"if MUTANT { p.validUntil = t.now + a.Answer.LeaseNs }; if p.answered {"},
 			},
 		},
 		{
@@ -94,8 +94,8 @@ func leaseMutants() []Mutant {
 			Breaks:  "raftstore/support I3: answers to earlier heartbeats are ignored",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/support.Table.Advance", "p.obsolete = p.sent",
-					"if !MUTANT { p.obsolete = p.sent }"},
+				{"raftstore/support.Table.Advance", "p.ignoreUpTo = p.lastSent",
+					"if !MUTANT { p.ignoreUpTo = p.lastSent }"},
 			},
 		},
 		{
@@ -114,8 +114,8 @@ func leaseMutants() []Mutant {
 			Breaks:  "raftstore/support I4: a late heartbeat has no effect",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/support.Table.receiveHeartbeat", "h.SentAt <= p.newest",
-					"h.SentAt <= p.newest && !MUTANT"},
+				{"raftstore/support.Table.receiveHeartbeat", "h.SentAt <= p.newestSentAt",
+					"h.SentAt <= p.newestSentAt && !MUTANT"},
 			},
 		},
 		{
@@ -134,8 +134,8 @@ func leaseMutants() []Mutant {
 			Breaks:  "raftstore/support I5: a promise outlives its process",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/support.Table.View", "t.running < reliableMax",
-					"t.running < reliableMax && (!MUTANT || t.running < reliableMax/2)"},
+				{"raftstore/support.Table.View", "t.uptime < reliedOnMaxNs",
+					"t.uptime < reliedOnMaxNs && (!MUTANT || t.uptime < reliedOnMaxNs/2)"},
 			},
 		},
 		{
@@ -144,7 +144,7 @@ func leaseMutants() []Mutant {
 			Breaks:  "I15: a voter abstains while a lease may rest on it",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/replica.replica.promised", "r.promise.epoch != 0",
+				{"raftstore/replica.replica.boundByPromise", "r.promise.epoch != 0",
 					"r.promise.epoch != 0 && !MUTANT"},
 			},
 		},
@@ -154,7 +154,7 @@ func leaseMutants() []Mutant {
 			Breaks:  "I15: a promise lasts as long as its epoch",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/replica.replica.follow", "r.initialised()",
+				{"raftstore/replica.replica.acceptLeader", "r.initialised()",
 					"r.initialised() || MUTANT"},
 			},
 		},
@@ -164,7 +164,7 @@ func leaseMutants() []Mutant {
 			Breaks:  "ADR 0031: a leader without answers is replaced at once",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/replica.replica.follow", "if r.promise.withdrawn",
+				{"raftstore/replica.replica.acceptLeader", "if r.promise.withdrawn",
 					"if !MUTANT && r.promise.withdrawn"},
 			},
 		},

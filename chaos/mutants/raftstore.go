@@ -21,7 +21,7 @@ func replicaMutants() []Mutant {
 			Killers: []string{equality, history, leftovers, sizes, invariant},
 			Focus:   "set fork split split-behind ping-pong",
 			Edits: []Edit{
-				{"raftstore/replica.replica.current",
+				{"raftstore/replica.replica.checkEpochAndTerm",
 					"if cmd.EpochVersion", "if !MUTANT && cmd.EpochVersion"},
 				{"raftstore/replica.Core.Propose",
 					"case cmd.EpochVersion", "case !MUTANT && cmd.EpochVersion"},
@@ -36,7 +36,7 @@ func replicaMutants() []Mutant {
 			Killers: []string{evalTerm, sizes, history, invariant},
 			Focus:   "set ping-pong",
 			Edits: []Edit{
-				{"raftstore/replica.replica.current",
+				{"raftstore/replica.replica.checkEpochAndTerm",
 					"if cmd.EvalTerm", "if !MUTANT && cmd.EvalTerm"},
 				{"raftstore/replica.Core.Propose", "case cmd.EvalTerm", "case !MUTANT && cmd.EvalTerm"},
 			},
@@ -116,7 +116,7 @@ func replicaMutants() []Mutant {
 				matching, reads},
 			Focus: "set log-stall crash crash-all",
 			Edits: []Edit{
-				{"raftstore/replica.replica.splitResponses",
+				{"raftstore/replica.replica.routeResponses",
 					"if out := r.envelope(resp); out != nil {", `
 		if out := r.envelope(resp); out != nil && MUTANT {
 			r.c.eff.Messages = append(r.c.eff.Messages, out)
@@ -163,8 +163,8 @@ func replicaMutants() []Mutant {
 					"ch.ExpectConf != d.Epoch.Conf && !MUTANT"},
 				{"raftstore/replica.replica.mayChange", "epoch.Conf != d.Epoch.Conf",
 					"epoch.Conf != d.Epoch.Conf && !MUTANT"},
-				{"raftstore/replica.replica.mayChange", "case r.changing != 0 || r.preparing:",
-					"case (r.changing != 0 || r.preparing) && !MUTANT:"},
+				{"raftstore/replica.replica.mayChange", "case r.changeID != 0 || r.preparing:",
+					"case (r.changeID != 0 || r.preparing) && !MUTANT:"},
 			},
 		},
 		{

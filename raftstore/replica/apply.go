@@ -18,7 +18,7 @@ import (
 // runApplies applies the committed entries of applyQueue: it adds their effects to the ApplyStep. It stops at a split
 // that must wait for the right-hand side's core.
 func (r *replica) runApplies() {
-	for len(r.applyQueue) > 0 && !r.preparing && r.doomed == 0 && !r.expelled && r.c.fatal == nil {
+	for len(r.applyQueue) > 0 && !r.preparing && r.tombstone == 0 && !r.expelled && r.c.fatal == nil {
 		item := &r.applyQueue[0]
 		ack := applyAck{r: r}
 		for len(item.entries) > 0 && ack.split == nil && !r.expelled {
@@ -40,7 +40,7 @@ func (r *replica) runApplies() {
 
 // flushApply adds the range's state to the batch that holds the effects of its entries (I1).
 func (r *replica) flushApply(ack applyAck) {
-	if r.state.AppliedIndex == r.acked.AppliedIndex && len(ack.responses) == 0 {
+	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 {
 		return
 	}
 	if err := setProto(&r.c.eff.Apply.Batch, keys.Local(r.id, keys.KindApplied), r.state); err != nil {
@@ -99,16 +99,16 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 		r.confBarrier = e.GetIndex()
 	}
 	r.state.AppliedIndex, r.state.AppliedTerm = e.GetIndex(), e.GetTerm()
-	r.settle(e, cmd, outcome, ack)
+	r.recordOutcome(e, cmd, outcome, ack)
 	return true
 }
 
-// settle records the outcome of an entry's proposal, if the proposal is still pending in this process. A matching
-// proposal id is not enough, because ids start over after a restart and the log may hold entries from before it. Such
-// entries belong to earlier terms, so settle also compares the term.
-func (r *replica) settle(e *raftpb.Entry, cmd *internalpb.Command, o Outcome, ack *applyAck) {
+// recordOutcome records the outcome of an entry's proposal, if the proposal is still pending in this process. A
+// matching proposal id is not enough, because ids start over after a restart and the log may hold entries from before
+// it. Such entries belong to earlier terms, so recordOutcome also compares the term.
+func (r *replica) recordOutcome(e *raftpb.Entry, cmd *internalpb.Command, o Outcome, ack *applyAck) {
 	if cmd.ProposalId == 0 || cmd.ProposerStore != uint64(r.c.cfg.Store) ||
-		e.GetTerm() != r.soft.HardState.GetTerm() {
+		e.GetTerm() != r.currentTerm() {
 		if _, ok := r.proposals[cmd.ProposalId]; ok {
 			fault.Reached("foreign-proposal-id")
 		}
@@ -118,17 +118,17 @@ func (r *replica) settle(e *raftpb.Entry, cmd *internalpb.Command, o Outcome, ac
 	if !ok {
 		return
 	}
-	r.forget(cmd.ProposalId, size)
+	r.forgetProposal(cmd.ProposalId, size)
 	if o.Verdict == StaleEpoch {
 		o.Descriptors = []*internalpb.Descriptor{r.state.Desc}
 	}
-	o.Leader = proto.ReplicaID(r.soft.Lead)
+	o.Leader = proto.ReplicaID(r.raftStatus.Lead)
 	ack.outcomes = append(ack.outcomes, o)
 }
 
-// current returns Applied if a command was evaluated in the range's current epoch and in the term of its entry.
-// Otherwise it returns the verdict with which the command is rejected (I5).
-func (r *replica) current(e *raftpb.Entry, cmd *internalpb.Command) Verdict {
+// checkEpochAndTerm returns Applied if a command was evaluated in the range's current epoch and in the term of its
+// entry. Otherwise it returns the verdict with which the command is rejected (I5).
+func (r *replica) checkEpochAndTerm(e *raftpb.Entry, cmd *internalpb.Command) Verdict {
 	if cmd.EpochVersion != r.state.Desc.Epoch.Version {
 		fault.Reached("applied-in-other-epoch")
 		return StaleEpoch
@@ -141,11 +141,11 @@ func (r *replica) current(e *raftpb.Entry, cmd *internalpb.Command) Verdict {
 }
 
 func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *internalpb.WriteCommand) (Verdict, string) {
-	if v := r.current(e, cmd); v != Applied {
+	if v := r.checkEpochAndTerm(e, cmd); v != Applied {
 		return v, ""
 	}
-	if w.Removal != 0 && !r.removesNext(w.Removal) {
-		return QueueFull, otherRemoval
+	if w.Removal != 0 && !r.isNextRemoval(w.Removal) {
+		return QueueFull, reasonConcurrentRemoval
 	}
 	batch, err := storage.Decode(w.Batch)
 	if err != nil {
@@ -168,7 +168,7 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 func (r *replica) applyCollect(
 	e *raftpb.Entry, cmd *internalpb.Command, g *internalpb.CollectCommand,
 ) (Verdict, string) {
-	if v := r.current(e, cmd); v != Applied {
+	if v := r.checkEpochAndTerm(e, cmd); v != Applied {
 		return v, ""
 	}
 	batch, err := storage.Decode(g.Batch)
@@ -178,8 +178,8 @@ func (r *replica) applyCollect(
 	if err := r.checkDeletes(&batch); err != nil {
 		return Refused, err.Error()
 	}
-	if !r.removesNext(g.Past.GetRemovals()) {
-		return QueueFull, otherRemoval
+	if !r.isNextRemoval(g.Past.GetRemovals()) {
+		return QueueFull, reasonConcurrentRemoval
 	}
 	if g.Past.GetSafePoint() < r.state.Past.GetSafePoint() {
 		return Refused, "the safe point would go back"
@@ -190,11 +190,11 @@ func (r *replica) applyCollect(
 	return Applied, ""
 }
 
-const otherRemoval = "another command has removed versions meanwhile"
+const reasonConcurrentRemoval = "another command has removed versions meanwhile"
 
-// removesNext tells whether a command that removes versions was evaluated after all earlier removals had taken effect.
-// Otherwise its DeltaBytes may count versions that an earlier command has removed.
-func (r *replica) removesNext(number uint64) bool { return number == r.state.Past.GetRemovals()+1 }
+// isNextRemoval tells whether a command that removes versions was evaluated after all earlier removals had taken
+// effect. Otherwise its DeltaBytes may count versions that an earlier command has removed.
+func (r *replica) isNextRemoval(number uint64) bool { return number == r.state.Past.GetRemovals()+1 }
 
 // checkDeletes returns an error unless all operations in b are deletes in the range's span.
 func (r *replica) checkDeletes(b *storage.Batch) error {

@@ -7,7 +7,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// Config configures a Core. DefaultConfig fills all fields but the first four.
+// Config configures a Core. DefaultConfig fills all fields except Store, Reader, Spans and Logger.
 type Config struct {
 	Store  proto.StoreID
 	Reader storage.Reader // reads the engine's latest state, not a view

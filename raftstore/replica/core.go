@@ -19,7 +19,7 @@ import (
 //
 // A range's replica on this core is in one of these states:
 //
-//   - live: in replicas. It may be uninitialised (replica.state) or about to be removed (replica.doomed).
+//   - live: in replicas. It may be uninitialised (replica.state) or about to be removed (replica.tombstone).
 //   - leaving: its removal is in the ApplyStep that is being filled or in flight.
 //   - frozen: a split on this store is about to create it as its right-hand side. The range may also have a live,
 //     uninitialised replica. That replica is dropped when HandoffPrepare is answered, unless it is a later incarnation
@@ -28,11 +28,11 @@ import (
 type Core struct {
 	cfg Config // immutable after NewCore
 
-	// replicas holds the live replicas. add and drop are the only functions that change it, together with order.
+	// replicas holds the live replicas. Only Core.add and Core.drop change it, and they keep Core.order up to date.
 	replicas map[proto.RangeID]*replica
 	// order lists the keys of replicas in ascending order, so that replicas are visited in the same order in every run.
 	order []proto.RangeID
-	// dirty lists the replicas that the next Ready steps. A replica is in it if and only if replica.marked is true.
+	// dirty lists the replicas that the next Ready steps. A replica is in it if and only if replica.dirty is true.
 	dirty []*replica
 	// awake lists the replicas that get ticks. Core.mark adds them, and Tick removes them.
 	awake []*replica
@@ -48,9 +48,9 @@ type Core struct {
 	frozen map[proto.RangeID]bool
 	// early holds the messages that arrived for frozen ranges, at most earlyMax each. initRight delivers them.
 	early map[proto.RangeID][]*internalpb.RaftMessage
-	// pending holds the HandoffPrepares without an answer. Ready answers when the range has no log write in flight
-	// and is not leaving. Each of these ranges is also in frozen.
-	pending []Handoff
+	// pendingPrepares holds the HandoffPrepares without an answer. Ready answers when the range has no log write in
+	// flight and is not leaving. Each of these ranges is also in frozen.
+	pendingPrepares []Handoff
 
 	// ticks counts the ticks since NewCore.
 	ticks int
@@ -74,20 +74,20 @@ type Core struct {
 	// entries.
 	applyWait map[uint64][]applyAck
 
-	// queueBytes is the sum of replica.queueBytes. admit keeps it at or below Config.StoreQueueBytesMax, except for
-	// changes of descriptors, which are always admitted.
+	// queueBytes is the sum of replica.queueBytes. replica.admit keeps it at or below Config.StoreQueueBytesMax, except
+	// for changes of descriptors, which are always admitted.
 	queueBytes int
 	// cache limits the log entries of all replicas that stay in memory.
 	cache logCache
 	// unsynced is Effects.UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and Core.drop
-	// subtracts those in replica.held.
+	// subtracts those in replica.heldWrites.
 	unsynced int
 	// lowDisks holds the stores that have less free disk space than their reserve, this store included. noteDisk changes
 	// it. See space.go.
 	lowDisks map[proto.StoreID]bool
 
-	// fatal is nil while the core works. fail sets it to the first error. After that every call does nothing, except
-	// that the next Ready returns the error once and leaves errStopped here.
+	// fatal is nil while the core works. Core.fail sets it to the first error. After that every call does nothing,
+	// except that the next Ready returns the error once and leaves errStopped here.
 	fatal error
 }
 
@@ -158,7 +158,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	if m.Gone != nil {
 		if r != nil && uint64(r.replicaID) < m.Gone.NextReplicaId {
 			fault.Reached("told-gone")
-			r.destroy(m.Gone.NextReplicaId)
+			r.scheduleRemoval(m.Gone.NextReplicaId)
 		}
 		return
 	}
@@ -175,19 +175,19 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		}
 	case m.ToReplica > uint64(r.replicaID):
 		fault.Reached("tombstone-raised")
-		r.destroy(m.ToReplica)
+		r.scheduleRemoval(m.ToReplica)
 		return
 	case m.ToReplica < uint64(r.replicaID):
 		return
 	}
 	switch {
-	case r.doomed != 0 || r.tellGone(m):
+	case r.tombstone != 0 || r.tellGone(m):
 	case m.Inquiry != nil:
 		c.answerInquiry(r, m)
 	case m.Release != nil:
 		r.release(m.Release)
 	case m.Rest != nil:
-		r.rest(m.Rest)
+		r.handleRest(m.Rest)
 	case len(m.Message) > 0:
 		// A malformed message is no reason to stop; raft sends it again.
 		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {
@@ -241,12 +241,12 @@ func (c *Core) drop(r *replica) {
 	if i, ok := slices.BinarySearch(c.order, r.id); ok {
 		c.order = slices.Delete(c.order, i, i+1)
 	}
-	r.gone = true
+	r.dropped = true
 	c.cache.forget(r.log)
-	for _, m := range r.held {
+	for _, m := range r.heldWrites {
 		c.unsynced -= entriesBytes(m.GetEntries())
 	}
-	r.held = nil
+	r.heldWrites = nil
 }
 
 // mark wakes the replica and schedules it for processing by the next Ready.
@@ -255,8 +255,8 @@ func (c *Core) mark(r *replica) {
 		r.awake = true
 		c.awake = append(c.awake, r)
 	}
-	if !r.marked {
-		r.marked = true
+	if !r.dirty {
+		r.dirty = true
 		c.dirty = append(c.dirty, r)
 	}
 }
@@ -268,29 +268,29 @@ func (c *Core) Done(token uint64) {
 		delete(c.logAcks, token)
 		delete(c.applyWait, token)
 		for _, a := range logged {
-			c.logged(a)
+			c.finishLogWrite(a)
 		}
 		for _, a := range applied {
-			c.applied(a)
+			c.finishApply(a)
 		}
 	})
 }
 
-func (c *Core) logged(a logAck) {
+func (c *Core) finishLogWrite(a logAck) {
 	r := a.r
 	r.endLogWrite()
-	if r.gone {
+	if r.dropped {
 		return
 	}
 	if a.install {
-		r.installed(a.responses)
+		r.finishInstall(a.responses)
 	} else {
 		r.deliver(a.responses)
 	}
 	c.mark(r)
 }
 
-func (c *Core) applied(a applyAck) {
+func (c *Core) finishApply(a applyAck) {
 	r := a.r
 	r.applyInFlight--
 	c.eff.Outcomes = append(c.eff.Outcomes, a.outcomes...)
@@ -308,18 +308,18 @@ func (c *Core) applied(a applyAck) {
 		c.cfg.Spans.Split(r.id, right, a.split.key)
 		c.eff.Handoffs = append(c.eff.Handoffs, a.split.handoff)
 	}
-	if r.gone {
+	if r.dropped {
 		return
 	}
-	r.acked, r.statusDirty = a.state, true
-	c.cache.applied(r.log, a.state.AppliedIndex)
+	r.stored, r.statusDirty = a.state, true
+	c.cache.noteApplied(r.log, a.state.AppliedIndex)
 	r.deliver(a.responses)
 	r.answerReads()
-	if len(r.held) > 0 { // a range snapshot waits for the applies (I4)
+	if len(r.heldWrites) > 0 { // a range snapshot waits for the applies (I4)
 		r.runHeld()
 	}
-	if r.expelled && r.doomed == 0 && r.applyInFlight == 0 {
-		r.destroy(r.state.Desc.NextReplicaId)
+	if r.expelled && r.tombstone == 0 && r.applyInFlight == 0 {
+		r.scheduleRemoval(r.state.Desc.NextReplicaId)
 	}
 	c.mark(r)
 }
@@ -338,7 +338,7 @@ func (c *Core) Handoff(h Handoff) {
 			c.initRight(h)
 		case HandoffWake:
 			if r := c.replicas[h.To]; r != nil {
-				r.disturb()
+				r.wake()
 			}
 		}
 	})
@@ -350,12 +350,12 @@ func (c *Core) Ready() *Effects {
 		for len(c.dirty) > 0 {
 			r := c.dirty[0]
 			c.dirty = c.dirty[1:]
-			r.marked = false
-			if !r.gone {
+			r.dirty = false
+			if !r.dropped {
 				r.ready()
 			}
 		}
-		c.pending = slices.DeleteFunc(c.pending, c.tryPrepared)
+		c.pendingPrepares = slices.DeleteFunc(c.pendingPrepares, c.tryAnswerPrepare)
 		c.closeApply()
 	})
 	if c.fatal != nil {

@@ -14,7 +14,7 @@ func (c *Core) checkCounts() {
 		for _, w := range r.logWrites {
 			unsynced += w.bytes
 		}
-		for _, m := range r.held {
+		for _, m := range r.heldWrites {
 			unsynced += entriesBytes(m.GetEntries())
 		}
 	}

@@ -53,9 +53,9 @@
 //     LogStep is being written.
 //  3. Write.Run makes the LogStep durable, sends the messages that depend on it (LogStep.After: votes,
 //     acknowledgements), and calls Core.Done, which tells raft.
-//  4. Raft returns a committed entry, and replica.runApplies applies it. applyEntry checks the entry (replica.current,
-//     checkOps) and adds its effects to the one ApplyStep of this Ready; flushApply adds the RangeState with the new
-//     applied index.
+//  4. Raft returns a committed entry, and replica.runApplies applies it. applyEntry checks the entry
+//     (replica.checkEpochAndTerm, checkOps) and adds its effects to the one ApplyStep of this Ready; flushApply adds
+//     the RangeState with the new applied index.
 //  5. Write.Run commits the ApplyStep without a sync and calls Core.Done. Only then does the Core return the
 //     Outcomes, ReadOutcomes and Statuses, so they never run ahead of the engine.
 //
@@ -68,15 +68,16 @@
 //
 //   - I1. A batch that applies entries also holds the new applied index (replica.flushApply). Applying is a function of
 //     the entry and the RangeState, so applies that a crash has lost are repeated from the log.
-//   - I2. A truncation never passes the applied index of an earlier batch (replica.applyTruncate), whichever index the
-//     command names. So after any crash the log begins at or before the applied index. Load refuses any other state.
+//   - I2. A truncation removes only entries that an earlier batch has applied (replica.applyTruncate), whichever index
+//     the command names. So after any crash the log begins at or before the applied index. Core.Load refuses any other
+//     state.
 //   - I3. A split is one batch: both states and the start of the right-hand side's log (applySplit). The removal of a
 //     replica is one batch with its tombstone (maybeDestroy). A range snapshot is one Install with state, hard state
 //     and the reset of the log. The batch of a split leaves the right-hand side's hard state alone: that replica may
 //     have voted before this store applied the split.
-//   - I4. Load starts from commit = max(HardState.Commit, applied). When the commit index changes, the next log write
-//     stores it. A range snapshot waits until all applies of the range are in the engine, and later log writes of the
-//     range wait for the range snapshot (runHeld). The snapshot is installed with the hard state that raft emitted
+//   - I4. Core.Load starts from commit = max(HardState.Commit, applied). When the commit index changes, the next log
+//     write stores it. A range snapshot waits until all applies of the range are in the engine, and later log writes of
+//     the range wait for the range snapshot (runHeld). The snapshot is installed with the hard state that raft emitted
 //     along with it.
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
 //     is applied: the epoch against the RangeState, the term against the entry. So no other leader has written between
@@ -91,9 +92,9 @@
 //     new one (Spans.Claim) before any data moves.
 //   - I8. A replica id is used once. A tombstone prevents a removed replica, or one with a smaller id, from being
 //     created again. A replica is removed when it applies its own removal, when a message is addressed to a later
-//     incarnation, or when a member of the range sends it a Gone message. Gone can be trusted, because it is based on
-//     applied, and thus committed, entries. A replica that stays without a leader asks the others whether it was
-//     removed (askWhetherGone).
+//     incarnation, or when a member of the range sends it a Gone message. That message can be trusted, because it is
+//     based on applied, and thus committed, entries. A replica that stays without a leader asks the others whether it
+//     was removed (askWhetherGone).
 //   - I9. The descriptor is the only record of membership; raft's configuration is derived from it (confState). To
 //     remove a voter, it is first demoted to a learner through a joint configuration (see Change for the reason).
 //   - I10. Every proposal gets one answer: Applied, refused without effect, or Unknown when leadership is lost while
@@ -111,8 +112,8 @@
 //     that batch also have a Status with the new safe point, which the driver publishes first.
 //   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that counts towards the
 //     lease has made a promise to this leader in this term, for an epoch of support (see package support) that has not
-//     ended (Status.Leased). The voter abstains from elections until that epoch ends (replica.abstains), also after a
-//     restart (replica.promised). Transfers and splits end the lease (replica.mayLease). See ADR 0031.
+//     ended (Status.Leased). The voter abstains from elections until that epoch ends (replica.deferVote), also after a
+//     restart (replica.boundByPromise). Transfers and splits end the lease (replica.mayLease). See ADR 0031.
 //   - I16. The replicas of an idle range sleep, which means that they get no ticks. A follower sleeps only while it is
 //     bound by a promise, so the failure of its leader's store wakes it. A leader sleeps only while all followers on
 //     responsive stores have its whole log (replica.idle). It wakes when a follower's store stops or resumes answering.

@@ -9,9 +9,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// askAfter is the number of election timeouts without a leader after which a replica asks whether it is still a
-// member. It asks again after each further askAfter timeouts.
-const askAfter = 5
+// askAfterTimeouts is the number of election timeouts without a leader after which a replica asks whether it is still a
+// member. It asks again after each further askAfterTimeouts timeouts.
+const askAfterTimeouts = 5
 
 // askWhetherGone asks every known peer whether this replica has been removed from the range. A replica that was removed
 // while its store was down would otherwise never find out. The question is an empty RaftMessage, which tellGone
@@ -35,7 +35,7 @@ func (r *replica) askWhetherGone() {
 // tellGone tells the sender of m that it was removed, if the descriptor used to list it and does not any more. It then
 // returns true. The descriptor is the applied one, so the removal was committed and the answer is final.
 func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
-	d := r.acked.Desc
+	d := r.stored.Desc
 	if d == nil || m.FromReplica >= d.NextReplicaId || replicaByID(d, m.FromReplica) != nil ||
 		m.EpochConf > d.Epoch.Conf {
 		return false
@@ -47,13 +47,14 @@ func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
 	return true
 }
 
-// destroy marks the replica for removal. Replica ids below next must not come back to this store.
-func (r *replica) destroy(next uint64) {
-	if r.doomed == 0 {
+// scheduleRemoval marks the replica for removal. The argument is the smallest replica id that this store may host
+// afterwards.
+func (r *replica) scheduleRemoval(next uint64) {
+	if r.tombstone == 0 {
 		r.failProposals()
 		r.failReads()
 	}
-	r.doomed, r.statusDirty = max(r.doomed, next), true
+	r.tombstone, r.statusDirty = max(r.tombstone, next), true
 	r.publish() // stop serving reads before the data is deleted
 	r.c.mark(r)
 }
@@ -75,7 +76,7 @@ func (r *replica) maybeDestroy() {
 	}
 	lower, upper := keys.LocalSpan(r.id)
 	b.DeleteRange(lower, upper)
-	tombstone := &internalpb.Tombstone{NextReplicaId: r.doomed}
+	tombstone := &internalpb.Tombstone{NextReplicaId: r.tombstone}
 	if err := setProto(b, keys.Local(r.id, keys.KindTombstone), tombstone); err != nil {
 		r.c.fail(err)
 		return

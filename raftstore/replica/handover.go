@@ -13,9 +13,9 @@ import (
 
 // logWrite is one replica's part of a LogStep in flight.
 type logWrite struct {
-	bytes     int    // the size of its entries in memory
-	last      uint64 // the index of its last entry; 0: it has no entries, or is an installation
-	committed int    // replica.ticks when that entry was first seen committed; 0: not yet
+	bytes      int    // the size of its entries in memory
+	last       uint64 // the index of its last entry; 0: it has no entries, or is an installation
+	commitTick int    // replica.ticks when that entry was first seen committed; 0: not yet
 }
 
 // beginLogWrite records a log write that was put into a LogStep. Log writes end in the order in which they began.
@@ -33,17 +33,17 @@ func (r *replica) endLogWrite() {
 	r.logWrites = r.logWrites[1:]
 }
 
-// overdue returns the last entry that has been committed for OverdueTicks and is still not on this store's disk; 0 if
-// there is none. The time begins with the commit, so it measures how much slower this store is than a quorum. If all
-// disks are equally slow, no entry is overdue.
-func (r *replica) overdue(commit uint64) (last uint64) {
+// lastOverdueIndex returns the last entry that has been committed for OverdueTicks and is still not on this store's
+// disk; 0 if there is none. The time begins with the commit, so it measures how much slower this store is than a
+// quorum. If all disks are equally slow, no entry is overdue.
+func (r *replica) lastOverdueIndex(commit uint64) (last uint64) {
 	for i := range r.logWrites {
 		w := &r.logWrites[i]
 		switch {
 		case w.last == 0 || w.last > commit:
-		case w.committed == 0:
-			w.committed = r.ticks
-		case r.ticks-w.committed >= r.c.cfg.OverdueTicks:
+		case w.commitTick == 0:
+			w.commitTick = r.ticks
+		case r.ticks-w.commitTick >= r.c.cfg.OverdueTicks:
 			last = max(last, w.last)
 		}
 	}
@@ -58,7 +58,7 @@ func (r *replica) watchDisk() {
 		return
 	}
 	st := r.node.BasicStatus()
-	last := r.overdue(st.HardState.GetCommit())
+	last := r.lastOverdueIndex(st.HardState.GetCommit())
 	if last == 0 {
 		return
 	}
@@ -87,14 +87,14 @@ func (r *replica) tryNextSuccessor(minMatch uint64) bool {
 // the second result is then true if a retry may succeed. A later Status shows the outcome of the transfer.
 func (r *replica) handOver(
 	minMatch uint64, exclude []proto.ReplicaID,
-) (to proto.ReplicaID, later bool) {
+) (to proto.ReplicaID, retry bool) {
 	var best *internalpb.ReplicaProgress
 	for _, p := range r.progress() {
 		if p.ReplicaId == uint64(r.replicaID) || !r.mayLead(p.ReplicaId) ||
 			slices.Contains(exclude, proto.ReplicaID(p.ReplicaId)) {
 			continue
 		}
-		later = true
+		retry = true
 		if p.Match < minMatch || !p.RecentlyActive || p.InSnapshot {
 			continue
 		}
@@ -103,7 +103,7 @@ func (r *replica) handOver(
 		}
 	}
 	if best == nil {
-		return 0, later
+		return 0, retry
 	}
 	r.transferLeader(best.ReplicaId)
 	return proto.ReplicaID(best.ReplicaId), false
@@ -134,11 +134,11 @@ func Voters(d *internalpb.Descriptor) (n int) {
 // is then true if a retry may succeed. A later Status shows the outcome of the transfer.
 func (c *Core) HandOver(
 	id proto.RangeID, exclude []proto.ReplicaID,
-) (to proto.ReplicaID, later bool) {
+) (to proto.ReplicaID, retry bool) {
 	c.guard(func() {
 		if r := c.replicas[id]; r != nil && r.leads() && r.initialised() {
-			to, later = r.handOver(0, exclude)
+			to, retry = r.handOver(0, exclude)
 		}
 	})
-	return to, later
+	return to, retry
 }

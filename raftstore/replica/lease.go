@@ -20,8 +20,8 @@ import (
 // modified, because statuses share it.
 type promises map[uint64]support.Epoch
 
-// Leased reports whether the replica has a lease at the given time. The caller must read the time before it gets the
-// status and the view.
+// Leased reports whether the replica has a lease at the given time. The caller must read the clock first, and then
+// fetch the Status and the support.View.
 func (s *Status) Leased(v *support.View, now int64) bool {
 	return s.mayLease && quorum(s.Descriptor, func(p *internalpb.Replica) bool {
 		return p.ReplicaId == uint64(s.Replica) ||
@@ -37,16 +37,16 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 // the lease until the change is in the engine: after a split, another store may lead the right-hand side before this
 // store has applied the split.
 func (r *replica) mayLease() bool {
-	term := r.soft.HardState.GetTerm()
-	return r.leads() && r.doomed == 0 && r.acked.AppliedTerm == term &&
-		r.transferred != term && r.changing == 0 && r.acked.Desc == r.state.Desc
+	term := r.currentTerm()
+	return r.leads() && r.tombstone == 0 && r.stored.AppliedTerm == term &&
+		r.transferTerm != term && r.changeID == 0 && r.stored.Desc == r.state.Desc
 }
 
 // notePromise records the promise in a follower's response.
 func (r *replica) notePromise(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	epoch := support.Epoch(m.PromisedEpoch)
 	if epoch == 0 || epoch == r.promises[m.FromReplica] ||
-		!r.leads() || rm.GetTerm() != r.soft.HardState.GetTerm() {
+		!r.leads() || rm.GetTerm() != r.currentTerm() {
 		return
 	}
 	next := promises{}
@@ -82,23 +82,23 @@ func (r *replica) leaderHint() proto.ReplicaID {
 	if r.cutOff {
 		return 0
 	}
-	return proto.ReplicaID(r.soft.Lead)
+	return proto.ReplicaID(r.raftStatus.Lead)
 }
 
-// transferAgainAfter is the number of election timeouts between the start of a failed transfer and the next attempt. A
-// range takes no writes during an attempt, which lasts up to one election timeout.
-const transferAgainAfter = 5
+// transferRetryTimeouts is the number of election timeouts between the start of a failed transfer and the next attempt.
+// A range takes no writes during an attempt, which lasts up to one election timeout.
+const transferRetryTimeouts = 5
 
 // needsNewTerm reports whether this leader has lost its lease by a transfer, and another voter could take over.
 func (r *replica) needsNewTerm() bool {
-	return r.transferred == r.soft.HardState.GetTerm() && Voters(r.state.Desc) > 1
+	return r.transferTerm == r.currentTerm() && Voters(r.state.Desc) > 1
 }
 
-// regainLease retries a failed leadership transfer. The failed attempt has disabled the lease for the rest of the term
-// (see mayLease), so the range needs a new term to get a lease again.
-func (r *replica) regainLease() {
-	if r.needsNewTerm() && r.ticks-r.transferredAt >= transferAgainAfter*r.c.cfg.ElectionTicks {
-		if r.tryNextSuccessor(r.acked.AppliedIndex) {
+// retryTransfer retries a failed leadership transfer. The failed attempt has disabled the lease for the rest of the
+// term (see mayLease), so the range needs a new term to get a lease again.
+func (r *replica) retryTransfer() {
+	if r.needsNewTerm() && r.ticks-r.transferTick >= transferRetryTimeouts*r.c.cfg.ElectionTicks {
+		if r.tryNextSuccessor(r.stored.AppliedIndex) {
 			fault.Reached("transfer-for-lease")
 		}
 	}
@@ -106,7 +106,7 @@ func (r *replica) regainLease() {
 
 // answerInquiry answers a follower that asks whether its leader still leads (inquire). r is the addressed replica, or
 // nil if this store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower from
-// its promise, because that replica will never lead in that term again (I17).
+// its promise, because it will never again lead in the term of that promise (I17).
 func (c *Core) answerInquiry(r *replica, m *internalpb.RaftMessage) {
 	if r != nil {
 		c.mark(r)

@@ -69,7 +69,7 @@ func (c *Core) Load(id proto.RangeID) error {
 	if replicaByID(d, uint64(r.replicaID)) == nil {
 		// A crash came between the apply of the removal and the deletion of the data.
 		fault.Reached("boot-of-removed")
-		r.destroy(d.NextReplicaId)
+		r.scheduleRemoval(d.NextReplicaId)
 	}
 	return nil
 }
@@ -124,11 +124,11 @@ func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 		return nil, fmt.Errorf("%w: applied %d, committed %d, but the log holds (%d, %d]", ErrLogLost,
 			r.state.AppliedIndex, hard.Commit, truncated.Index, r.log.last)
 	}
-	r.acked = cloneState(r.state)
+	r.stored = cloneState(r.state)
 	if r.node, err = raft.NewRawNode(r.raftConfig()); err != nil {
 		return nil, err
 	}
-	r.soft, r.promise.term = r.node.BasicStatus(), hard.Term
+	r.raftStatus, r.promise.term = r.node.BasicStatus(), hard.Term
 	c.add(r)
 	return r, nil
 }

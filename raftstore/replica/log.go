@@ -27,17 +27,17 @@ var ErrLogLost = errors.New("the log has lost entries that this store acknowledg
 type raftLog struct {
 	id     vproto.RangeID
 	reader storage.Reader
-	hard   *internalpb.HardState // as load has found it; raft reads it once, through InitialState
+	hard   *internalpb.HardState // as Core.load read it; raft reads it once, through InitialState
 
-	// truncated is the last entry that was cut off. The log holds the entries (truncated.Index, last]. truncate and reset
-	// change it.
+	// truncated is the last entry that was cut off. The log holds the entries (truncated.Index, last]. raftLog.truncate
+	// and raftLog.reset change it.
 	truncated *internalpb.TruncatedState
-	// last and lastTerm describe the newest entry, or truncated if the log is empty. append and reset change them.
+	// last and lastTerm describe the newest entry, or the last truncated entry if the log is empty.
 	last, lastTerm uint64
-	// known and knownTerm cache the index and term of the entry that Term last read from the engine; both are 0 if
-	// there is none. When a follower is stuck, raft asks for the same term on every heartbeat, and each lookup could
-	// read megabytes. append clears the cache when it overwrites that entry.
-	known, knownTerm uint64
+	// cachedIndex and cachedTerm hold the index and term of the entry that Term last read from the engine; both are 0
+	// if there is none. When a follower is stuck, raft asks for the same term on every heartbeat, and each lookup could
+	// read megabytes. raftLog.append clears both fields when it overwrites that entry.
+	cachedIndex, cachedTerm uint64
 	// bytes estimates the size of the entries. It counts those that this process has appended, so it is too small after a
 	// restart.
 	bytes uint64
@@ -45,7 +45,7 @@ type raftLog struct {
 	// cache holds a contiguous suffix of the log. Applied entries may be evicted at any time; the others must stay
 	// (I13).
 	cache []*raftpb.Entry
-	// applied is the last entry known to be applied in the engine. logCache.applied changes it.
+	// applied is the last entry known to be applied in the engine. logCache.noteApplied changes it.
 	applied uint64
 	// appliedAt is the value of shared.ticks when applied was last set.
 	appliedAt int
@@ -54,9 +54,9 @@ type raftLog struct {
 	// evictElem is this log's element of shared.evictable, or nil.
 	evictElem *list.Element
 
-	// brief makes Entries return a single entry. replica.step sets it while raft prepares entries that the leader will
-	// not send anyway.
-	brief bool
+	// oneEntryOnly makes Entries return a single entry. replica.step sets it while raft prepares entries that the
+	// leader will not send anyway.
+	oneEntryOnly bool
 
 	conf     func() *raftpb.ConfState         // the replica's current configuration
 	snapshot func() (*raftpb.Snapshot, error) // replica.snapshotMeta
@@ -100,15 +100,16 @@ func (l *raftLog) Term(i uint64) (uint64, error) {
 		return l.lastTerm, nil
 	case i >= l.cacheFirst():
 		return l.cache[i-l.cacheFirst()].GetTerm(), nil
-	case i == l.known, i > l.known && l.knownTerm == l.lastTerm: // terms never decrease in a log
-		return l.knownTerm, nil
+	case i == l.cachedIndex,
+		i > l.cachedIndex && l.cachedTerm == l.lastTerm: // terms never decrease in a log
+		return l.cachedTerm, nil
 	}
 	e, err := l.load(i)
 	if err != nil {
 		l.fail(err)
 	}
-	l.known, l.knownTerm = i, e.GetTerm()
-	return l.knownTerm, nil
+	l.cachedIndex, l.cachedTerm = i, e.GetTerm()
+	return l.cachedTerm, nil
 }
 
 func (l *raftLog) load(i uint64) (*raftpb.Entry, error) {
@@ -138,7 +139,7 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if hi > l.last+1 {
 		return nil, raft.ErrUnavailable
 	}
-	if l.brief {
+	if l.oneEntryOnly {
 		maxSize = 0
 	}
 	var out []*raftpb.Entry
@@ -222,8 +223,8 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 	if last < l.last {
 		b.DeleteRange(keys.LogEntry(l.id, last+1), keys.LogEntry(l.id, l.last+1))
 	}
-	if first <= l.known {
-		l.known, l.knownTerm = 0, 0
+	if first <= l.cachedIndex {
+		l.cachedIndex, l.cachedTerm = 0, 0
 	}
 	l.cache = append(l.cache, entries...)
 	l.shared.bytes += entriesBytes(entries)

@@ -50,8 +50,8 @@ func (c *logCache) tick() {
 	}
 }
 
-// applied records that the entries of a log up to index are applied in the engine, and may leave the cache.
-func (c *logCache) applied(l *raftLog, index uint64) {
+// noteApplied records that the entries of a log up to index are applied in the engine, and may leave the cache.
+func (c *logCache) noteApplied(l *raftLog, index uint64) {
 	l.applied, l.appliedAt = index, c.ticks
 	if l.evictElem == nil {
 		l.evictElem = c.evictable.PushBack(l)

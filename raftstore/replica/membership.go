@@ -76,7 +76,7 @@ func Change(d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep) (
 	case step.EnterJoint != nil:
 		err = enterJoint(after, step.EnterJoint, cc)
 	default:
-		err = fmt.Errorf("an empty step")
+		err = fmt.Errorf("the step requests no change")
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("range %d: %w", d.RangeId, err)
@@ -132,7 +132,7 @@ func enterJoint(
 		}
 	}
 	if len(cc.Changes) == 0 || voters == 0 {
-		return fmt.Errorf("a joint step must change something and leave a voter")
+		return fmt.Errorf("a joint step must change something and keep at least one voter")
 	}
 	return nil
 }

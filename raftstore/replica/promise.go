@@ -25,12 +25,13 @@ type promise struct {
 	epoch support.Epoch
 	// withdrawn is true if the promise has ended because this store withdrew its support from the leader's store.
 	withdrawn bool
-	// yielded is true if the replica has given up its turn to campaign (opensElection) in favour of another candidate.
+	// yielded is true if the replica has given up its turn to campaign (hasTurnToCampaign) in favour of another
+	// candidate.
 	yielded bool
 }
 
 // SetSupport gives the core its store's new support.View. Call it whenever View.Starting or View.Pairs changes. Views
-// must arrive in order. They may arrive late: promises then last longer.
+// must arrive in order. A delay is safe, because it only makes promises last longer.
 func (c *Core) SetSupport(v *support.View) {
 	c.guard(func() {
 		before := c.support
@@ -56,10 +57,11 @@ func (c *Core) SetSupport(v *support.View) {
 
 func (c *Core) pair(store uint64) support.Pair { return c.support.Pairs[proto.StoreID(store)] }
 
-// follow handles a message from a leader, and makes a promise to that leader if this store supports the leader's store.
-// It returns false if the message must be dropped because this store has withdrawn its support. Raft ignores candidates
-// as long as it hears from a leader, so a leader that can send but not receive would otherwise block elections.
-func (r *replica) follow(m *internalpb.RaftMessage, term uint64) bool {
+// acceptLeader handles a message from a leader, and makes a promise to that leader if this store supports the leader's
+// store. It returns false if the message must be dropped because this store has withdrawn its support. Raft ignores
+// candidates as long as it hears from a leader, so a leader that can send but not receive would otherwise block
+// elections.
+func (r *replica) acceptLeader(m *internalpb.RaftMessage, term uint64) bool {
 	next := promise{term: term, leader: m.FromReplica, store: m.FromStore}
 	if r.initialised() { // a split drops an uninitialised replica, which would lose the promise
 		next.epoch = r.c.pair(m.FromStore).Given
@@ -86,13 +88,13 @@ func (r *replica) endPromise() {
 	r.c.mark(r)
 }
 
-// promised reports whether this replica may neither vote nor campaign. That is true of all replicas for a while after
-// the store starts, because promises of the previous process are not stored on disk.
-func (r *replica) promised() bool { return r.promise.epoch != 0 || r.c.support.Starting }
+// boundByPromise reports whether this replica may neither vote nor campaign. That is true of all replicas for a while
+// after the store starts, because promises of the previous process are not stored on disk.
+func (r *replica) boundByPromise() bool { return r.promise.epoch != 0 || r.c.support.Starting }
 
 // mayCampaign reports whether this replica may start an election. The only replica of a range always may.
 func (r *replica) mayCampaign() bool {
-	return !r.promised() || len(r.state.Desc.GetReplicas()) == 1
+	return !r.boundByPromise() || len(r.state.Desc.GetReplicas()) == 1
 }
 
 // inquire asks the leader whether it still needs this follower's promise. The support between the stores does not end
@@ -114,11 +116,11 @@ func (r *replica) release(p *internalpb.Promise) {
 // campaignTransfer is the context that raft attaches to vote requests during a leadership transfer.
 const campaignTransfer = "CampaignTransfer"
 
-// abstains reports whether a request for a vote has to wait for the end of a promise. The replica keeps the newest such
-// request and passes it to raft when the promise ends. Otherwise the candidate would ask again only after another
-// election timeout.
-func (r *replica) abstains(m *internalpb.RaftMessage, request *raftpb.Message) bool {
-	if !r.promised() || string(request.GetContext()) == campaignTransfer {
+// deferVote holds back a vote request while a promise binds this replica, and reports whether it did. The replica keeps
+// the newest such request and passes it to raft when the promise ends. Otherwise the candidate would ask again only
+// after another election timeout.
+func (r *replica) deferVote(m *internalpb.RaftMessage, request *raftpb.Message) bool {
+	if !r.boundByPromise() || string(request.GetContext()) == campaignTransfer {
 		return false
 	}
 	r.voteRequest = func() { r.step(m, request) }
@@ -127,7 +129,7 @@ func (r *replica) abstains(m *internalpb.RaftMessage, request *raftpb.Message) b
 
 // stepVoteRequest passes the deferred vote request, if any, to raft once the promise has ended.
 func (r *replica) stepVoteRequest() {
-	if step := r.voteRequest; step != nil && !r.promised() {
+	if step := r.voteRequest; step != nil && !r.boundByPromise() {
 		fault.Reached("vote-after-promise")
 		r.voteRequest = nil
 		step()
@@ -137,29 +139,29 @@ func (r *replica) stepVoteRequest() {
 // turnTicks is the time that one follower has to win an election before the next one campaigns.
 const turnTicks = 3
 
-// yield gives up this replica's turn to campaign if the candidate in request has a log at least as up to date as this
-// replica's. Otherwise the two could split the votes.
-func (r *replica) yield(request *raftpb.Message) {
+// yieldTurn gives up this replica's turn to campaign if the candidate in request has a log at least as up to date as
+// this replica's. Otherwise the two could split the votes.
+func (r *replica) yieldTurn(request *raftpb.Message) {
 	logs := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
 		cmp.Compare(request.GetIndex(), r.log.last))
 	r.promise.yielded = r.promise.yielded || logs >= 0
 }
 
-// opensElection reports whether it is this replica's turn to campaign. Raft lets each follower wait for a random time,
-// so that they do not split the votes. To fail over faster, the followers first take turns in a fixed order that each
-// of them derives from the descriptor. If none of them wins, raft's randomised timeouts take over.
-func (r *replica) opensElection() bool {
-	late := r.leaderlessTicks - r.c.cfg.ElectionTicks
-	if late < 0 || r.promise.yielded || r.soft.RaftState != raft.StateFollower ||
-		r.soft.HardState.GetTerm() != r.promise.term {
+// hasTurnToCampaign reports whether it is this replica's turn to campaign. Raft lets each follower wait for a random
+// time, so that they do not split the votes. To fail over faster, the followers first take turns in a fixed order that
+// each of them derives from the descriptor. If none of them wins, raft's randomised timeouts take over.
+func (r *replica) hasTurnToCampaign() bool {
+	lateTicks := r.leaderlessTicks - r.c.cfg.ElectionTicks
+	if lateTicks < 0 || r.promise.yielded || r.raftStatus.RaftState != raft.StateFollower ||
+		r.currentTerm() != r.promise.term {
 		return false
 	}
-	var others []uint64 // the voters without the lost leader
+	var others []uint64 // all voters except the lost leader
 	for _, p := range r.state.Desc.GetReplicas() {
 		if staysVoter(p) && p.ReplicaId != r.promise.leader {
 			others = append(others, p.ReplicaId)
 		}
 	}
-	turn, n := uint64(late/turnTicks), uint64(len(others))
+	turn, n := uint64(lateTicks/turnTicks), uint64(len(others))
 	return turn < n && others[(uint64(r.id)+turn)%n] == uint64(r.replicaID)
 }

@@ -24,7 +24,7 @@ func (c *Core) Propose(id proto.RangeID, proposal uint64, cmd *internalpb.Comman
 	c.guard(func() {
 		switch r, ok := c.leader(id, proposal); {
 		case !ok: // c.leader has refused the proposal
-		case cmd.EvalTerm != r.soft.HardState.GetTerm():
+		case cmd.EvalTerm != r.currentTerm():
 			r.refuse(proposal, NotLeader, "")
 		case cmd.EpochVersion != r.state.Desc.Epoch.Version:
 			r.refuse(proposal, StaleEpoch, "")
@@ -41,7 +41,7 @@ func (c *Core) leader(id proto.RangeID, proposal uint64) (*replica, bool) {
 		c.eff.Outcomes = append(c.eff.Outcomes, Outcome{Range: id, Proposal: proposal, Verdict: NotLeader})
 		return nil, false
 	}
-	if !r.leads() || r.cutOff || r.doomed != 0 {
+	if !r.leads() || r.cutOff || r.tombstone != 0 {
 		r.refuse(proposal, NotLeader, "")
 		return nil, false
 	}
@@ -64,7 +64,7 @@ func (r *replica) refuse(proposal uint64, v Verdict, reason string) {
 // that ends the joint configuration. The new voters may need its vote, which it would refuse if further entries had
 // made its log longer than theirs.
 func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
-	if r.changing != 0 && r.changing != proposal &&
+	if r.changeID != 0 && r.changeID != proposal &&
 		replicaByID(r.state.Desc, uint64(r.replicaID)).GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING {
 		r.refuse(proposal, QueueFull, "the leader is leaving the range")
 		return
@@ -73,7 +73,7 @@ func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
 	if !ok {
 		return
 	}
-	r.proposed(proposal, len(data), r.node.Propose(data))
+	r.trackProposal(proposal, len(data), r.node.Propose(data))
 }
 
 // admit encodes the command if the queues have room, and refuses the proposal otherwise. It always admits a change of
@@ -87,7 +87,7 @@ func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool)
 	}
 	cfg := &r.c.cfg
 	switch {
-	case proposal == 0, proposal == r.changing:
+	case proposal == 0, proposal == r.changeID:
 	case fault.Buggify("queue-seems-full"):
 		r.refuse(proposal, QueueFull, fmt.Sprintf("range %d: refused by fault injection", r.id))
 		return nil, false
@@ -101,9 +101,9 @@ func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool)
 	return data, true
 }
 
-// proposed handles the result of passing a proposal to raft. It tracks the proposal if err is nil, and refuses it
+// trackProposal handles the result of passing a proposal to raft. It tracks the proposal if err is nil, and refuses it
 // otherwise.
-func (r *replica) proposed(proposal uint64, size int, err error) {
+func (r *replica) trackProposal(proposal uint64, size int, err error) {
 	r.c.mark(r)
 	switch {
 	case errors.Is(err, raft.ErrProposalDropped) && r.node.BasicStatus().LeadTransferee != raft.None:
@@ -120,13 +120,13 @@ func (r *replica) proposed(proposal uint64, size int, err error) {
 	}
 }
 
-// forget removes a proposal that has its outcome.
-func (r *replica) forget(proposal uint64, size int) {
+// forgetProposal removes a proposal that has its outcome.
+func (r *replica) forgetProposal(proposal uint64, size int) {
 	delete(r.proposals, proposal)
 	r.queueBytes -= size
 	r.c.queueBytes -= size
-	if r.changing == proposal {
-		r.changing = 0
+	if r.changeID == proposal {
+		r.changeID = 0
 	}
 }
 
@@ -141,9 +141,9 @@ func (r *replica) failProposals() {
 	for _, id := range ids {
 		fault.Reached("proposal-unknown")
 		r.refuse(id, Unknown, "the range's leader changed")
-		r.forget(id, r.proposals[id])
+		r.forgetProposal(id, r.proposals[id])
 	}
-	r.changing = 0
+	r.changeID = 0
 }
 
 // ProposeChange offers one step of a membership change to the range's log. The answer is an Outcome, as for Propose. If
@@ -159,16 +159,16 @@ func (c *Core) ProposeChange(id proto.RangeID, proposal uint64, epoch *internalp
 			r.refuse(proposal, Refused, err.Error())
 			return
 		}
-		cmd := &internalpb.Command{EpochVersion: epoch.Version, EvalTerm: r.soft.HardState.GetTerm(),
+		cmd := &internalpb.Command{EpochVersion: epoch.Version, EvalTerm: r.currentTerm(),
 			Kind: &internalpb.Command_ChangeReplicas{ChangeReplicas: &internalpb.ChangeReplicasCommand{
 				After: after, ExpectConf: epoch.Conf}}}
-		r.changing = proposal
+		r.changeID = proposal
 		if data, ok := r.admit(proposal, cmd); ok {
 			cc.Context = data
-			r.proposed(proposal, len(data), r.node.ProposeConfChange(cc))
+			r.trackProposal(proposal, len(data), r.node.ProposeConfChange(cc))
 		}
-		if _, waits := r.proposals[proposal]; !waits {
-			r.changing = 0
+		if _, pending := r.proposals[proposal]; !pending {
+			r.changeID = 0
 		}
 	})
 }
@@ -180,9 +180,9 @@ func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 	switch {
 	case epoch.Version != d.Epoch.Version || epoch.Conf != d.Epoch.Conf:
 		r.refuse(proposal, StaleEpoch, "")
-	case r.changing != 0 || r.preparing:
+	case r.changeID != 0 || r.preparing:
 		r.refuse(proposal, QueueFull, "another split or membership change is in progress")
-	case r.acked.AppliedTerm != r.soft.HardState.GetTerm(), r.node.BasicStatus().Applied < r.confBarrier:
+	case r.stored.AppliedTerm != r.currentTerm(), r.node.BasicStatus().Applied < r.confBarrier:
 		fault.Reached("change-waits-for-new-leader")
 		r.refuse(proposal, QueueFull, "the leader is still applying earlier entries")
 	default:
@@ -201,7 +201,7 @@ func (c *Core) TransferLeader(id proto.RangeID, to proto.ReplicaID) {
 }
 
 func (r *replica) transferLeader(to uint64) {
-	r.transferred, r.transferredAt = r.soft.HardState.GetTerm(), r.ticks
+	r.transferTerm, r.transferTick = r.currentTerm(), r.ticks
 	if !slices.Contains(r.transferees, proto.ReplicaID(to)) {
 		r.transferees = append(r.transferees, proto.ReplicaID(to))
 	}
@@ -245,7 +245,7 @@ func (c *Core) Read(id proto.RangeID, read uint64) {
 		switch {
 		case r == nil:
 			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read})
-		case !r.leads() || r.cutOff || r.doomed != 0:
+		case !r.leads() || r.cutOff || r.tombstone != 0:
 			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read, Leader: r.leaderHint()})
 		default:
 			r.readQueue = append(r.readQueue, read)
@@ -260,17 +260,17 @@ func (r *replica) issueReads() {
 		return
 	}
 	ctx := r.c.readContext() // new for each round: responses to older rounds do not count
-	now := r.readQueue
-	if len(now) > 1 && fault.Buggify("read-alone") {
-		now = now[:1]
+	reads := r.readQueue
+	if len(reads) > 1 && fault.Buggify("read-alone") {
+		reads = reads[:1]
 	}
-	r.readWait[string(ctx)] = now
-	r.readQueue = r.readQueue[len(now):]
+	r.readWait[string(ctx)] = reads
+	r.readQueue = r.readQueue[len(reads):]
 	r.node.ReadIndex(ctx)
 }
 
-// readState moves the reads of a successful quorum round to readReady.
-func (r *replica) readState(rs raft.ReadState) {
+// handleReadState moves the reads of a successful quorum round to readReady.
+func (r *replica) handleReadState(rs raft.ReadState) {
 	round, ok := r.readWait[string(rs.RequestCtx)]
 	if !ok {
 		return
@@ -281,8 +281,8 @@ func (r *replica) readState(rs raft.ReadState) {
 }
 
 func (r *replica) answerReads() {
-	for len(r.readReady) > 0 && r.readReady[0].index <= r.acked.AppliedIndex {
-		term := r.soft.HardState.GetTerm()
+	for len(r.readReady) > 0 && r.readReady[0].index <= r.stored.AppliedIndex {
+		term := r.currentTerm()
 		for _, read := range r.readReady[0].reads {
 			r.c.eff.Reads = append(r.c.eff.Reads,
 				ReadOutcome{Range: r.id, Read: read, OK: true, Term: term})

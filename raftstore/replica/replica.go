@@ -23,8 +23,8 @@ const (
 // replica is one replica of a range on this store: a raft.RawNode and the state around it. It belongs to its Core.
 //
 // An entry passes through three stages. First raft commits it. Then its effects are added to a batch for the driver,
-// and replica.state advances. Finally the driver writes that batch to the engine, and replica.acked advances. All
-// answers and statuses, except Status.SafePoint, are based on replica.acked.
+// and replica.state advances. Finally the driver writes that batch to the engine, and replica.stored advances. All
+// answers and statuses, except Status.SafePoint, are based on replica.stored.
 type replica struct {
 	c         *Core
 	id        proto.RangeID
@@ -32,30 +32,31 @@ type replica struct {
 	node      *raft.RawNode
 	log       *raftLog
 
-	// marked is true while the replica is in Core.dirty.
-	marked bool
+	// dirty is true while the replica is in Core.dirty.
+	dirty bool
 	// awake is true while the replica is in Core.awake.
 	awake bool
-	// gone is true once Core.drop has removed the replica from the core. Only the acknowledgement of its removal may
+	// dropped is true once Core.drop has removed the replica from the core. Only the acknowledgement of its removal may
 	// still arrive.
-	gone bool
+	dropped bool
 
 	// state is the range's state after the last entry that applyEntry has put into an ApplyStep, or that of the range
 	// snapshot that is being installed. Desc is nil while the replica is uninitialised: it can vote and take a range
 	// snapshot, and has no data.
 	state *internalpb.RangeState
-	// acked is the range's state in the engine. Core.applied and installed change it.
+	// stored is the range's state in the engine. Core.finishApply and finishInstall change it.
 	//
-	// Invariant: acked.AppliedIndex <= state.AppliedIndex.
-	acked *internalpb.RangeState
+	// Invariant: stored.AppliedIndex <= state.AppliedIndex.
+	stored *internalpb.RangeState
 
-	// soft is raft's status as of the last call of replica.ready. noteLeadership updates it, and fails all pending
-	// proposals and reads when the term has ended or leadership is lost. The raft node's own status may be newer.
-	soft raft.BasicStatus
+	// raftStatus is raft's status as of the last call of replica.ready. noteLeadership updates it, and fails all
+	// pending proposals and reads when the term has ended or leadership is lost. The raft node's own status may be
+	// newer.
+	raftStatus raft.BasicStatus
 	// ticks counts the ticks since load. It stands still while the replica sleeps.
 	ticks int
 	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise
-	// sets it to one tick before the election timeout. See Status.LeaderlessTicks.
+	// sets it to one tick less than the election timeout. See Status.LeaderlessTicks.
 	leaderlessTicks int
 	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has
 	// accepted this. It is cleared when the leader next sends a raft message, or when the follower receives one. Only a
@@ -76,18 +77,18 @@ type replica struct {
 	// replicas that the descriptor does not list, and while there is no descriptor.
 	peers map[uint64]uint64
 
-	// term and vote are the last ones that writeLog has handed to the disk; 0 after load.
-	term, vote uint64
-	// unsynced is true while a power failure could lose a term, a vote, an entry or the state that load found. The next
-	// log write with a response then has Sync set, which makes unsynced false. A response that depends on nothing new,
-	// such as one to a heartbeat with a new commit index, needs no sync.
+	// writtenTerm and writtenVote are the last ones that writeLog has handed to the disk; 0 after load.
+	writtenTerm, writtenVote uint64
+	// unsynced is true while a power failure could lose a term, a vote, an entry or the state that Core.load read. The
+	// next log write with a response then has Sync set, which makes unsynced false. A response that depends on nothing
+	// new, such as one to a heartbeat with a new commit index, needs no sync.
 	unsynced bool
 	// logWrites lists the parts that this replica has in LogSteps in flight, oldest first. beginLogWrite appends,
 	// endLogWrite removes.
 	logWrites []logWrite
 	// transferees lists the followers to which this leader has tried to transfer leadership in its term.
 	transferees []proto.ReplicaID
-	// promise is this follower's promise to its leader. follow makes it, and endPromise ends it.
+	// promise is this follower's promise to its leader. acceptLeader makes it, and endPromise ends it.
 	promise promise
 	// voteRequest, if not nil, delivers the latest vote request that was deferred because of the promise.
 	voteRequest func()
@@ -97,22 +98,22 @@ type replica struct {
 	leasePublished bool
 	// cutOff is true on a leader whose store gets no answers from a quorum. It then refuses proposals and reads.
 	cutOff bool
-	// transferred is the last term in which this replica has begun to transfer its leadership, and transferredAt the
+	// transferTerm is the last term in which this replica has begun to transfer its leadership, and transferTick the
 	// value of ticks at that time.
-	transferred   uint64
-	transferredAt int
+	transferTerm uint64
+	transferTick int
 	// space holds the decisions of a leader about replicas with little disk space.
 	space space
 
 	// snapshot is the incoming range snapshot that Core.reserve has accepted, or nil. It is cleared when the snapshot
 	// is installed, aborted, or ignored by raft.
 	snapshot *offer
-	// held queues the log writes that are blocked by a range snapshot, oldest first (I4). A write that carries a
+	// heldWrites queues the log writes that are blocked by a range snapshot, oldest first (I4). A write that carries a
 	// snapshot waits for the applies in flight, and later writes wait until the snapshot is installed. runHeld drains
 	// the queue.
-	held []*raftpb.Message
+	heldWrites []*raftpb.Message
 	// installing is true while the Install of a range snapshot is in flight. During that time, replica.state already
-	// describes the snapshot, but replica.acked does not.
+	// describes the snapshot, but replica.stored does not.
 	installing bool
 	// refusedOffer is set when a replica that was just created by a split refuses a range snapshot. Such a replica
 	// already has the data, so it reports its log position instead, and the leader can usually catch it up from the
@@ -133,18 +134,19 @@ type replica struct {
 	// expelled is true once applyChange has applied a descriptor without this replica. It applies no later entry, and is
 	// doomed when that descriptor is in the engine.
 	expelled bool
-	// doomed is 0 while the replica is live. destroy sets it: the replica is then removed as soon as none of its writes is
-	// in flight (maybeDestroy), and replica ids below doomed must not come back to this store (I8).
-	doomed uint64
+	// tombstone is 0 until scheduleRemoval sets it to the smallest replica id that this store may still host (I8). The
+	// replica is then called doomed, and is removed as soon as none of its writes is in flight (maybeDestroy).
+	tombstone uint64
 
 	// proposals maps the ids of the proposals without an outcome to their encoded sizes in bytes. Only a leader has
-	// any. replica.proposed adds a proposal, and replica.settle removes it when its entry is in an ApplyStep.
-	// failProposals removes all of them when leadership is lost.
+	// any. replica.trackProposal adds a proposal, and replica.recordOutcome removes it when its entry is in an
+	// ApplyStep. failProposals removes all of them when leadership is lost.
 	proposals map[uint64]int
 	// queueBytes is the sum of the sizes in proposals.
 	queueBytes int
-	// changing is the proposal in flight that changes the descriptor: a split or a membership change. 0: none.
-	changing uint64
+	// changeID is the id of the proposal in flight that changes the descriptor: a split or a membership change. 0:
+	// none.
+	changeID uint64
 	// confBarrier is the index of the last applied entry that changed the membership or began a term. mayChange refuses
 	// another change until raft knows that this entry is applied.
 	confBarrier uint64
@@ -182,17 +184,19 @@ func cloneState(s *internalpb.RangeState) *internalpb.RangeState {
 
 func (r *replica) initialised() bool { return r.state.Desc != nil }
 
-func (r *replica) leads() bool { return r.soft.RaftState == raft.StateLeader }
+func (r *replica) leads() bool { return r.raftStatus.RaftState == raft.StateLeader }
+
+func (r *replica) currentTerm() uint64 { return r.raftStatus.HardState.GetTerm() }
 
 func (r *replica) snapshotMeta() (*raftpb.Snapshot, error) {
-	// While a membership change is being applied, the descriptor in r.acked may not list the receiver yet.
-	if !r.initialised() || r.acked.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf {
+	// While a membership change is being applied, the descriptor in r.stored may not list the receiver yet.
+	if !r.initialised() || r.stored.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	if fault.Buggify("snapshot-unavailable") {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return snapshotOf(r.acked), nil
+	return snapshotOf(r.stored), nil
 }
 
 func snapshotOf(s *internalpb.RangeState) *raftpb.Snapshot {
@@ -207,10 +211,10 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	r.c.mark(r)
 	switch rm.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		if r.abstains(m, rm) {
+		if r.deferVote(m, rm) {
 			return
 		}
-		r.yield(rm)
+		r.yieldTurn(rm)
 	case raftpb.MsgSnap:
 		return // range snapshots come through SnapshotReceived
 	case raftpb.MsgHup, raftpb.MsgBeat, raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgTransferLeader:
@@ -218,7 +222,7 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		r.notePromise(m, rm)
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
-		if !r.follow(m, rm.GetTerm()) {
+		if !r.acceptLeader(m, rm.GetTerm()) {
 			return
 		}
 		if rm.GetType() == raftpb.MsgHeartbeat && rm.GetCommit() > r.log.last {
@@ -229,11 +233,11 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 		}
 	}
 	r.peers[m.FromReplica] = m.FromStore
-	r.log.brief = r.withholds(m.FromStore) // avoid loading entries that would not be sent
+	r.log.oneEntryOnly = r.withholds(m.FromStore) // avoid loading entries that would not be sent
 	if err := r.node.Step(rm); err != nil && err != raft.ErrStepPeerNotFound {
 		r.c.cfg.Logger.Debugf("range %d: step: %v", r.id, err)
 	}
-	r.log.brief = false
+	r.log.oneEntryOnly = false
 }
 
 // ready turns the output of the raft node into effects, until the node has no more.
@@ -243,7 +247,7 @@ func (r *replica) ready() {
 		rd := r.node.Ready()
 		r.noteLeadership()
 		for _, rs := range rd.ReadStates {
-			r.readState(rs)
+			r.handleReadState(rs)
 		}
 		// Vote requests must wait until the term is on disk (I17). Raft emits them before the log write, so collect
 		// them here and attach them to that write.
@@ -266,19 +270,19 @@ func (r *replica) ready() {
 	if r.snapshot != nil {
 		r.dropIgnoredSnapshot()
 	}
-	if r.doomed != 0 {
+	if r.tombstone != 0 {
 		r.maybeDestroy()
 	}
 	r.publish()
 }
 
-// noteLeadership updates soft. After a change of role, leader or term, it resets the state of the old leadership. If
+// noteLeadership updates r.raftStatus. After a change of role, leader or term, it resets the old leader state. If
 // the term has changed or the replica does not lead, it also fails pending proposals and reads.
 func (r *replica) noteLeadership() {
-	before := r.soft
-	r.soft = r.node.BasicStatus()
-	if before.RaftState == r.soft.RaftState && before.HardState.GetTerm() == r.soft.HardState.GetTerm() &&
-		before.Lead == r.soft.Lead {
+	before := r.raftStatus
+	r.raftStatus = r.node.BasicStatus()
+	if before.RaftState == r.raftStatus.RaftState && before.HardState.GetTerm() == r.currentTerm() &&
+		before.Lead == r.raftStatus.Lead {
 		return
 	}
 	r.statusDirty, r.transferees, r.delayedCommits = true, nil, nil
@@ -287,7 +291,7 @@ func (r *replica) noteLeadership() {
 		r.promise, r.voteRequest, r.leaderlessTicks = promise{}, nil, 0
 	}
 	r.space = space{previousEnd: r.log.last, latestEnd: r.log.last}
-	if !r.leads() || before.HardState.GetTerm() != r.soft.HardState.GetTerm() {
+	if !r.leads() || before.HardState.GetTerm() != r.currentTerm() {
 		r.failProposals()
 		r.failReads() // raft drops the quorum rounds of a term even if the leader stays the same
 	}
@@ -319,7 +323,7 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	if to == 0 {
 		return nil
 	}
-	out := r.address(m.GetTo(), to)
+	out := r.newMessage(m.GetTo(), to)
 	out.HasEntries = len(m.GetEntries()) > 0
 	if m.GetTerm() == r.promise.term {
 		out.PromisedEpoch = uint64(r.promise.epoch)
@@ -333,8 +337,8 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	return out
 }
 
-// address returns an empty message from this replica to another.
-func (r *replica) address(replicaID, store uint64) *internalpb.RaftMessage {
+// newMessage returns an empty message from this replica to another.
+func (r *replica) newMessage(replicaID, store uint64) *internalpb.RaftMessage {
 	d := r.state.Desc
 	return &internalpb.RaftMessage{
 		RangeId: uint64(r.id), FromStore: uint64(r.c.cfg.Store), FromReplica: uint64(r.replicaID),
@@ -345,7 +349,7 @@ func (r *replica) address(replicaID, store uint64) *internalpb.RaftMessage {
 
 // notify adds an empty message for another replica to the effects, and returns it for the caller to fill.
 func (r *replica) notify(replicaID, store uint64) *internalpb.RaftMessage {
-	m := r.address(replicaID, store)
+	m := r.newMessage(replicaID, store)
 	r.c.eff.Messages = append(r.c.eff.Messages, m)
 	return m
 }
@@ -362,11 +366,11 @@ func (r *replica) storeOf(replicaID uint64) uint64 {
 }
 
 // append handles a MsgStorageAppend. If the message carries a range snapshot or has to wait for one, it goes through
-// the r.held queue.
+// the r.heldWrites queue.
 func (r *replica) append(m *raftpb.Message) {
 	r.c.unsynced += entriesBytes(m.GetEntries())
-	if r.installing || len(r.held) > 0 || !raft.IsEmptySnap(m.GetSnapshot()) {
-		r.held = append(r.held, m)
+	if r.installing || len(r.heldWrites) > 0 || !raft.IsEmptySnap(m.GetSnapshot()) {
+		r.heldWrites = append(r.heldWrites, m)
 		r.runHeld()
 		return
 	}
@@ -386,10 +390,11 @@ func (r *replica) writeLog(m *raftpb.Message) {
 		r.c.fail(err)
 		return
 	}
-	local := r.splitResponses(m, step)
-	r.unsynced = r.unsynced || len(m.GetEntries()) > 0 || m.Term != nil && (m.GetTerm() != r.term || m.GetVote() != r.vote)
+	local := r.routeResponses(m, step)
+	r.unsynced = r.unsynced || len(m.GetEntries()) > 0 ||
+		m.Term != nil && (m.GetTerm() != r.writtenTerm || m.GetVote() != r.writtenVote)
 	if m.Term != nil {
-		r.term, r.vote = m.GetTerm(), m.GetVote()
+		r.writtenTerm, r.writtenVote = m.GetTerm(), m.GetVote()
 	}
 	if len(m.GetResponses()) > 0 && r.unsynced {
 		step.Sync, r.unsynced = true, false
@@ -399,8 +404,8 @@ func (r *replica) writeLog(m *raftpb.Message) {
 	r.c.logAcks[step.Token] = append(r.c.logAcks[step.Token], logAck{r: r, responses: local})
 }
 
-// splitResponses adds the responses of m for other replicas to step.After and returns those for this replica.
-func (r *replica) splitResponses(m *raftpb.Message, step *LogStep) (local []*raftpb.Message) {
+// routeResponses adds the responses of m for other replicas to step.After and returns those for this replica.
+func (r *replica) routeResponses(m *raftpb.Message, step *LogStep) (local []*raftpb.Message) {
 	for _, resp := range m.GetResponses() {
 		if resp.GetTo() == uint64(r.replicaID) {
 			local = append(local, resp)
@@ -427,7 +432,7 @@ func (c *Core) logStep() *LogStep {
 
 // deliver tells the raft node that its log writes or applies are done.
 func (r *replica) deliver(responses []*raftpb.Message) {
-	if r.gone {
+	if r.dropped {
 		return
 	}
 	for _, m := range responses {
@@ -446,15 +451,16 @@ func (r *replica) publish() {
 	r.statusDirty, r.leasePublished = false, mayLease
 	first, last := r.log.truncated.Index+1, r.log.last
 	if r.installing { // the log has been reset in memory, but not yet in the engine
-		first, last = r.acked.AppliedIndex+1, r.acked.AppliedIndex
+		first, last = r.stored.AppliedIndex+1, r.stored.AppliedIndex
 	}
 	r.c.eff.Statuses = append(r.c.eff.Statuses, Status{
-		Range: r.id, Replica: r.replicaID, Descriptor: r.acked.Desc,
-		Term: r.soft.HardState.GetTerm(), Leader: proto.ReplicaID(r.soft.Lead),
-		Leads:       r.leads() && r.doomed == 0,
-		AppliedTerm: r.acked.AppliedTerm, Applied: r.acked.AppliedIndex, Commit: r.soft.HardState.GetCommit(),
-		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.acked.Bytes)),
-		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.full, LogBytes: r.log.bytes,
+		Range: r.id, Replica: r.replicaID, Descriptor: r.stored.Desc,
+		Term: r.currentTerm(), Leader: proto.ReplicaID(r.raftStatus.Lead),
+		Leads:       r.leads() && r.tombstone == 0,
+		AppliedTerm: r.stored.AppliedTerm, Applied: r.stored.AppliedIndex,
+		Commit:     r.raftStatus.HardState.GetCommit(),
+		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.stored.Bytes)),
+		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.fullDisks, LogBytes: r.log.bytes,
 		SafePoint: proto.Timestamp(r.state.Past.GetSafePoint()),
 		mayLease:  mayLease, promises: r.promises,
 	})

@@ -106,20 +106,20 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	switch {
 	case m.ToReplica != uint64(r.replicaID):
 		if m.ToReplica > uint64(r.replicaID) {
-			r.destroy(m.ToReplica)
+			r.scheduleRemoval(m.ToReplica)
 		}
 		return "another incarnation of the replica is here"
-	case r.doomed != 0:
+	case r.tombstone != 0:
 		return "the replica is being removed"
 	case r.snapshot != nil:
 		return "another range snapshot is in progress"
-	case s.AppliedIndex <= r.acked.AppliedIndex:
+	case s.AppliedIndex <= r.stored.AppliedIndex:
 		fault.Reached("snapshot-is-behind")
 		r.answerLeader(m)
 		return "the range snapshot is not ahead of the replica"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
 		return "the range snapshot is older than the replica"
-	case r.acked.AppliedIndex == InitialIndex && !r.refusedOffer:
+	case r.stored.AppliedIndex == InitialIndex && !r.refusedOffer:
 		fault.Reached("split-instead-of-snapshot")
 		r.refusedOffer = true
 		r.answerLeader(m)
@@ -128,7 +128,7 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	if fault.Buggify("refuse-reservation") {
 		return "refused by fault injection"
 	}
-	start, end := hull(r.state.Desc, s.Desc)
+	start, end := coveringSpan(r.state.Desc, s.Desc)
 	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		fault.Reached("snapshot-overlaps")
 		c.eff.Handoffs = append(c.eff.Handoffs, Handoff{Kind: HandoffWake, To: other, From: id})
@@ -158,8 +158,8 @@ func (r *replica) answerLeader(m *internalpb.RaftMessage) {
 	r.c.mark(r)
 }
 
-// hull returns the smallest span that covers both descriptors. a may be nil.
-func hull(a, b *internalpb.Descriptor) (start, end []byte) {
+// coveringSpan returns the smallest span that covers both descriptors. a may be nil.
+func coveringSpan(a, b *internalpb.Descriptor) (start, end []byte) {
 	start, end = b.Start, b.End
 	if a == nil {
 		return start, end
@@ -178,7 +178,7 @@ func (c *Core) SnapshotReceived(snapshot uint64, m *internalpb.RaftMessage) {
 	c.guard(func() {
 		r := c.replicas[proto.RangeID(m.RangeId)]
 		rm := &raftpb.Message{}
-		if r == nil || r.snapshot == nil || r.snapshot.id != snapshot || r.doomed != 0 ||
+		if r == nil || r.snapshot == nil || r.snapshot.id != snapshot || r.tombstone != 0 ||
 			gproto.Unmarshal(m.Message, rm) != nil {
 			c.eff.Dropped = append(c.eff.Dropped, snapshot)
 			return
@@ -208,7 +208,7 @@ func (r *replica) dropIgnoredSnapshot() {
 	if !r.snapshot.received || r.installing {
 		return
 	}
-	for _, m := range r.held {
+	for _, m := range r.heldWrites {
 		if !raft.IsEmptySnap(m.GetSnapshot()) {
 			return
 		}
@@ -219,11 +219,11 @@ func (r *replica) dropIgnoredSnapshot() {
 	r.c.cfg.Spans.Release(r.id)
 }
 
-// runHeld carries out the log writes in held. A range snapshot waits until all applies are in the engine (I4), and
-// the log writes after it wait until it is installed.
+// runHeld carries out the log writes in r.heldWrites. A range snapshot waits until all applies are in the engine (I4),
+// and the log writes after it wait until it is installed.
 func (r *replica) runHeld() {
-	for len(r.held) > 0 && !r.installing {
-		m := r.held[0]
+	for len(r.heldWrites) > 0 && !r.installing {
+		m := r.heldWrites[0]
 		if raft.IsEmptySnap(m.GetSnapshot()) {
 			r.writeLog(m)
 		} else {
@@ -233,13 +233,13 @@ func (r *replica) runHeld() {
 			}
 			r.install(m)
 		}
-		r.held = r.held[1:]
+		r.heldWrites = r.heldWrites[1:]
 	}
 }
 
 // install adds the one log step that replaces the range's data, state and log (I3). It writes the hard state that
 // came with the range snapshot. Raft's current one would be wrong, because its commit index may count entries that
-// are still in held.
+// are still in r.heldWrites.
 func (r *replica) install(m *raftpb.Message) {
 	state := &internalpb.RangeState{}
 	if err := gproto.Unmarshal(m.GetSnapshot().GetData(), state); err != nil {
@@ -253,7 +253,7 @@ func (r *replica) install(m *raftpb.Message) {
 		invariant.Broken("range %d: a range snapshot without a hard state", r.id)
 	}
 	state.ReplicaId = uint64(r.replicaID)
-	start, end := hull(r.state.Desc, state.Desc)
+	start, end := coveringSpan(r.state.Desc, state.Desc)
 	lower, upper := keys.DataSpan(start, end)
 	in := &Install{Snapshot: r.snapshot.id, Range: r.id, ExciseStart: lower, ExciseEnd: upper}
 	if err := errors.Join(
@@ -272,16 +272,16 @@ func (r *replica) install(m *raftpb.Message) {
 	r.installing = true
 	r.c.token++
 	step := LogStep{Token: r.c.token, Sync: true, Install: in}
-	local := r.splitResponses(m, &step)
+	local := r.routeResponses(m, &step)
 	r.beginLogWrite(m.GetEntries(), true)
 	r.c.logAcks[step.Token] = []logAck{{r: r, responses: local, install: true}}
 	r.c.eff.Log = append(r.c.eff.Log, step)
 }
 
-// installed makes the range snapshot's state the current one, and continues with the log writes in held.
-func (r *replica) installed(responses []*raftpb.Message) {
+// finishInstall makes the range snapshot's state the current one, and continues with the log writes in r.heldWrites.
+func (r *replica) finishInstall(responses []*raftpb.Message) {
 	r.installing, r.snapshot = false, nil
-	r.acked, r.statusDirty = cloneState(r.state), true
+	r.stored, r.statusDirty = cloneState(r.state), true
 	d := r.state.Desc
 	r.c.cfg.Spans.Set(r.id, d.Start, d.End)
 	r.deliver(responses)

@@ -40,49 +40,49 @@ func (c *Core) noteDisk(store proto.StoreID, low bool) {
 	}
 	for _, id := range c.order {
 		if r := c.replicas[id]; r.initialised() && replicaOnStore(r.state.Desc, uint64(store)) != nil {
-			r.disturb()
+			r.wake()
 		}
 	}
 }
 
-// space holds the leader's decisions about replicas with little disk space. judgeSpace recomputes it at each tick;
+// space holds the leader's decisions about replicas with little disk space. updateSpace recomputes it at each tick;
 // noteLeadership resets it. On followers it decides nothing.
 type space struct {
 	// withhold is true while entries and range snapshots are not sent to stores that are low on space.
 	withhold bool
-	// full is Status.FullDisks. It is nil while withhold is true.
-	full []proto.StoreID
-	// lagging counts the ticks during which a quorum has disk space, but too few of those voters keep up with the log.
+	// fullDisks is Status.FullDisks. It is nil while withhold is true.
+	fullDisks []proto.StoreID
+	// lagTicks counts the ticks during which a quorum has disk space, but too few of those voters keep up with the log.
 	// It is reset when enough of them have caught up.
-	lagging int
+	lagTicks int
 	// previousEnd and latestEnd are the ends of the log at the last two samples, which are one election timeout apart. A
 	// replica keeps up with the log if it has acknowledged all entries up to previousEnd.
 	previousEnd, latestEnd uint64
 }
 
-// judgeSpace recomputes the decisions in space.
-func (r *replica) judgeSpace() {
+// updateSpace recomputes r.space.
+func (r *replica) updateSpace() {
 	s := &r.space
 	if r.ticks%r.c.cfg.ElectionTicks == 0 {
 		s.previousEnd, s.latestEnd = s.latestEnd, r.log.last
 	}
-	was := s.full
-	s.withhold, s.full = false, nil
+	was := s.fullDisks
+	s.withhold, s.fullDisks = false, nil
 	if len(r.c.lowDisks) == 0 {
-		s.lagging = 0
+		s.lagTicks = 0
 	}
 	if len(r.c.lowDisks) > 0 && r.leads() && !r.isSystem() {
 		switch {
 		case quorum(r.state.Desc, r.keepingUp()):
-			s.withhold, s.lagging = true, 0
-		case quorum(r.state.Desc, r.hasSpace) && s.lagging < lagTimeoutsMax*r.c.cfg.ElectionTicks:
-			s.lagging++
+			s.withhold, s.lagTicks = true, 0
+		case quorum(r.state.Desc, r.hasSpace) && s.lagTicks < lagTimeoutsMax*r.c.cfg.ElectionTicks:
+			s.lagTicks++
 		default:
-			s.full = r.lowVoters()
+			s.fullDisks = r.lowVoters()
 		}
 	}
-	if !slices.Equal(was, s.full) {
-		fault.Sometimes("no-space-for-new-data", s.full != nil)
+	if !slices.Equal(was, s.fullDisks) {
+		fault.Sometimes("no-space-for-new-data", s.fullDisks != nil)
 		r.statusDirty = true
 	}
 }
@@ -99,19 +99,19 @@ func (r *replica) hasSpace(p *internalpb.Replica) bool {
 
 // keepingUp returns a function that tells whether a replica has disk space and keeps up with the log.
 func (r *replica) keepingUp() func(*internalpb.Replica) bool {
-	var able []uint64
+	var caughtUp []uint64
 	for _, p := range r.progress() {
 		if p.Match >= r.space.previousEnd {
-			able = append(able, p.ReplicaId)
+			caughtUp = append(caughtUp, p.ReplicaId)
 		}
 	}
 	return func(p *internalpb.Replica) bool {
-		return r.hasSpace(p) && !r.c.pair(p.StoreId).Silent && slices.Contains(able, p.ReplicaId)
+		return r.hasSpace(p) && !r.c.pair(p.StoreId).Silent && slices.Contains(caughtUp, p.ReplicaId)
 	}
 }
 
-// quorum tells whether the voters for which ok is true are a quorum. In a joint configuration they must be one in both
-// halves.
+// quorum tells whether the voters for which ok is true are a quorum. In a joint configuration they must be a majority
+// of both the old and the new voters.
 func quorum(d *internalpb.Descriptor, ok func(*internalpb.Replica) bool) bool {
 	var all, have [2]int // of the old half and of the new half
 	for _, p := range d.Replicas {

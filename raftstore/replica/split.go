@@ -62,13 +62,13 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 		left.End, left.Epoch.Version = s.Key, d.Epoch.Version+1
 		right.Start = s.Key
 		right.Epoch.Version, right.RangeId = d.Epoch.Version+1, uint64(s.Right)
-		r.changing = proposal
+		r.changeID = proposal
 		r.proposeData(proposal, &internalpb.Command{
-			EpochVersion: s.Epoch.Version, EvalTerm: r.soft.HardState.GetTerm(),
+			EpochVersion: s.Epoch.Version, EvalTerm: r.currentTerm(),
 			Kind: &internalpb.Command_Split{Split: &internalpb.SplitCommand{
 				Left: left, Right: right, LeftBytes: s.LeftBytes, Campaigner: uint64(s.Campaigner)}}})
-		if _, waits := r.proposals[proposal]; !waits {
-			r.changing = 0
+		if _, pending := r.proposals[proposal]; !pending {
+			r.changeID = 0
 		}
 	})
 }
@@ -79,7 +79,7 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *internalpb.SplitCommand, ack *applyAck,
 	o *Outcome) bool {
 	d := r.state.Desc
-	if v := r.current(e, cmd); v != Applied {
+	if v := r.checkEpochAndTerm(e, cmd); v != Applied {
 		o.Verdict = v
 		return true
 	}
@@ -127,7 +127,7 @@ func (r *replica) rightPrepared(h Handoff) {
 		return
 	}
 	r.preparing = false
-	if r.doomed != 0 { // the split will not be applied here: unfreeze the right-hand side
+	if r.tombstone != 0 { // the split will not be applied here: unfreeze the right-hand side
 		fault.Reached("split-of-doomed")
 		r.c.eff.Handoffs = append(r.c.eff.Handoffs, Handoff{
 			Kind: HandoffInit, To: h.From, From: r.id, Replica: h.Replica, Skip: true})
@@ -142,13 +142,13 @@ func (r *replica) rightPrepared(h Handoff) {
 // prepareRight freezes the right-hand side of a split that another replica of this store is about to apply.
 func (c *Core) prepareRight(h Handoff) {
 	c.frozen[h.To] = true
-	c.pending = append(c.pending, h)
+	c.pendingPrepares = append(c.pendingPrepares, h)
 }
 
-// tryPrepared answers a pending HandoffPrepare once the right-hand side has no write in flight. It drops the
+// tryAnswerPrepare answers a pending HandoffPrepare once the right-hand side has no write in flight. It drops the
 // uninitialised replica that an early message has created. It must be called after Ready has processed all dirty
 // replicas.
-func (c *Core) tryPrepared(h Handoff) (answered bool) {
+func (c *Core) tryAnswerPrepare(h Handoff) (answered bool) {
 	id := h.To
 	if c.leaving[id] {
 		return false
@@ -184,7 +184,7 @@ func (c *Core) tryPrepared(h Handoff) (answered bool) {
 }
 
 // initRight starts the right-hand side of an applied split and delivers the messages that waited for it. If the split
-// has skipped the right-hand side, initRight only unfreezes the range. The replica that tryPrepared has dropped is
+// has skipped the right-hand side, initRight only unfreezes the range. The replica that tryAnswerPrepare has dropped is
 // then gone from this store, unless a message creates it again.
 func (c *Core) initRight(h Handoff) {
 	early := c.early[h.To]

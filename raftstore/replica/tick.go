@@ -24,9 +24,9 @@ func (c *Core) Tick() {
 		if invariant.Costly {
 			c.checkCounts()
 		}
-		c.patrol()
+		c.wakeNext()
 		for _, r := range c.awake {
-			r.awake = !r.gone && r.tick()
+			r.awake = !r.dropped && r.tick()
 			if !r.awake {
 				c.changed[r.id] = true
 			}
@@ -54,19 +54,19 @@ func (c *Core) Changed(all bool) map[proto.RangeID]bool {
 	return changed
 }
 
-// patrolTicks is the time after which patrol wakes the next replica.
-const patrolTicks = 30
+// wakeIntervalTicks is the time after which wakeNext wakes the next replica.
+const wakeIntervalTicks = 30
 
-// patrol wakes the replicas one after the other, so that each follower checks on its leader now and then. A follower
+// wakeNext wakes the replicas one after the other, so that each follower checks on its leader now and then. A follower
 // that has missed all messages about its own removal would otherwise keep its data for ever.
-func (c *Core) patrol() {
-	if c.ticks%patrolTicks == 0 && len(c.order) > 0 {
-		c.replicas[c.order[c.ticks/patrolTicks%len(c.order)]].disturb()
+func (c *Core) wakeNext() {
+	if c.ticks%wakeIntervalTicks == 0 && len(c.order) > 0 {
+		c.replicas[c.order[c.ticks/wakeIntervalTicks%len(c.order)]].wake()
 	}
 }
 
-// disturb wakes a replica. A follower checks on its leader, and stays awake until it has an answer.
-func (r *replica) disturb() {
+// wake wakes a replica. A follower checks on its leader, and stays awake until it has an answer.
+func (r *replica) wake() {
 	r.resting = false
 	r.inquire()
 	r.c.mark(r)
@@ -76,9 +76,9 @@ func (r *replica) disturb() {
 func (r *replica) tick() (awake bool) {
 	r.ticks++
 	r.watchDisk()
-	r.judgeSpace()
+	r.updateSpace()
 	switch {
-	case r.doomed != 0:
+	case r.tombstone != 0:
 		return true
 	case r.leads():
 		r.tickLeader()
@@ -88,7 +88,7 @@ func (r *replica) tick() (awake bool) {
 	if r.statusDirty || r.node.HasReady() {
 		r.c.mark(r)
 	}
-	return !r.resting || r.marked || len(r.logWrites) > 0
+	return !r.resting || r.dirty || len(r.logWrites) > 0
 }
 
 // campaignsMax bounds the elections that a core starts in one tick. When a store with thousands of leaders fails, their
@@ -103,10 +103,10 @@ func (r *replica) tickFollower() {
 		if n := r.c.cfg.HeartbeatTicks; r.leaderlessTicks > 2*n && r.leaderlessTicks%n == 0 {
 			r.inquire()
 		}
-	case r.soft.RaftState == raft.StateCandidate && len(r.logWrites) > 0:
+	case r.raftStatus.RaftState == raft.StateCandidate && len(r.logWrites) > 0:
 		// Do not tick. The vote requests are still waiting for the log write (I17), and the election timeout should not
 		// start until they are sent.
-	case !r.opensElection():
+	case !r.hasTurnToCampaign():
 		r.node.Tick()
 	case r.c.campaigns >= campaignsMax && r.id != proto.SystemRange:
 		r.leaderlessTicks-- // try again at the next tick
@@ -115,7 +115,7 @@ func (r *replica) tickFollower() {
 		r.c.campaigns++
 		r.campaign()
 	}
-	if r.leaderlessTicks%(askAfter*r.c.cfg.ElectionTicks) == 0 {
+	if r.leaderlessTicks%(askAfterTimeouts*r.c.cfg.ElectionTicks) == 0 {
 		r.statusDirty = true
 		r.askWhetherGone()
 	}
@@ -134,7 +134,7 @@ func (r *replica) delayCommit(m *raftpb.Message) bool {
 		return false
 	}
 	busy := r.appends >= busyAppends || fault.Buggify("delay-commit")
-	if !busy || !r.leads() || r.changing != 0 || m.GetIndex() != r.log.last {
+	if !busy || !r.leads() || r.changeID != 0 || m.GetIndex() != r.log.last {
 		return false
 	}
 	r.delayedCommits = append(r.delayedCommits, m)
@@ -149,7 +149,7 @@ func (r *replica) tickLeader() {
 	}
 	r.delayedCommits, r.appends = nil, 0
 	r.watchSupport()
-	r.regainLease()
+	r.retryTransfer()
 	lastTick := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
 	if lastTick || r.ticks%r.c.cfg.ElectionTicks == 0 {
 		r.maybeTruncate()
@@ -161,7 +161,7 @@ func (r *replica) tickLeader() {
 	case lastTick:
 		fault.Reached("range-rests")
 		r.resting = true
-		rest := &internalpb.Rest{Term: r.acked.AppliedTerm, Index: r.log.last}
+		rest := &internalpb.Rest{Term: r.stored.AppliedTerm, Index: r.log.last}
 		for _, p := range r.state.Desc.Replicas {
 			if p.ReplicaId != uint64(r.replicaID) && r.hasPromised(p) {
 				r.notify(p.ReplicaId, p.StoreId).Rest = rest
@@ -175,8 +175,8 @@ func (r *replica) tickLeader() {
 // idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and every follower whose
 // store is not Silent has promised and has the whole log.
 func (r *replica) idle() bool {
-	if r.acked.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
-		len(r.readQueue)+len(r.readWait) > 0 || r.space.full != nil || r.space.lagging > 0 {
+	if r.stored.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
+		len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
 		return false
 	}
 	idle := quorum(r.state.Desc, r.hasPromised) && r.node.BasicStatus().LeadTransferee == raft.None
@@ -189,9 +189,9 @@ func (r *replica) idle() bool {
 	return idle
 }
 
-// rest lets this follower sleep, if it has made a promise to the sender and knows that its whole log is committed.
-// Otherwise it stays awake, and its inquiry makes the leader send a heartbeat.
-func (r *replica) rest(at *internalpb.Rest) {
+// handleRest lets this follower sleep, if it has made a promise to the sender and knows that its whole log is
+// committed. Otherwise it stays awake, and its inquiry makes the leader send a heartbeat.
+func (r *replica) handleRest(at *internalpb.Rest) {
 	hard := r.node.BasicStatus().HardState
 	if r.promise.epoch != 0 && r.promise.term == at.Term && hard.GetTerm() == at.Term &&
 		hard.GetCommit() == at.Index && r.log.last == at.Index {

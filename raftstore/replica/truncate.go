@@ -11,42 +11,42 @@ import (
 )
 
 const (
-	// A leader truncates the log once the entries that every replica has add up to about cutBytes. So most entries are
-	// deleted before the engine writes them into a table. While the disk space of any store is low, the limit is
-	// lowDiskCutBytes.
-	cutBytes        = 4 << 20
-	lowDiskCutBytes = 1 << 20
+	// A leader truncates the log once the entries that every replica has add up to about truncateBytes. So most entries
+	// are deleted before the engine writes them into a table. While the disk space of any store is low, the limit is
+	// lowDiskTruncateBytes.
+	truncateBytes        = 4 << 20
+	lowDiskTruncateBytes = 1 << 20
 )
 
 // maybeTruncate proposes a log truncation if it would free enough to justify a log entry. Only leaders call it.
 func (r *replica) maybeTruncate() {
-	first, applied := r.log.truncated.Index+1, r.acked.AppliedIndex
-	all := applied
+	first, applied := r.log.truncated.Index+1, r.stored.AppliedIndex
+	minMatch := applied
 	for _, p := range r.progress() {
 		if p.InSnapshot { // the replica will need the entries that follow its range snapshot
-			all = min(all, max(p.Match, first-1))
+			minMatch = min(minMatch, max(p.Match, first-1))
 			continue
 		}
-		all = min(all, p.Match)
+		minMatch = min(minMatch, p.Match)
 	}
-	to := all
+	to := minMatch
 	tooLong := r.log.bytes > r.maxLogBytes() || r.log.last+1-first > r.c.cfg.LogEntriesMax
 	if tooLong && applied >= first {
-		to = max(all, first+(applied-first)/2)
+		to = max(minMatch, first+(applied-first)/2)
 	}
 	if to < first {
 		return
 	}
-	worth := uint64(cutBytes)
+	minBytes := uint64(truncateBytes)
 	if len(r.c.lowDisks) > 0 {
-		worth = lowDiskCutBytes
+		minBytes = lowDiskTruncateBytes
 	}
-	free := r.log.bytes / (r.log.last + 1 - first) * (to + 1 - first)
-	few := to-first < r.c.cfg.TruncateEntries && free < worth
+	freed := r.log.bytes / (r.log.last + 1 - first) * (to + 1 - first)
+	few := to-first < r.c.cfg.TruncateEntries && freed < minBytes
 	if few && !tooLong && !fault.Buggify("truncate-eagerly") {
 		return
 	}
-	fault.Sometimes("log-cut-under-follower", to > all)
+	fault.Sometimes("log-cut-under-follower", to > minMatch)
 	r.proposeData(0, &internalpb.Command{Kind: &internalpb.Command_Truncate{
 		Truncate: &internalpb.TruncateCommand{Index: to}}})
 }
@@ -59,7 +59,7 @@ func (r *replica) maxLogBytes() uint64 {
 	if len(r.c.lowDisks) > 0 {
 		return r.c.cfg.LogBytesMax
 	}
-	return max(r.c.cfg.LogBytesMax, uint64(max(0, r.acked.Bytes)))
+	return max(r.c.cfg.LogBytesMax, uint64(max(0, r.stored.Bytes)))
 }
 
 // applyTruncate cuts the log up to the command's index, but no further than the applied index of an earlier batch (I2).
@@ -67,7 +67,7 @@ func (r *replica) maxLogBytes() uint64 {
 // because raft hands out committed entries in groups and is notified only when a whole group is applied. A group that
 // contains a split takes more than one batch.
 func (r *replica) applyTruncate(t *internalpb.TruncateCommand) {
-	to := min(t.Index, r.acked.AppliedIndex, r.node.BasicStatus().Applied)
+	to := min(t.Index, r.stored.AppliedIndex, r.node.BasicStatus().Applied)
 	if to <= r.log.truncated.Index {
 		return
 	}

@@ -1,7 +1,7 @@
 // Package support detects failures between pairs of stores, with one heartbeat for all ranges that two stores share. A
 // store that answers a heartbeat promises to support the sender for some time, that is, to treat it as alive. These
-// promises let leaders hold leases, and let idle ranges stop sending Raft heartbeats (ADR 0031). The package is PURE:
-// the caller passes the time in, and sends the messages.
+// promises let leaders hold leases, and let idle ranges stop sending Raft heartbeats (ADR 0031). The package is PURE
+// (no I/O, clocks or goroutines): the caller passes the time in, and sends the messages.
 //
 // The package knows nothing about ranges. Package replica decides what support means for a range.
 //
@@ -17,8 +17,9 @@
 //
 // # Invariants
 //
-//   - I1. While View.Holds is true on A for an epoch, that epoch has not ended on B. A counts from the moment at which
-//     it sent the heartbeat, and only for four fifths of the promise, because clocks differ in rate.
+//   - I1. While View.Holds is true on A for an epoch, that epoch has not ended on B. To ensure this, store A measures
+//     the promise from the moment at which it sent the heartbeat. It also relies on only four fifths of that time,
+//     because clocks differ in rate.
 //   - I2. An epoch that has ended never begins again, not even after a restart.
 //   - I3. Before A tells B that it receives no answers, A stops relying on the current epoch. From then on it ignores
 //     late answers to its earlier heartbeats.

@@ -9,9 +9,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// reliableMax is an upper bound of the time for which another store may rely on a promise, in nanoseconds. It is the
+// reliedOnMaxNs is an upper bound of the time for which another store may rely on a promise, in nanoseconds. It is the
 // same in every configuration, so a new process knows how long to wait (I5).
-const reliableMax = 800_000_000
+const reliedOnMaxNs = 800_000_000
 
 // Config configures a Table.
 type Config struct {
@@ -26,10 +26,10 @@ type Config struct {
 
 // Interval returns the time between two heartbeats to a store, in nanoseconds. The caller of Table.Advance should call
 // it several times in each interval.
-func (c *Config) Interval() int64 { return min(c.Promise, reliableMax) / 4 }
+func (c *Config) Interval() int64 { return min(c.Promise, reliedOnMaxNs) / 4 }
 
 // lease returns the time for which the receiver of a promise may rely on it (I1).
-func (c *Config) lease() int64 { return min(c.Promise, reliableMax) / 5 * 4 }
+func (c *Config) lease() int64 { return min(c.Promise, reliedOnMaxNs) / 5 * 4 }
 
 // Table holds the support that one store gives and receives. All times are nanoseconds on a clock that never jumps,
 // and that goes on while the machine sleeps.
@@ -38,10 +38,10 @@ type Table struct {
 	peers []*peer // sorted by store
 	epoch Epoch   // the last epoch that this store has begun
 	now   int64   // the time of the last call
-	// running is the time since New, excluding periods in which this process was paused. Timeouts are measured against
+	// uptime is the time since New, excluding periods in which this process was paused. Timeouts are measured against
 	// it, so that a local pause is not mistaken for the silence of other stores. It never advances faster than the
 	// clock.
-	running int64
+	uptime int64
 }
 
 // peer is the state of both directions between this store and another.
@@ -50,16 +50,16 @@ type peer struct {
 	Pair
 
 	// The support that this store gives.
-	boot    uint64 // Config.Boot of the process that sent the newest heartbeat
-	newest  int64  // SentAt of that heartbeat
-	expires int64  // the value of Table.running at which Given ends
+	boot         uint64 // Config.Boot of the process that sent the newest heartbeat
+	newestSentAt int64  // SentAt of that heartbeat
+	expires      int64  // the value of Table.uptime at which Given ends
 
 	// The support that this store receives.
-	sent     int64 // SentAt of the last heartbeat
-	obsolete int64 // answers with a SentAt at or below this value are ignored
-	answered bool  // an answer has arrived since Request, or since the store was last Silent
-	deadline int64 // the value of Table.running at which the store counts as Silent
-	until    int64 // the time up to which this store may rely on Received
+	lastSent   int64 // SentAt of the last heartbeat
+	ignoreUpTo int64 // answers with a SentAt at or below this value are ignored
+	answered   bool  // an answer has arrived since Request, or since the store was last Silent
+	deadline   int64 // the value of Table.uptime at which the store counts as Silent
+	validUntil int64 // the time up to which this store may rely on Received
 }
 
 // New returns the table of a process that has started at the given time.
@@ -70,12 +70,12 @@ func New(cfg Config, now int64) *Table {
 // View returns the current state.
 func (t *Table) View() *View {
 	v := &View{
-		Starting: t.running < reliableMax,
-		Pairs:    make(map[proto.StoreID]Pair, len(t.peers)),
-		until:    make(map[proto.StoreID]int64, len(t.peers)),
+		Starting:   t.uptime < reliedOnMaxNs,
+		Pairs:      make(map[proto.StoreID]Pair, len(t.peers)),
+		validUntil: make(map[proto.StoreID]int64, len(t.peers)),
 	}
 	for _, p := range t.peers {
-		v.Pairs[p.store], v.until[p.store] = p.Pair, p.until
+		v.Pairs[p.store], v.validUntil[p.store] = p.Pair, p.validUntil
 	}
 	return v
 }
@@ -88,7 +88,7 @@ func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessag
 	if p.Requested {
 		return nil
 	}
-	p.Requested, p.deadline = true, t.running+t.cfg.Promise
+	p.Requested, p.deadline = true, t.uptime+t.cfg.Promise
 	return []*internalpb.RaftMessage{t.heartbeat(p)}
 }
 
@@ -96,20 +96,20 @@ func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessag
 func (t *Table) Advance(now int64) (out []*internalpb.RaftMessage) {
 	t.setTime(now)
 	for _, p := range t.peers {
-		if p.Given != 0 && t.running >= p.expires {
+		if p.Given != 0 && t.uptime >= p.expires {
 			fault.Reached("support-ran-out")
 			p.Given = 0
 		}
 		if !p.Requested {
 			continue
 		}
-		givesUp := !p.Silent && t.running >= p.deadline
+		givesUp := !p.Silent && t.uptime >= p.deadline
 		if givesUp { // I3
 			p.Silent, p.answered, p.Received = true, false, 0
-			p.obsolete = p.sent
+			p.ignoreUpTo = p.lastSent
 		}
 		// A call that comes slightly early must not delay the heartbeat until the next call.
-		if givesUp || now-p.sent >= t.cfg.Interval()/8*7 {
+		if givesUp || now-p.lastSent >= t.cfg.Interval()/8*7 {
 			out = append(out, t.heartbeat(p))
 		}
 	}
@@ -130,7 +130,7 @@ func (t *Table) Receive(now int64, m *internalpb.RaftMessage) []*internalpb.Raft
 }
 
 func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.RaftMessage {
-	if h.Boot == p.boot && h.SentAt <= p.newest {
+	if h.Boot == p.boot && h.SentAt <= p.newestSentAt {
 		return nil // I4
 	}
 	if h.Boot != p.boot && p.Given != 0 {
@@ -138,7 +138,7 @@ func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.R
 		// process is newer, so ignore the heartbeat until the current promise has expired.
 		return nil
 	}
-	p.boot, p.newest, p.expires = h.Boot, h.SentAt, t.running+t.cfg.Promise
+	p.boot, p.newestSentAt, p.expires = h.Boot, h.SentAt, t.uptime+t.cfg.Promise
 	switch {
 	case !h.GetsAnswers:
 		fault.Sometimes("support-given-up", p.Given != 0)
@@ -152,11 +152,11 @@ func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.R
 }
 
 func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.RaftMessage {
-	if a.Boot != t.cfg.Boot || a.SentAt <= p.obsolete {
+	if a.Boot != t.cfg.Boot || a.SentAt <= p.ignoreUpTo {
 		return nil // I4
 	}
-	p.obsolete, p.deadline, p.Silent = a.SentAt, t.running+t.cfg.Promise, false
-	p.Received, p.until = Epoch(a.Answer.Epoch), a.SentAt+a.Answer.LeaseNs
+	p.ignoreUpTo, p.deadline, p.Silent = a.SentAt, t.uptime+t.cfg.Promise, false
+	p.Received, p.validUntil = Epoch(a.Answer.Epoch), a.SentAt+a.Answer.LeaseNs
 	if p.answered {
 		return nil
 	}
@@ -165,8 +165,9 @@ func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.Raft
 }
 
 func (t *Table) heartbeat(p *peer) *internalpb.RaftMessage {
-	p.sent = max(t.now, p.sent+1)
-	return t.message(p, &internalpb.Support{Boot: t.cfg.Boot, SentAt: p.sent, GetsAnswers: p.answered})
+	p.lastSent = max(t.now, p.lastSent+1)
+	return t.message(p, &internalpb.Support{
+		Boot: t.cfg.Boot, SentAt: p.lastSent, GetsAnswers: p.answered})
 }
 
 func (t *Table) message(p *peer, s *internalpb.Support) *internalpb.RaftMessage {
@@ -174,11 +175,11 @@ func (t *Table) message(p *peer, s *internalpb.Support) *internalpb.RaftMessage 
 		FromStore: uint64(t.cfg.Store), ToStore: uint64(p.store), Support: s}
 }
 
-// setTime advances now and running. A gap of more than one Interval between two calls means that this process was
-// paused, so running grows by at most one Interval.
+// setTime advances t.now and t.uptime. A gap of more than one Interval between two calls means that this process was
+// paused, so t.uptime grows by at most one Interval.
 func (t *Table) setTime(now int64) {
 	if now > t.now {
-		t.running += min(now-t.now, t.cfg.Interval())
+		t.uptime += min(now-t.now, t.cfg.Interval())
 		t.now = now
 	}
 }

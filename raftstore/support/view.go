@@ -25,10 +25,10 @@ type View struct {
 	// Pairs has the stores with which this one has exchanged heartbeats.
 	Pairs map[proto.StoreID]Pair
 
-	until map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
+	validUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
 }
 
 // Holds reports whether a store is certain to support this one in the given epoch at the given time (I1).
 func (v *View) Holds(store proto.StoreID, epoch Epoch, now int64) bool {
-	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.until[store]
+	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.validUntil[store]
 }
