@@ -5,8 +5,8 @@
 //
 // The life of a message: (1) Send puts it into the queue of its peer, or drops it if the queue is full; (2)
 // peer.batch takes all queued messages, up to BatchBytes; (3) peer.stream sends the batch on the peer's stream; (4)
-// if the stream breaks, drain drops the queued messages, and run opens a new stream after a pause. A range snapshot
-// has a stream of its own (Snapshot).
+// if the stream breaks, peer.drain drops the queued messages, and peer.run opens a new stream after a pause. A range
+// snapshot has a stream of its own (Snapshot).
 //
 // Invariants:
 //

@@ -54,8 +54,8 @@ type peer struct {
 	support chan *internalpb.RaftMessage
 }
 
-// supportMax bounds the heartbeats and answers that wait for one peer.
-const supportMax = 8
+// supportQueueMax bounds the heartbeats and answers that wait for one peer.
+const supportQueueMax = 8
 
 // New returns a Transport. It queues messages until Run sends them.
 func New(cfg Config) *Transport {
@@ -129,7 +129,7 @@ func (t *Transport) peer(id proto.StoreID) *peer {
 	p := t.peers[id]
 	if p == nil && (t.ctx == nil || t.ctx.Err() == nil) {
 		p = &peer{t: t, id: id, queue: make(chan *internalpb.RaftMessage, t.cfg.QueueMessages),
-			support: make(chan *internalpb.RaftMessage, supportMax)}
+			support: make(chan *internalpb.RaftMessage, supportQueueMax)}
 		t.peers[id] = p
 		if t.ctx != nil {
 			t.start(p)
