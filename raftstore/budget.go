@@ -13,24 +13,24 @@ import (
 // never acknowledges them, and the leaders send them again later. Messages without entries, such as votes and
 // heartbeats, always pass.
 type budget struct {
-	max      int64
-	waiting  atomic.Int64 // bytes of messages with entries in the inboxes
-	unsynced atomic.Int64 // bytes of entries in the cores: the sum of their Effects.UnsyncedBytes
+	max        int64
+	inboxBytes atomic.Int64 // bytes of messages with entries in the inboxes
+	unsynced   atomic.Int64 // bytes of entries in the cores: the sum of their Effects.UnsyncedBytes
 }
 
-// take reserves room for a message with entries. It returns false if there is none. A message always fits into an empty
-// budget.
-func (b *budget) take(size int64) bool {
-	held := b.waiting.Add(size) + b.unsynced.Load()
+// reserve reserves room for a message with entries. It returns false if there is none. A message always fits into an
+// empty budget.
+func (b *budget) reserve(size int64) bool {
+	held := b.inboxBytes.Add(size) + b.unsynced.Load()
 	if held > b.max && held > size {
-		b.waiting.Add(-size)
+		b.inboxBytes.Add(-size)
 		return false
 	}
 	return true
 }
 
-// held returns the number of bytes in use.
-func (b *budget) held() int64 { return b.waiting.Load() + b.unsynced.Load() }
+// usedBytes returns the number of bytes in use.
+func (b *budget) usedBytes() int64 { return b.inboxBytes.Load() + b.unsynced.Load() }
 
 // Step passes messages from other stores to the cores. It drops messages that exceed the budget or meet a full inbox.
 func (s *Store) Step(messages []*internalpb.RaftMessage) {
@@ -42,28 +42,28 @@ func (s *Store) Step(messages []*internalpb.RaftMessage) {
 		w, size := s.workerOf(proto.RangeID(m.RangeId)), int64(0)
 		if m.HasEntries {
 			size = int64(len(m.Message))
-			if !s.budget.take(size) {
+			if !s.budget.reserve(size) {
 				s.metrics.entriesDropped.Inc()
 				continue
 			}
 		}
 		step := func(c *replica.Core) {
-			w.stepped += size
+			w.steppedBytes += size
 			c.Message(m)
 		}
 		if !w.box.put(s.cfg.InboxMax, step) {
-			s.budget.waiting.Add(-size)
+			s.budget.inboxBytes.Add(-size)
 			s.metrics.messagesDropped.Inc()
 		}
 	}
 }
 
-// settle updates the budget after Ready. The messages that the core has processed no longer count as waiting, because
-// their entries are now included in Effects.UnsyncedBytes.
-func (w *worker) settle(e *replica.Effects) {
-	now := int64(e.UnsyncedBytes)
-	w.s.budget.unsynced.Add(now - w.unsynced)
-	w.unsynced = now
-	w.s.budget.waiting.Add(-w.stepped)
-	w.stepped = 0
+// updateBudget updates the budget after Ready. The messages that the core has processed no longer count as waiting,
+// because their entries are now included in Effects.UnsyncedBytes.
+func (w *worker) updateBudget(e *replica.Effects) {
+	unsynced := int64(e.UnsyncedBytes)
+	w.s.budget.unsynced.Add(unsynced - w.unsyncedBytes)
+	w.unsyncedBytes = unsynced
+	w.s.budget.inboxBytes.Add(-w.steppedBytes)
+	w.steppedBytes = 0
 }

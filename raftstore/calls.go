@@ -30,18 +30,18 @@ type Calls struct {
 	Viewer             // immutable
 	cfg    CallsConfig // immutable
 
-	nextID    atomic.Uint64                // the last id of a proposal, read or visit
+	lastID    atomic.Uint64                // the id of the newest call of any kind
 	proposals waiters[replica.Outcome]     // pending calls of propose
 	reads     waiters[replica.ReadOutcome] // pending calls of Confirm
-	visits    waiters[struct{}]            // pending calls of visit
+	visits    waiters[struct{}]            // pending calls of runOnCore
 
-	liveness liveness
-	statuses sync.Map     // proto.RangeID -> *replica.Status; publish changes it
-	replicas atomic.Int64 // the number of statuses
-	slowDisk slowDisk
-	space    atomic.Pointer[Space]
-	large    chan struct{} // capacity 1; wakes RunSplits when a range is too large
-	onLeader atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
+	liveness     liveness
+	statuses     sync.Map     // proto.RangeID -> *replica.Status; publish changes it
+	replicaCount atomic.Int64 // the number of statuses
+	slowDisk     slowDisk
+	space        atomic.Pointer[Space]
+	wakeSplits   chan struct{} // capacity 1; wakes RunSplits when a range is too large
+	onLeader     atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
 }
 
 // Viewer is the part of a store's engine that the rest of the node may use.
@@ -78,26 +78,26 @@ type CallsConfig struct {
 	Clock  func() time.Duration
 	Wait   wait.Scheduler
 	Logger *slog.Logger
-	// QueueFull is called for each proposal that a full queue refuses, Split for each split. Both can be nil.
-	QueueFull, Split func()
+	// OnQueueFull is called for each proposal that a full queue refuses, OnSplit for each split. Both can be nil.
+	OnQueueFull, OnSplit func()
 }
 
 // NewCalls returns Calls without pending calls.
 func NewCalls(cfg CallsConfig) *Calls {
 	cfg.Wait = wait.Or(cfg.Wait)
-	for _, f := range []*func(){&cfg.QueueFull, &cfg.Split} {
+	for _, f := range []*func(){&cfg.OnQueueFull, &cfg.OnSplit} {
 		if *f == nil {
 			*f = func() {}
 		}
 	}
-	s := &Calls{Viewer: cfg.Engine, cfg: cfg, large: make(chan struct{}, 1)}
+	s := &Calls{Viewer: cfg.Engine, cfg: cfg, wakeSplits: make(chan struct{}, 1)}
 	s.liveness.table = support.New(cfg.Support, int64(cfg.Clock()))
 	s.liveness.view.Store(s.liveness.table.View())
 	return s
 }
 
-// Outlets take the effects of a core that need a disk, a network or another core. A Store passes them to its
-// goroutines, the simulator to its scheduler.
+// Outlets holds the callbacks for those effects of a core that need a disk, a network or another core. A Store passes
+// them to its goroutines, the simulator to its scheduler.
 type Outlets struct {
 	// Write queues the log steps, and the apply step unless its token is 0. If it returns false, the store has ended, and
 	// the remaining effects are dropped.
@@ -158,13 +158,13 @@ func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID))
 func (s *Calls) publish(st *replica.Status) {
 	if st.Removed {
 		if _, known := s.statuses.LoadAndDelete(st.Range); known {
-			s.replicas.Add(-1)
+			s.replicaCount.Add(-1)
 		}
 		return
 	}
 	before, known := s.statuses.Swap(st.Range, st)
 	if !known {
-		s.replicas.Add(1)
+		s.replicaCount.Add(1)
 	}
 	if old, ok := before.(*replica.Status); !ok || old.Leader != st.Leader {
 		f, leader := s.onLeader.Load(), storeOf(st.Descriptor, st.Leader)
@@ -173,7 +173,7 @@ func (s *Calls) publish(st *replica.Status) {
 		}
 	}
 	if s.cfg.SplitBytes > 0 && st.Leads && st.Bytes > s.cfg.SplitBytes {
-		wait.Signal(s.large)
+		wait.Signal(s.wakeSplits)
 	}
 }
 
@@ -229,7 +229,7 @@ type waiter[T any] struct {
 func (w *waiters[T]) call(
 	ctx context.Context, s *Calls, id proto.RangeID, post func(c *replica.Core, call uint64),
 ) (answer T, err error) {
-	call, one := s.nextID.Add(1), &waiter[T]{done: make(chan struct{})}
+	call, one := s.lastID.Add(1), &waiter[T]{done: make(chan struct{})}
 	w.mu.Lock()
 	if w.stopped {
 		w.mu.Unlock()

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// clockStep is the smallest jump of the wall clock that makes newClock check whether the machine was suspended. A
-// shorter suspension goes unnoticed. That is safe, because a leader's lease ends much more than clockStep before its
+// clockJumpMin is the smallest jump of the wall clock that makes newClock check whether the machine was suspended. A
+// shorter suspension goes unnoticed. That is safe, because a leader's lease ends much more than clockJumpMin before its
 // followers may vote again.
-const clockStep = time.Millisecond
+const clockJumpMin = time.Millisecond
 
 // goClocks returns a function that reads Go's monotonic clock, which stands still while the machine sleeps, and the
 // wall clock.
@@ -20,24 +20,24 @@ func goClocks() func() (awake, wall time.Duration) {
 	}
 }
 
-// newClock returns a monotonic clock that includes the time for which the machine was suspended. The read function
-// comes from goClocks, and the slept function returns the total time spent suspended.
+// newClock returns a monotonic clock that includes the time for which the machine was suspended. Its first argument
+// comes from goClocks. The second returns the total time spent suspended.
 //
-// Every lease check reads this clock, and slept costs several system calls, so its result is cached. The cache is
-// refreshed when the offset between the wall clock and Go's monotonic clock changes, which happens after a suspension
-// or when the wall clock is set.
+// Every lease check reads this clock, and measuring the suspended time costs several system calls, so the result is
+// cached. The cache is refreshed when the offset between the wall clock and Go's monotonic clock changes, which happens
+// after a suspension or when the wall clock is set.
 func newClock(
-	read func() (awake, wall time.Duration), slept func() time.Duration,
+	read func() (awake, wall time.Duration), suspended func() time.Duration,
 ) func() time.Duration {
-	type sleep struct{ slept, ahead time.Duration }
-	var last atomic.Pointer[sleep]
+	type sample struct{ suspended, wallOffset time.Duration }
+	var last atomic.Pointer[sample]
 	return func() time.Duration {
 		awake, wall := read()
 		s := last.Load()
-		if s == nil || (wall-awake-s.ahead).Abs() >= clockStep {
-			s = &sleep{slept(), wall - awake}
+		if s == nil || (wall-awake-s.wallOffset).Abs() >= clockJumpMin {
+			s = &sample{suspended(), wall - awake}
 			last.Store(s)
 		}
-		return awake + s.slept
+		return awake + s.suspended
 	}
 }

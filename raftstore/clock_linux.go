@@ -6,27 +6,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// countsSleep is true if the function slept can tell how long the machine has slept. Leases need that.
-const countsSleep = true
+// canMeasureSuspend is true if suspendedTime can tell how long the machine has slept. Leases need that.
+const canMeasureSuspend = true
 
-// slept returns how long the machine has slept since its boot.
-func slept() time.Duration {
-	return sleptBy(func(clock int32) time.Duration {
+// suspendedTime returns how long the machine has slept since its boot.
+func suspendedTime() time.Duration {
+	return measureSuspend(func(clock int32) time.Duration {
 		var t unix.Timespec
 		_ = unix.ClockGettime(clock, &t) // never fails: both clocks exist since Linux 2.6.39
 		return time.Duration(t.Nano())
 	})
 }
 
-// sleptBy returns CLOCK_BOOTTIME, which includes time spent suspended, minus CLOCK_MONOTONIC, which does not. If the
-// process is descheduled between the readings, the result is off by the length of the pause, which could make a lease
-// last too long. sleptBy therefore retries until the readings are less than a millisecond apart.
-func sleptBy(read func(clock int32) time.Duration) time.Duration {
+// measureSuspend returns CLOCK_BOOTTIME, which includes time spent suspended, minus CLOCK_MONOTONIC, which does not. If
+// the process is descheduled between the readings, the result is off by the length of the pause, which could make a
+// lease last too long. measureSuspend therefore retries until the readings are less than a millisecond apart.
+func measureSuspend(read func(clock int32) time.Duration) time.Duration {
 	for {
 		before := read(unix.CLOCK_MONOTONIC)
-		all := read(unix.CLOCK_BOOTTIME)
+		sinceBoot := read(unix.CLOCK_BOOTTIME)
 		if awake := read(unix.CLOCK_MONOTONIC); awake-before < time.Millisecond {
-			return all - awake
+			return sinceBoot - awake
 		}
 	}
 }

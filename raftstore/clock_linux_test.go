@@ -12,7 +12,7 @@ func TestStoppedProcessIsNoSleep(t *testing.T) {
 	const sleep, stop = time.Hour, 10 * time.Second
 	for stopped := range 4 { // the number of readings before the process is stopped
 		now, readings := time.Minute, 0
-		got := sleptBy(func(clock int32) time.Duration {
+		got := measureSuspend(func(clock int32) time.Duration {
 			if readings == stopped {
 				now += stop
 			}

@@ -4,8 +4,8 @@ package raftstore
 
 import "time"
 
-// countsSleep is false: Go's clock stands still while a Mac sleeps. So leaders have no leases on these systems.
-const countsSleep = false
+// canMeasureSuspend is false: Go's clock stands still while a Mac sleeps. So leaders have no leases on these systems.
+const canMeasureSuspend = false
 
-// slept returns 0: see countsSleep.
-func slept() time.Duration { return 0 }
+// suspendedTime returns 0: see canMeasureSuspend.
+func suspendedTime() time.Duration { return 0 }

@@ -22,7 +22,7 @@ func TestClockCountsSleepOnly(t *testing.T) {
 		{"run after the sleep", time.Second, 0, 0, 0},
 		{"set the wall clock back", time.Second, 0, -time.Hour, 1},
 		{"sleep as long as the clock was set back", time.Second, time.Hour, 0, 1},
-		{"short sleep", 0, clockStep, 0, 1},
+		{"short sleep", 0, clockJumpMin, 0, 1},
 	} {
 		awake, slept = awake+step.run, slept+step.sleep
 		wall += step.run + step.sleep + step.set

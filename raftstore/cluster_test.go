@@ -87,7 +87,7 @@ func TestLeaderStops(t *testing.T) {
 	engines(t, func(t *testing.T, o raftstoretest.Options) {
 		c := three(t, o)
 		ws := writers(3, 64)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		for range rounds(3) {
 			waitWrites(c, 20, ws...)
@@ -143,7 +143,7 @@ func TestLeadershipTransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t, raftstoretest.Options{})
 		ws := writers(2, 64)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		for i := range 6 {
 			s, d := c.WaitLeader(userRange)
@@ -166,7 +166,7 @@ func TestHandOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t, raftstoretest.Options{})
 		ws := writers(2, 64)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		for range 6 {
 			s, _ := c.WaitLeader(userRange)
@@ -192,7 +192,7 @@ func TestStopLeavesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t, raftstoretest.Options{Config: cutLog})
 		ws := writers(4, 1500)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		waitWrites(c, 10, ws...)
 		fallBehind(c, 3)
 		for _, n := range c.Nodes() {

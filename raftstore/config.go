@@ -99,9 +99,9 @@ func DefaultConfig() Config {
 	}
 }
 
-// promise returns how long this store keeps supporting another store after its last heartbeat: 800 ms by default. See
-// support.Config.Promise.
-func (c *Config) promise() time.Duration {
+// promiseDuration returns how long this store keeps supporting another store after its last heartbeat: 800 ms by
+// default. See support.Config.Promise.
+func (c *Config) promiseDuration() time.Duration {
 	return time.Duration(c.Core.ElectionTicks) * c.TickInterval * 4 / 5
 }
 
@@ -113,11 +113,11 @@ func (c *Config) Validate() error {
 	case c.Engine == nil || c.FS == nil || c.SnapshotDir == "" || c.Transport == nil || c.AllocateRange == nil:
 		return errors.New("raftstore: engine, file system, snapshot directory, transport and allocator are needed")
 	case c.Workers < 1 || c.InboxMax < 16 || c.SendSlots < 1 || c.ReceiveSlots < 1:
-		return errors.New("raftstore: workers, inbox and snapshot slots must be positive")
+		return errors.New("raftstore: workers and snapshot slots must be positive, InboxMax at least 16")
 	case c.UnsyncedBytesMax < 1:
 		return errors.New("raftstore: the limit of unsynced bytes must be positive")
 	case c.TickInterval < time.Millisecond || c.DiskInterval <= 0:
-		return errors.New("raftstore: a tick takes at least a millisecond, and intervals are positive")
+		return errors.New("raftstore: TickInterval must be at least 1 ms, and DiskInterval positive")
 	case c.SnapshotBytesPerSecond < 1<<20 || c.SnapshotTableBytes < 1<<16:
 		return errors.New("raftstore: snapshot rate or table size is too small")
 	}

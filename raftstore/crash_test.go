@@ -32,7 +32,7 @@ func TestCrashUnderLoad(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		ledger := &raftstoretest.Ledger{}
 		for round := range rounds(12) {
-			stop := c.Load(ws...)
+			stop := c.StartLoad(ws...)
 			waitWrites(c, 1+rng.Uint64N(30), ws[rng.IntN(len(ws))])
 			ids := []proto.StoreID{1, 2, 3}
 			if round%3 != 0 {
@@ -230,7 +230,7 @@ func TestCrashDuringSnapshotAndDestroy(t *testing.T) {
 			shortLog(cfg)
 			cfg.TickInterval = 20 * time.Millisecond
 		}})
-		stop := c.Load(w)
+		stop := c.StartLoad(w)
 		defer stop()
 		waitWrites(c, 20, w)
 		c.Net.Isolate(3, true)

@@ -37,7 +37,7 @@
 //  1. Begin, as above.
 //  2. Confirm returns at once if the store has a lease on the range (lease.go). Otherwise it posts Core.Read. Reads
 //     that arrive together share one round of heartbeats to a quorum (ReadIndex). When the round has succeeded and all
-//     entries committed before it are applied, dispatch answers the waiter.
+//     entries committed before it are applied, Calls.Dispatch answers the waiter.
 //  3. The caller takes a view with NewView. It checks in that view that the range still holds the key, because the
 //     range may have split.
 //
@@ -56,13 +56,13 @@
 //     only when the step is durable. If an install fails, no later step is written. This order is implemented by
 //     replica.Write, which the simulator also uses.
 //   - S2. Apply batches are committed in the order of Ready.
-//   - S3. After the first error the store acknowledges nothing. fail stops the store, waiters get an AmbiguousError
-//     or a NotLeaderError, and Run returns the error. OnFatal is called once.
+//   - S3. After the first error the store acknowledges nothing. Store.fail stops the store, waiters get an
+//     AmbiguousError or a NotLeaderError, and Run returns the error. OnFatal is called once.
 //   - S4. A replica's Status is published before the answers and messages of the same Ready, and never reports an entry
 //     as applied before it is in the engine.
 //   - S5. Every waiter is answered, unless its context or the store ends first.
-//   - S6. Unsynced log entries in memory take a bounded number of bytes (UnsyncedBytesMax). Above it, entries from
-//     other stores are dropped before a Core sees them (Store.Step). So they are never acknowledged, and their
+//   - S6. Unsynced log entries in memory take a bounded number of bytes (UnsyncedBytesMax). Above that limit, entries
+//     from other stores are dropped before a Core sees them (Store.Step). So they are never acknowledged, and their
 //     leaders send them again.
 //   - S7. When free disk space falls below the reserve (see Space), only writes that add data are refused. The Cores
 //     decide this separately for each range. Data that was already accepted is never dropped for lack of space.

@@ -16,7 +16,7 @@ func (s *Calls) Campaigner(
 }
 
 // HeldBytes returns the bytes that Config.UnsyncedBytesMax limits.
-func (s *Store) HeldBytes() int64 { return s.budget.held() }
+func (s *Store) HeldBytes() int64 { return s.budget.usedBytes() }
 
 // Block keeps the worker of a range busy until release is closed.
 func (s *Store) Block(id proto.RangeID, release <-chan struct{}) {

@@ -44,13 +44,13 @@ func TestDiskFails(t *testing.T) {
 					}})
 				c.WaitLeader(userRange)
 				ws := writers(3, 1000)
-				stop := c.Load(ws...)
+				stop := c.StartLoad(ws...)
 				defer stop()
 				waitWrites(c, 30, ws...)
 				n := c.Node(1)
 				s := n.Store()
 				broken.Store(true)
-				c.Wait("the store has failed", func() bool { return len(n.Fatal()) > 0 })
+				c.Wait("the store has failed", func() bool { return len(n.FatalErrors()) > 0 })
 				stop()
 				for range 3 {
 					late := raftstoretest.Key("late")
@@ -67,7 +67,7 @@ func TestDiskFails(t *testing.T) {
 				if err := n.Stop(); !errors.Is(err, f.want) {
 					t.Fatalf("run returned %v", err)
 				}
-				if all := n.Fatal(); len(all) != 1 || !errors.Is(all[0], f.want) {
+				if all := n.FatalErrors(); len(all) != 1 || !errors.Is(all[0], f.want) {
 					t.Fatalf("OnFatal was called with %v", all)
 				}
 				broken.Store(false)

@@ -12,8 +12,8 @@ import (
 // HandOver transfers the leadership of all ranges that another voter can lead. The system range comes last, because
 // the other ranges get their timestamps from its leader. HandOver offers a range to each voter only once: a voter
 // that is about to stop as well may hand the range back. It returns when there is no voter left to try, or when ctx
-// ends. kept is the number of ranges with other voters that this store still leads.
-func (s *Calls) HandOver(ctx context.Context) (kept int) {
+// ends. The result is the number of ranges with other voters that this store still leads.
+func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 	asked := map[proto.RangeID][]proto.ReplicaID{}
 	misses := map[proto.RangeID]int{} // attempts that found no eligible voter, by range
 	for ctx.Err() == nil {
@@ -28,14 +28,14 @@ func (s *Calls) HandOver(ctx context.Context) (kept int) {
 		}
 		for _, id := range offers {
 			var to proto.ReplicaID
-			var later bool
+			var retry bool
 			tried := asked[id]
-			err := s.visit(ctx, id, func(c *replica.Core) { to, later = c.HandOver(id, tried) })
+			err := s.runOnCore(ctx, id, func(c *replica.Core) { to, retry = c.HandOver(id, tried) })
 			switch {
 			case errors.Is(err, ErrStopped):
 				return len(s.transferable())
 			case err != nil: // the core's queue is full, or ctx has ended
-			case to == 0 && later: // a new leader has not heard from its followers yet
+			case to == 0 && retry: // a new leader has not heard from its followers yet
 				misses[id]++
 			case to == 0:
 				misses[id] = missesMax

@@ -26,13 +26,13 @@ type incoming struct {
 	s     *Store
 	slots chan struct{} // one element for each range snapshot in flight; capacity ReceiveSlots
 
-	mu   sync.Mutex
-	next uint64 // the last id
-	m    map[uint64]*inbound
+	mu     sync.Mutex
+	lastID uint64 // the last id
+	m      map[uint64]*download
 }
 
-// inbound is one range snapshot in flight.
-type inbound struct {
+// download is one range snapshot in flight.
+type download struct {
 	id uint64 // the reservation's id: see Core.ReserveSnapshot
 	// tables lists the files. The goroutine of the stream sets it before it posts SnapshotReceived. Then the log writer
 	// reads it.
@@ -49,19 +49,19 @@ func newIncoming(s *Store) (*incoming, error) {
 	if err := s.cfg.FS.MkdirAll(s.cfg.SnapshotDir, 0o700); err != nil {
 		return nil, fmt.Errorf("make %s: %w", s.cfg.SnapshotDir, err)
 	}
-	return &incoming{s: s, slots: make(chan struct{}, s.cfg.ReceiveSlots), m: map[uint64]*inbound{}}, nil
+	return &incoming{s: s, slots: make(chan struct{}, s.cfg.ReceiveSlots), m: map[uint64]*download{}}, nil
 }
 
-func (in *incoming) add() *inbound {
+func (in *incoming) add() *download {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.next++
-	b := &inbound{id: in.next, answer: make(chan replica.Reservation, 1), done: make(chan error, 1)}
+	in.lastID++
+	b := &download{id: in.lastID, answer: make(chan replica.Reservation, 1), done: make(chan error, 1)}
 	in.m[b.id] = b
 	return b
 }
 
-func (in *incoming) get(id uint64) *inbound {
+func (in *incoming) get(id uint64) *download {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.m[id]
@@ -90,8 +90,8 @@ func (in *incoming) finish(id uint64, err error) {
 	}
 }
 
-// forget removes an inbound and its remaining files.
-func (in *incoming) forget(b *inbound) {
+// forget removes a download and its remaining files.
+func (in *incoming) forget(b *download) {
 	in.mu.Lock()
 	delete(in.m, b.id)
 	in.mu.Unlock()
@@ -156,7 +156,7 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 }
 
 // receiveTables writes the tables of a range snapshot to files.
-func (s *Store) receiveTables(stream snapshotStream, b *inbound) error {
+func (s *Store) receiveTables(stream snapshotStream, b *download) error {
 	fs := s.cfg.FS
 	in, err := NewImporter(fs, fs.PathJoin(s.cfg.SnapshotDir, fmt.Sprintf("in-%d", b.id)))
 	if err != nil {

@@ -23,7 +23,7 @@ type liveness struct {
 	table *support.Table
 }
 
-// Lease returns the term in which this store has a lease on the range now.
+// Lease reports whether this store has a lease on the range now, and returns the term of the lease.
 func (s *Calls) Lease(id proto.RangeID) (term uint64, ok bool) {
 	now := int64(s.cfg.Clock())
 	st, ok := s.Status(id)
@@ -55,8 +55,8 @@ func (s *Calls) requestSupport(store proto.StoreID) {
 }
 
 // changeSupport applies change to the support table, publishes the table's new view, and then sends the messages that
-// change returned. The order matters: a heartbeat may release another store from its support, so the leases that depend
-// on that support must end first.
+// change returned. The order matters: a heartbeat may tell another store that its support is no longer relied on, so
+// the leases that depend on that support must end first.
 func (s *Calls) changeSupport(change func(t *support.Table, now int64) []*internalpb.RaftMessage) {
 	l := &s.liveness
 	l.mu.Lock()

@@ -47,7 +47,7 @@ func (s *Store) registerGauges(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_raftstore_unsynced_bytes",
 		Help: "Log entries in memory that are not on the disk yet.",
-	}, func() float64 { return float64(s.budget.held()) }))
+	}, func() float64 { return float64(s.budget.usedBytes()) }))
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_raftstore_support_withdrawals_total",
 		Help: "Times that this store judged another store as failed, and began to replace its leaders.",

@@ -68,9 +68,9 @@ func (s *Calls) leaderStore(id proto.RangeID, leader proto.ReplicaID) proto.Stor
 	return 0
 }
 
-// Confirm makes a read linearizable. It returns nil when this store is known to have led the range in this term at some
-// moment after the call began, and has applied all writes that were answered before the call. With a lease on the
-// range, Confirm returns at once; otherwise it asks a quorum.
+// Confirm makes a read linearizable. It returns nil once two things are known: this store led the range in the given
+// term at some moment after the call began, and it has applied all writes that were answered before the call. With a
+// lease on the range, Confirm returns at once; otherwise it asks a quorum.
 func (s *Calls) Confirm(ctx context.Context, id proto.RangeID, term uint64) error {
 	if leased, ok := s.Lease(id); ok && leased == term {
 		return nil
@@ -118,7 +118,7 @@ func (s *Calls) propose(ctx context.Context, id proto.RangeID,
 	case replica.StaleEpoch:
 		return o, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 	case replica.QueueFull:
-		s.cfg.QueueFull()
+		s.cfg.OnQueueFull()
 		return o, rpcerr.Throttled(o.Reason, retryAfter)
 	case replica.Refused:
 		return o, fmt.Errorf("range %d refused the command: %s", id, o.Reason)
@@ -161,8 +161,8 @@ func (s *Calls) TransferLeader(ctx context.Context, id proto.RangeID, to proto.R
 // transferPolls is the number of times that TransferLeader checks the status within its timeout.
 const transferPolls = 80
 
-// visit runs f on the goroutine of the core that owns the range, and waits for f to return.
-func (s *Calls) visit(ctx context.Context, id proto.RangeID, f func(*replica.Core)) error {
+// runOnCore runs f on the goroutine of the core that owns the range, and waits for f to return.
+func (s *Calls) runOnCore(ctx context.Context, id proto.RangeID, f func(*replica.Core)) error {
 	_, err := s.visits.call(ctx, s, id, func(c *replica.Core, visit uint64) {
 		f(c)
 		s.visits.answer(visit, struct{}{})
@@ -177,7 +177,8 @@ func (s *Calls) visit(ctx context.Context, id proto.RangeID, f func(*replica.Cor
 func (s *Calls) Report(
 	ctx context.Context, orphanTicks int, changesOnly bool,
 ) (*internalpb.HeartbeatRequest, error) {
-	r := &internalpb.HeartbeatRequest{ChangesOnly: changesOnly, Replicas: uint32(s.replicas.Load())}
+	r := &internalpb.HeartbeatRequest{
+		ChangesOnly: changesOnly, Replicas: uint32(s.replicaCount.Load())}
 	describe := func(c *replica.Core) {
 		for id := range c.Changed(!changesOnly) {
 			st, ok := s.Status(id)
@@ -194,7 +195,7 @@ func (s *Calls) Report(
 		}
 	}
 	for core := range s.cfg.Workers {
-		if err := s.visit(ctx, proto.RangeID(core), describe); err != nil {
+		if err := s.runOnCore(ctx, proto.RangeID(core), describe); err != nil {
 			return nil, fmt.Errorf("describe the ranges of store %d: %w", s.cfg.Store, err)
 		}
 	}
@@ -208,8 +209,8 @@ func (s *Calls) Report(
 	return r, nil
 }
 
-// Gone tells a replica of this store that it was removed from the range.
-func (s *Calls) Gone(id proto.RangeID, rep proto.ReplicaID) {
+// NotifyRemoved tells a replica of this store that it was removed from the range.
+func (s *Calls) NotifyRemoved(id proto.RangeID, rep proto.ReplicaID) {
 	s.cfg.Offer(id, func(c *replica.Core) {
 		c.Message(&internalpb.RaftMessage{RangeId: uint64(id), ToStore: uint64(s.cfg.Store), ToReplica: uint64(rep),
 			Gone: &internalpb.Gone{NextReplicaId: uint64(rep) + 1}})

@@ -13,9 +13,9 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// snapshotStall is the time without progress after which a range snapshot is aborted. A receiver that is cut off must
+// stallTimeout is the time without progress after which a range snapshot is aborted. A receiver that is cut off must
 // not occupy a sender.
-const snapshotStall = 30 * time.Second
+const stallTimeout = 30 * time.Second
 
 type sendJob struct {
 	w    *worker
@@ -70,14 +70,14 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 	if err != nil {
 		return 0, err
 	}
-	stall := time.AfterFunc(snapshotStall, cancel)
+	stall := time.AfterFunc(stallTimeout, cancel)
 	defer stall.Stop()
 	stream, err := s.cfg.Transport.Snapshot(ctx, snap.ToStore)
 	if err != nil {
 		return 0, err
 	}
 	send := func(c *internalpb.SnapshotChunk) error {
-		stall.Reset(snapshotStall)
+		stall.Reset(stallTimeout)
 		err := stream.Send(c)
 		if errors.Is(err, io.EOF) { // the receiver has ended the stream; its last message has the reason
 			var answer *internalpb.SnapshotResponse
@@ -113,7 +113,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 	if err != nil {
 		return size, err
 	}
-	stall.Reset(snapshotStall)
+	stall.Reset(stallTimeout)
 	if answer, err = stream.Recv(); err != nil {
 		return size, err
 	}

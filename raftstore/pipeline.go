@@ -18,8 +18,8 @@ const scratchBytesMax = 4 << 20
 // limits of the core's proposal queues and raft's inflight bytes bound the steps.
 type queue struct {
 	*inbox[replica.Job]
-	what  string          // the purpose of its writes, for errors
-	wrote func(steps int) // updates the metrics after each batch
+	purpose string          // the purpose of its writes, for errors
+	onWrite func(steps int) // updates the metrics after each batch
 }
 
 // runWrites writes the steps of all ranges until ctx ends or the store fails. Pending steps share one batch and at
@@ -44,13 +44,13 @@ func (s *Store) runWrites(ctx context.Context, q *queue) {
 				return
 			}
 			if err := w.Run(disk); err != nil {
-				if !errors.Is(err, errEnding) {
-					s.fail(fmt.Errorf("%s: %w", q.what, err))
+				if !errors.Is(err, errInstallCancelled) {
+					s.fail(fmt.Errorf("%s: %w", q.purpose, err))
 				}
 				return
 			}
 			if rest[0].Install == nil {
-				q.wrote(len(w.Jobs))
+				q.onWrite(len(w.Jobs))
 			}
 			rest = rest[len(w.Jobs):]
 		}
@@ -71,8 +71,8 @@ func (s *Store) commit(b *storage.Batch, sync bool) error {
 	return err
 }
 
-// errEnding means that the store stopped during an installation.
-var errEnding = errors.New("the store is stopping")
+// errInstallCancelled means that the store stopped during an installation.
+var errInstallCancelled = errors.New("the store is stopping")
 
 // install atomically replaces a range's data with the tables of a received range snapshot.
 func (s *Store) install(ctx context.Context, in *replica.Install) error {
@@ -84,7 +84,7 @@ func (s *Store) install(ctx context.Context, in *replica.Install) error {
 		s.incoming.finish(in.Snapshot, nil)
 		return nil
 	case ctx.Err() != nil:
-		return errEnding
+		return errInstallCancelled
 	}
 	return fmt.Errorf("install a range snapshot of range %d: %w", in.Range, err)
 }

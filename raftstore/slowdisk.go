@@ -9,25 +9,25 @@ import (
 // slowDisk counts the ticks at which this store's disk lagged behind a quorum of some range (see
 // replica.Config.OverdueTicks).
 type slowDisk struct {
-	times atomic.Uint64
-	// armed is set by TellSlowDisk. The next call of noteSlowDisk clears it and signals the wake channel.
+	ticks atomic.Uint64
+	// armed is set by NotifySlowDisk. The next call of noteSlowDisk clears it and signals the wake channel.
 	armed atomic.Bool
 	wake  atomic.Pointer[chan<- struct{}]
 }
 
 // noteSlowDisk records one Effects.SlowDisk.
 func (s *Calls) noteSlowDisk() {
-	s.slowDisk.times.Add(1)
+	s.slowDisk.ticks.Add(1)
 	if w := s.slowDisk.wake.Load(); w != nil && s.slowDisk.armed.CompareAndSwap(true, false) {
 		wait.Signal(*w)
 	}
 }
 
 // SlowDisk returns the number of ticks at which this store's disk lagged behind a quorum of some range.
-func (s *Calls) SlowDisk() uint64 { return s.slowDisk.times.Load() }
+func (s *Calls) SlowDisk() uint64 { return s.slowDisk.ticks.Load() }
 
-// TellSlowDisk signals wake once, when SlowDisk next grows. wake must have capacity 1.
-func (s *Calls) TellSlowDisk(wake chan<- struct{}) {
+// NotifySlowDisk signals the channel once, when the result of SlowDisk next grows. The channel must have capacity 1.
+func (s *Calls) NotifySlowDisk(wake chan<- struct{}) {
 	s.slowDisk.wake.Store(&wake)
 	s.slowDisk.armed.Store(true)
 }

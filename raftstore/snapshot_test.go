@@ -43,7 +43,7 @@ func TestFollowerFarBehind(t *testing.T) {
 		o.Config = cutLog
 		c := three(t, o)
 		ws := writers(3, 3000)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		for range rounds(3) {
 			waitWrites(c, 5, ws...)
@@ -154,7 +154,7 @@ func TestReplaceDeadStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t, raftstoretest.Options{Stores: 4})
 		ws := writers(2, 500)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		for _, told := range []bool{false, true} {
 			waitWrites(c, 10, ws...)
@@ -179,7 +179,7 @@ func TestReplaceDeadStore(t *testing.T) {
 					report, err := n.Store().Report(context.Background(), 10, true)
 					return err == nil && len(report.Orphans) > 0
 				})
-				n.Store().Gone(userRange, proto.ReplicaID(d.Replicas[0].ReplicaId))
+				n.Store().NotifyRemoved(userRange, proto.ReplicaID(d.Replicas[0].ReplicaId))
 			}
 			c.Wait("its data is gone", func() bool {
 				_, there := n.Store().Status(userRange)
@@ -198,7 +198,7 @@ func TestLeaderLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t, raftstoretest.Options{Stores: 4})
 		ws := writers(2, 100)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		stores := []proto.StoreID{1, 2, 3, 4}
 		for range 3 {
@@ -228,7 +228,7 @@ func TestLossyNetwork(t *testing.T) {
 		rng := rand.New(rand.NewPCG(5, 6))
 		c.Net.Filter(func(*internalpb.RaftMessage) bool { return rng.IntN(3) > 0 }) // under the network's lock
 		ws := writers(3, 100)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		waitWrites(c, 20, ws...)
 		c.Net.Filter(nil)

@@ -40,7 +40,7 @@ func (s *Calls) Space() Space {
 }
 
 // SetSpace sets the result of Space.
-func (s *Calls) SetSpace(now Space) { s.space.Store(&now) }
+func (s *Calls) SetSpace(space Space) { s.space.Store(&space) }
 
 // checkSpace measures the free disk space and reports whether Space.Low has changed.
 func (s *Store) checkSpace() (changed bool) {
@@ -49,17 +49,17 @@ func (s *Store) checkSpace() (changed bool) {
 		return false
 	}
 	before := s.Space()
-	now := Space{TotalBytes: usage.TotalBytes, FreeBytes: usage.AvailBytes,
+	space := Space{TotalBytes: usage.TotalBytes, FreeBytes: usage.AvailBytes,
 		ReserveBytes: s.cfg.DiskReserveBytes}
-	if now.ReserveBytes == 0 {
-		now.ReserveBytes = DiskReserve(now.TotalBytes)
+	if space.ReserveBytes == 0 {
+		space.ReserveBytes = DiskReserve(space.TotalBytes)
 	}
 	if before.Low {
-		now.ReserveBytes += now.ReserveBytes / 4
+		space.ReserveBytes += space.ReserveBytes / 4
 	}
-	now.Low = now.FreeBytes < now.ReserveBytes
-	s.SetSpace(now)
-	return now.Low != before.Low
+	space.Low = space.FreeBytes < space.ReserveBytes
+	s.SetSpace(space)
+	return space.Low != before.Low
 }
 
 // runSpace checks the disk at each DiskInterval until ctx ends, and tells the cores when Space.Low changes.
@@ -75,14 +75,14 @@ func (s *Store) runSpace(ctx context.Context) {
 		if !s.checkSpace() {
 			continue
 		}
-		now := s.Space()
-		attrs := []any{slog.Uint64("free_bytes", now.FreeBytes),
-			slog.Uint64("reserve_bytes", now.ReserveBytes)}
-		if now.Low {
+		space := s.Space()
+		attrs := []any{slog.Uint64("free_bytes", space.FreeBytes),
+			slog.Uint64("reserve_bytes", space.ReserveBytes)}
+		if space.Low {
 			s.cfg.Logger.Warn("the disk is nearly full: this store takes no new data", attrs...)
 		} else {
 			s.cfg.Logger.Info("the disk has space again", attrs...)
 		}
-		s.broadcast(func(c *replica.Core) { c.SetLowDisk(now.Low) })
+		s.broadcast(func(c *replica.Core) { c.SetLowDisk(space.Low) })
 	}
 }

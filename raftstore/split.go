@@ -27,14 +27,14 @@ var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 // for SplitInterval. Otherwise every write to an unsplittable range would trigger another pass.
 func (s *Calls) RunSplits(ctx context.Context) {
 	refused := map[proto.RangeID]uint64{} // range -> size at which it could not be split
-	for s.cfg.Wait.Await(ctx, s.large) == nil {
-		ids := s.tooLarge(refused)
+	for s.cfg.Wait.Await(ctx, s.wakeSplits) == nil {
+		ids := s.oversizedRanges(refused)
 		if !s.splitAll(ctx, ids, refused) && s.cfg.Wait.Sleep(ctx, s.cfg.SplitInterval) != nil {
 			return
 		}
 		if len(ids) > 0 {
 			// Check again. A range that is still too large would not wake this loop while it is idle.
-			wait.Signal(s.large)
+			wait.Signal(s.wakeSplits)
 		}
 	}
 }
@@ -61,9 +61,9 @@ func (s *Calls) splitAll(
 	return all
 }
 
-// tooLarge lists the ranges to split, in the order of ids. A range that could not be split is tried again when it has
-// grown by a quarter.
-func (s *Calls) tooLarge(refused map[proto.RangeID]uint64) (ids []proto.RangeID) {
+// oversizedRanges lists the ranges to split, in the order of ids. A range that could not be split is tried again when
+// it has grown by a quarter.
+func (s *Calls) oversizedRanges(refused map[proto.RangeID]uint64) (ids []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
 		if st.Leads && st.AppliedTerm == st.Term && st.Bytes > s.cfg.SplitBytes && st.Range != proto.SystemRange &&
 			st.Bytes > refused[st.Range]+refused[st.Range]/4 {
@@ -81,11 +81,11 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	if id == proto.SystemRange {
 		return nil, nil, errors.New("the system range is never split")
 	}
-	led, err := s.Begin(id)
+	status, err := s.Begin(id)
 	if err != nil {
 		return nil, nil, err
 	}
-	d := led.Descriptor
+	d := status.Descriptor
 	point, err := s.splitPoint(ctx, d, key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
@@ -101,7 +101,7 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	if err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
-	s.cfg.Split()
+	s.cfg.OnSplit()
 	s.cfg.Logger.Info("range split", slog.Uint64("range", uint64(id)), slog.Uint64("right", uint64(point.Right)))
 	return o.Descriptors[0], o.Descriptors[1], nil
 }
@@ -112,7 +112,7 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 func (s *Calls) campaigner(ctx context.Context, d *internalpb.Descriptor, right proto.RangeID) proto.ReplicaID {
 	var progress []*internalpb.ReplicaProgress
 	id := proto.RangeID(d.RangeId)
-	if err := s.visit(ctx, id, func(c *replica.Core) { progress = c.Progress(id) }); err != nil {
+	if err := s.runOnCore(ctx, id, func(c *replica.Core) { progress = c.Progress(id) }); err != nil {
 		return 0
 	}
 	var voters []uint64
@@ -139,14 +139,14 @@ func (s *Calls) splitPoint(ctx context.Context, d *internalpb.Descriptor, key []
 	if st, ok := s.Status(proto.RangeID(d.RangeId)); ok {
 		total = st.Bytes
 	}
-	f := &splitFinder{d: d, want: key, half: total / 2, point: s.cfg.SplitPoint}
+	f := &splitFinder{d: d, want: key, half: total / 2, splitPoint: s.cfg.SplitPoint}
 	if err := f.walk(ctx, view); err != nil {
 		return nil, err
 	}
 	if f.key == nil {
 		return nil, ErrNoSplitKey
 	}
-	return &replica.Split{Key: f.key, LeftBytes: f.left}, nil
+	return &replica.Split{Key: f.key, LeftBytes: f.leftBytes}, nil
 }
 
 // splitFinder reads a range from its start to the split key and adds up the sizes.
@@ -155,12 +155,12 @@ type splitFinder struct {
 	// want is the requested split key. nil: the first possible key after half of the bytes.
 	want []byte
 	half uint64
-	// point is CallsConfig.SplitPoint.
-	point func(storage.Reader, []byte) ([]byte, error)
+	// splitPoint is CallsConfig.SplitPoint.
+	splitPoint func(storage.Reader, []byte) ([]byte, error)
 
-	key  []byte // the split key; nil: not found yet
-	left uint64 // the size of the entries before key, so far
-	next []byte // the last result of point: the range cannot be split before it
+	key       []byte // the split key; nil: not found yet
+	leftBytes uint64 // the size of the entries before key, so far
+	notBefore []byte // the last result of splitPoint: the range cannot be split before it
 }
 
 func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
@@ -171,7 +171,7 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	if f.want != nil {
-		if err := f.accept(r, f.want); err != nil {
+		if err := f.tryCandidate(r, f.want); err != nil {
 			return err
 		}
 		if f.key == nil {
@@ -185,15 +185,15 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 		if err != nil {
 			return err
 		}
-		if f.key == nil && f.left >= f.half && bytes.Compare(key, f.next) >= 0 {
-			if err := f.accept(r, key); err != nil {
+		if f.key == nil && f.leftBytes >= f.half && bytes.Compare(key, f.notBefore) >= 0 {
+			if err := f.tryCandidate(r, key); err != nil {
 				return err
 			}
 		}
 		if f.key != nil && bytes.Compare(key, f.key) >= 0 {
 			return nil
 		}
-		f.left += uint64(len(k) + len(v))
+		f.leftBytes += uint64(len(k) + len(v))
 		if steps++; steps%4096 == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -204,13 +204,13 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 	return nil
 }
 
-// accept sets key to the first possible split key at or after the candidate, if that lies inside the range.
-func (f *splitFinder) accept(r storage.Reader, candidate []byte) error {
-	k, err := f.point(r, candidate)
+// tryCandidate sets f.key to the first possible split key at or after the candidate, if that lies inside the range.
+func (f *splitFinder) tryCandidate(r storage.Reader, candidate []byte) error {
+	k, err := f.splitPoint(r, candidate)
 	if err != nil || k == nil {
 		return err
 	}
-	f.next = k
+	f.notBefore = k
 	if bytes.Compare(k, f.d.Start) > 0 && (len(f.d.End) == 0 || bytes.Compare(k, f.d.End) < 0) {
 		f.key = bytes.Clone(k)
 	}

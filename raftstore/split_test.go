@@ -60,7 +60,7 @@ func TestSplitBySize(t *testing.T) {
 		for i := range 3 {
 			ws = append(ws, &raftstoretest.Writer{Name: fmt.Sprintf("w%d", i), Keys: 1 << 14, Size: 1000})
 		}
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		want := rounds(12)
 		c.Wait(fmt.Sprintf("there are %d ranges", want), func() bool { return len(ranges(c)) >= want })
@@ -150,7 +150,7 @@ func TestSplitUnderFire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t, raftstoretest.Options{})
 		ws := writers(4, 200)
-		stop := c.Load(ws...)
+		stop := c.StartLoad(ws...)
 		defer stop()
 		for i := range 8 {
 			waitWrites(c, 3, ws...)

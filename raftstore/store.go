@@ -35,7 +35,7 @@ type Store struct {
 
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
 	stopOnce sync.Once
-	failure  atomic.Pointer[error] // nil until the first error; fail sets it once
+	failure  atomic.Pointer[error] // the first error passed to Store.fail, or nil
 }
 
 // Open creates a store with the replicas that the engine holds. The store does no work until Run.
@@ -54,9 +54,10 @@ func Open(cfg Config) (*Store, error) {
 	}}
 	s.applies = &queue{newInbox[replica.Job](), "apply", func(int) { s.metrics.applyWrites.Inc() }}
 	s.Calls = NewCalls(CallsConfig{
-		Support: support.Config{Store: cfg.Store, Boot: rand.Uint64(), Promise: int64(cfg.promise())},
-		Send:    cfg.Transport.Send, Broadcast: s.broadcast, NoLeases: !countsSleep,
-		Clock: newClock(goClocks(), slept),
+		Support: support.Config{
+			Store: cfg.Store, Boot: rand.Uint64(), Promise: int64(cfg.promiseDuration())},
+		Send: cfg.Transport.Send, Broadcast: s.broadcast, NoLeases: !canMeasureSuspend,
+		Clock: newClock(goClocks(), suspendedTime),
 		Store: cfg.Store, Workers: cfg.Workers, Engine: cfg.Engine,
 		Offer: func(id proto.RangeID, f func(*replica.Core)) bool {
 			return s.workerOf(id).box.put(cfg.InboxMax, f)
@@ -64,7 +65,7 @@ func Open(cfg Config) (*Store, error) {
 		AllocateRange: cfg.AllocateRange, SplitPoint: cfg.SplitPoint, Logger: cfg.Logger,
 		SplitBytes: cfg.SplitBytes, SplitInterval: cfg.SplitInterval,
 		TransferTimeout: 2 * time.Duration(cfg.Core.ElectionTicks) * cfg.TickInterval,
-		QueueFull:       s.metrics.queueFull.Inc, Split: s.metrics.splits.Inc,
+		OnQueueFull:     s.metrics.queueFull.Inc, OnSplit: s.metrics.splits.Inc,
 	})
 	var err error
 	if s.incoming, err = newIncoming(s); err != nil {

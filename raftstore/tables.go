@@ -16,8 +16,8 @@ import (
 // snapshotChunkBytes is the size of one chunk of a table, before compression.
 const snapshotChunkBytes = 256 << 10
 
-// Export writes a range's data in view as tables of about tableBytes and passes their chunks to send, in order. total
-// is the number of bytes in all chunks so far, before compression. Export returns the last total.
+// Export writes a range's data in view as tables of about tableBytes and calls send with each chunk, in order, and with
+// the number of uncompressed bytes so far. It returns the final number.
 func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 	send func(c *internalpb.SnapshotChunk, total uint64) error) (total uint64, err error) {
 	x := &exporter{send: send}
@@ -36,13 +36,13 @@ func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 // exporter is the io.Writer below the table writer: it hashes, compresses and sends the bytes in chunks. It holds only
 // the current chunk and the table's index in memory.
 type exporter struct {
-	send   func(*internalpb.SnapshotChunk, uint64) error
-	enc    *zstd.Encoder
-	buf    []byte
-	sum    *xxhash.Digest
-	table  uint64 // the bytes sent of the current table, before compression
-	total  uint64 // the bytes sent of all tables, before compression
-	tables uint32 // the number of complete tables
+	send      func(*internalpb.SnapshotChunk, uint64) error
+	enc       *zstd.Encoder
+	buf       []byte
+	sum       *xxhash.Digest
+	tableSize uint64 // the bytes sent of the current table, before compression
+	total     uint64 // the bytes sent of all tables, before compression
+	tables    uint32 // the number of complete tables
 }
 
 func (x *exporter) walk(view storage.Reader, d *internalpb.Descriptor, tableBytes int64) (err error) {
@@ -61,28 +61,28 @@ func (x *exporter) walk(view storage.Reader, d *internalpb.Descriptor, tableByte
 	for ok := it.SeekGE(lower); ok; ok = it.Next() {
 		k, v := it.Item()
 		if w == nil {
-			x.sum, x.table = xxhash.New(), 0
+			x.sum, x.tableSize = xxhash.New(), 0
 			w = engine.NewTableWriter(x)
 		}
 		if err := w.Set(k, v); err != nil {
 			return err
 		}
 		if w.Size() >= tableBytes {
-			if err := x.finish(w); err != nil {
+			if err := x.finishTable(w); err != nil {
 				return err
 			}
 			w = nil
 		}
 	}
 	if w != nil {
-		err := x.finish(w)
+		err := x.finishTable(w)
 		w = nil
 		return err
 	}
 	return nil
 }
 
-func (x *exporter) finish(w *engine.TableWriter) error {
+func (x *exporter) finishTable(w *engine.TableWriter) error {
 	if _, err := w.Finish(); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (x *exporter) finish(w *engine.TableWriter) error {
 	}
 	x.tables++
 	return x.send(&internalpb.SnapshotChunk{Kind: &internalpb.SnapshotChunk_TableEnd{
-		TableEnd: &internalpb.TableEnd{Bytes: x.table, Xxhash64: x.sum.Sum64()}}}, x.total)
+		TableEnd: &internalpb.TableEnd{Bytes: x.tableSize, Xxhash64: x.sum.Sum64()}}}, x.total)
 }
 
 // Write implements io.Writer for the table writer.
@@ -115,7 +115,7 @@ func (x *exporter) flush() error {
 		return nil
 	}
 	_, _ = x.sum.Write(x.buf) // a digest never fails
-	x.table += uint64(len(x.buf))
+	x.tableSize += uint64(len(x.buf))
 	x.total += uint64(len(x.buf))
 	packed := x.enc.EncodeAll(x.buf, nil) // a new slice, because the stream keeps it
 	x.buf = x.buf[:0]
@@ -154,7 +154,7 @@ func (t *Importer) Add(chunk *internalpb.SnapshotChunk) (complete bool, err erro
 		}
 		return false, t.write(t.buf)
 	case *internalpb.SnapshotChunk_TableEnd:
-		return false, t.finish(k.TableEnd)
+		return false, t.finishTable(k.TableEnd)
 	case *internalpb.SnapshotChunk_End:
 		if t.file != nil || int(k.End.Tables) != len(t.tables) {
 			return false, fmt.Errorf("received %d of %d tables", len(t.tables), k.End.Tables)
@@ -168,7 +168,7 @@ func (t *Importer) Add(chunk *internalpb.SnapshotChunk) (complete bool, err erro
 func (t *Importer) Close() (tables []string) {
 	t.dec.Close()
 	if t.file != nil {
-		_ = t.file.Close() // the file is incomplete, and its owner removes it
+		_ = t.file.Close() // the file is incomplete, and the caller removes it
 	}
 	return t.tables
 }
@@ -191,7 +191,7 @@ func (t *Importer) write(p []byte) error {
 	return nil
 }
 
-func (t *Importer) finish(end *internalpb.TableEnd) error {
+func (t *Importer) finishTable(end *internalpb.TableEnd) error {
 	if t.file == nil {
 		return errors.New("received the end of a table before any of its data")
 	}

@@ -20,10 +20,10 @@ type worker struct {
 	sinceTick atomic.Int64 // nanoseconds since the last tick, as runSupport counts them
 	awake     atomic.Int64 // Core.Awake after the last tick
 
-	// stepped and unsynced are this worker's share of the store's budget. stepped is the size of the messages with
-	// entries that the core has processed since the last call of settle. unsynced is the value of Effects.UnsyncedBytes
-	// at that call.
-	stepped, unsynced int64
+	// steppedBytes and unsyncedBytes are this worker's share of the store's budget. steppedBytes is the size of the
+	// messages with entries that the core has processed since the last call of updateBudget. unsyncedBytes is the value
+	// of Effects.UnsyncedBytes at that call.
+	steppedBytes, unsyncedBytes int64
 }
 
 // post queues an event that must not be dropped, such as the completion of a write. It ignores InboxMax, because the
@@ -56,7 +56,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		effects := w.core.Ready()
 		w.dispatch(effects)
-		w.settle(effects)
+		w.updateBudget(effects)
 		clear(events)
 		spare = events
 	}

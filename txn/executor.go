@@ -367,10 +367,10 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 func (c *command) withView(ctx context.Context, f func(view storage.View) error) (err error) {
 	if !c.PointRead {
 		u := turnUser{c.Tenant, c.Kind == mvcc.KindWrite}
-		if err := c.e.turns.Take(ctx, u); err != nil {
+		if err := c.e.turns.Acquire(ctx, u); err != nil {
 			return fmt.Errorf("wait for other commands of the tenant: %w", err)
 		}
-		defer c.e.turns.Give(u)
+		defer c.e.turns.Release(u)
 	}
 	// Calling Done signals to package pipe that this handler may block on the disk (see pipe.Handler).
 	_ = ctx.Done()

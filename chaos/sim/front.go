@@ -60,7 +60,7 @@ func newFront(s *store) *front {
 		SplitPoint: mvcc.SplitPoint,
 		SplitBytes: s.c.o.Upper.SplitBytes, SplitInterval: time.Second,
 		TransferTimeout: 2 * time.Duration(config.ElectionTicks) * time.Duration(s.c.o.TickNS),
-		Wait:            f.proc, Logger: f.log, Split: func() { s.c.count("splits") },
+		Wait:            f.proc, Logger: f.log, OnSplit: func() { s.c.count("splits") },
 	})
 	f.member = must(member.Open(f.memberConfig()))
 	if id, err := engine.ReadIdentity(s.engine); errors.Is(err, engine.ErrNoIdentity) {

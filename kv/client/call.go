@@ -73,7 +73,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 	p := callState{tried: make(map[string]int), maybeDone: op.resumed}
 	p.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
 	for {
-		if c.gate.Take(ctx, gateKey{}) != nil {
+		if c.gate.Acquire(ctx, gateKey{}) != nil {
 			if p.lastErr == nil {
 				p.lastErr = errNotSent
 			}

@@ -42,7 +42,7 @@ func newGate(w wait.Scheduler) *gate {
 
 // leave ends an attempt. overloaded means that the cluster refused it because of load, or did not answer in time.
 func (g *gate) leave(overloaded bool, now time.Time) {
-	waited := g.Give(gateKey{})
+	waited := g.Release(gateKey{})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {

@@ -19,7 +19,7 @@ func TestOverloadedClusterGetsFewerAttempts(t *testing.T) {
 		var running atomic.Int32
 		for range 3 * gateStart {
 			calls.Go(func() {
-				if g.Take(ctx, gateKey{}) == nil {
+				if g.Acquire(ctx, gateKey{}) == nil {
 					running.Add(1)
 				}
 			})
@@ -52,7 +52,7 @@ func TestOverloadedClusterGetsFewerAttempts(t *testing.T) {
 		for running.Load() > 0 {
 			leave(false)
 		}
-		if err := g.Take(t.Context(), gateKey{}); err != nil {
+		if err := g.Acquire(t.Context(), gateKey{}); err != nil {
 			t.Fatal(err)
 		}
 		calls.Wait()

@@ -42,10 +42,10 @@ func (g *Gateway) barriers(
 	if err != nil {
 		return nil, err
 	}
-	if err := g.systemTurns.Take(ctx, t); err != nil {
+	if err := g.systemTurns.Acquire(ctx, t); err != nil {
 		return nil, err
 	}
-	defer g.systemTurns.Give(t)
+	defer g.systemTurns.Release(t)
 	resp, err := g.cfg.Router.Send(ctx, cmd)
 	return mvcc.AnswerOf[*vipkvpb.BarriersResponse](resp), err
 }

@@ -27,7 +27,7 @@ func (r *Registrar) servePiped(
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			err := s.Receive(len(q.Request))
-			q.Taken()
+			q.MarkCharged()
 			if err != nil {
 				return err
 			}
@@ -84,7 +84,7 @@ func encode(s *admission.Share, answer any) (pipe.Response, error) {
 	options := gproto.MarshalOptions{UseCachedSize: true}
 	encoded, err := options.MarshalAppend(make([]byte, 0, size), m)
 	if err != nil {
-		charge.Gone()
+		charge.Release()
 		return pipe.Response{}, fmt.Errorf("encode an answer: %w", err)
 	}
 	return pipe.Response{Bytes: encoded, Charge: charge}, nil

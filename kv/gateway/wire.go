@@ -93,7 +93,7 @@ func (w *wire) readSingle() (encoded mem.Buffer, err error) {
 // releases the charge of the previous message, so the handler must be done with that message.
 func (w *wire) RecvMsg(into any) error {
 	w.share.ReleaseRequest()
-	if w.share.Rule.Carries {
+	if w.share.Rule.OpensPipe {
 		defer w.endAfter(admission.PipeIdleMax, "no call arrived").Stop()
 	}
 	var header [headerLength]byte
@@ -123,7 +123,7 @@ func (w *wire) readBody(header [headerLength]byte) (mem.Buffer, error) {
 	}
 	n := int(binary.BigEndian.Uint32(header[1:]))
 	err := error(nil)
-	if w.share.Rule.Carries {
+	if w.share.Rule.OpensPipe {
 		err = w.share.ReceiveCalls(w.ctx, n)
 	} else {
 		err = w.share.Receive(n)
@@ -202,13 +202,13 @@ func (w *wire) SendMsg(m any) error {
 	options := gproto.MarshalOptions{UseCachedSize: true}
 	encoded, err := options.MarshalAppend((*out.whole)[:0], message)
 	if err != nil {
-		answer.Gone()
+		answer.Release()
 		return fmt.Errorf("encode an answer: %w", err)
 	}
 	err = w.ServerStream.SendMsg(out.split(encoded))
 	if err != nil || w.ServerStream.Context().Err() != nil {
 		// The stream has ended. gRPC drops the message, but may not release its buffers.
-		answer.Gone()
+		answer.Release()
 	}
 	return err
 }
@@ -246,10 +246,10 @@ func (o *outgoing) Get(n int) *[]byte { return mem.DefaultBufferPool().Get(n) }
 // Put implements mem.BufferPool.
 func (o *outgoing) Put(*[]byte) {
 	if o.unsentPieces.Add(-1) > 0 {
-		o.Moved()
+		o.PartSent()
 		return
 	}
-	o.Gone()
+	o.Release()
 	mem.DefaultBufferPool().Put(o.whole)
 }
 

@@ -56,7 +56,7 @@ type reporter struct {
 // run sends heartbeats until ctx ends, then waits for the steps that it started.
 func (r *reporter) run(ctx context.Context) error {
 	defer r.drain()
-	r.store.TellSlowDisk(r.wake)
+	r.store.NotifySlowDisk(r.wake)
 	for sequence := uint64(1); ; sequence++ {
 		err := r.beat(ctx, sequence)
 		r.mu.Lock()
@@ -137,7 +137,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	r.everAnswered, r.lastAnswerMs, r.health = true, r.monotonicMs(), resp.Health
 	r.mu.Unlock()
 	for _, o := range resp.Gone {
-		r.store.Gone(proto.RangeID(o.RangeId), proto.ReplicaID(o.ReplicaId))
+		r.store.NotifyRemoved(proto.RangeID(o.RangeId), proto.ReplicaID(o.ReplicaId))
 	}
 	for _, step := range resp.Steps {
 		r.startStep(ctx, step)
@@ -153,7 +153,7 @@ func (r *reporter) slowDisk() bool {
 	}
 	if before {
 		r.log.Info("the disk is no longer slower than on other nodes")
-		r.store.TellSlowDisk(r.wake)
+		r.store.NotifySlowDisk(r.wake)
 	} else {
 		r.log.Warn("the disk is slower than on other nodes: this node leads no ranges for now")
 	}

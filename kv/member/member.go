@@ -238,7 +238,7 @@ func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	m.router.LeaderChanged(d, leader)
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
 		m.client.leaderChanged(m.peers.nodeOf(leader).GetPeerAddress())
-		m.server.pauses.GiveUp(func(struct{}) bool { return true })
+		m.server.pauses.CancelIf(func(struct{}) bool { return true })
 	}
 }
 

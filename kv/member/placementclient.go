@@ -112,7 +112,7 @@ func (c *placementClient) leaderChanged(addr string) {
 		return
 	}
 	c.last.Store(addr)
-	c.tries.GiveUp(func(to string) bool { return to != addr })
+	c.tries.CancelIf(func(to string) bool { return to != addr })
 }
 
 // candidates yields the addresses to try: the node that answered last, this node, all known nodes, the seeds.

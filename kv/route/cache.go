@@ -217,7 +217,7 @@ func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 		loc.leader = leader
 	}
 	r.mu.Unlock()
-	r.remote.GiveUp(func(on attemptTarget) bool {
+	r.remote.CancelIf(func(on attemptTarget) bool {
 		return on.id == proto.RangeID(d.RangeId) && on.store != leader
 	})
 }

@@ -71,7 +71,7 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
-	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, Carries: true, roles: RoleTenant | RoleAdmin}
+	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, OpensPipe: true, roles: RoleTenant | RoleAdmin}
 	for _, m := range methods("grpc.health.v1") {
 		want[m] = Rule{Public: true}
 	}

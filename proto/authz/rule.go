@@ -10,11 +10,11 @@ import (
 // Rule describes a method: the roles that may call it, and the effects that it may have. The zero value permits
 // nothing.
 type Rule struct {
-	Public  bool // needs no credential
-	Writes  bool // may change a tenant's data or the cluster's state
-	Manages bool // changes the cluster's state; such calls are logged
-	Carries bool // opens a pipe: a stream of other calls, each checked against its own rule
-	roles   Role // bit set of the roles that may call the method
+	Public    bool // needs no credential
+	Writes    bool // may change a tenant's data or the cluster's state
+	Manages   bool // changes the cluster's state; such calls are logged
+	OpensPipe bool // opens a pipe: a stream of other calls, each checked against its own rule
+	roles     Role // bit set of the roles that may call the method
 }
 
 // Rules returns the rules of the methods on the client port, keyed by their full names, such as "/vipkv.v1.KV/Get".
@@ -24,7 +24,7 @@ type Rule struct {
 func Rules() map[string]Rule {
 	const both = RoleTenant | RoleAdmin
 	rules := map[string]Rule{
-		vipkvpb.Pipe_Connect_FullMethodName: {Writes: true, Carries: true, roles: both},
+		vipkvpb.Pipe_Connect_FullMethodName: {Writes: true, OpensPipe: true, roles: both},
 
 		"/grpc.health.v1.Health/Check": {Public: true},
 		"/grpc.health.v1.Health/List":  {Public: true},

@@ -15,12 +15,12 @@ func TestLists(t *testing.T) {
 		seen[name] = true
 	}
 	for _, p := range fault.Probes() {
-		add(string(p.Name), p.Says)
+		add(string(p.Name), p.Description)
 	}
 	for _, q := range fault.Quirks() {
-		add(string(q.Name), q.Does)
-		if q.Fires <= 0 || q.Fires > 1 {
-			t.Errorf("%s fires with chance %v", q.Name, q.Fires)
+		add(string(q.Name), q.Description)
+		if q.Probability <= 0 || q.Probability > 1 {
+			t.Errorf("%s fires with chance %v", q.Name, q.Probability)
 		}
 	}
 }

@@ -6,8 +6,8 @@ type Probe string
 
 // ProbeRow is a row of the list of probes.
 type ProbeRow struct {
-	Name Probe
-	Says string // the event that the probe records
+	Name        Probe
+	Description string // the event that the probe records
 }
 
 // Probes lists all probes.

@@ -6,9 +6,9 @@ type Quirk string
 
 // QuirkRow is a row of the list of quirks.
 type QuirkRow struct {
-	Name  Quirk
-	Does  string
-	Fires float64 // the probability that an active quirk fires when the code reaches it
+	Name        Quirk
+	Description string
+	Probability float64 // the probability that an active quirk fires when the code reaches it
 }
 
 // Quirks lists all quirks.

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// activeChance is the probability that a quirk is active in a run. This value and most values of QuirkRow.Fires are
-// taken from FoundationDB.
+// activeChance is the probability that a quirk is active in a run. This value and most values of QuirkRow.Probability
+// are taken from FoundationDB.
 const activeChance = 0.25
 
 // run counts the probes and quirks of this process since Begin.
@@ -24,8 +24,8 @@ var run struct {
 // activeQuirk is the state of a quirk during a run. Each quirk has its own random source, so that it fires
 // independently of other quirks.
 type activeQuirk struct {
-	r     *rand.Rand
-	fires float64
+	r           *rand.Rand
+	probability float64
 }
 
 // Draw returns the quirks that are active in the run with this seed. Each quirk is chosen with probability
@@ -39,9 +39,9 @@ func Draw(seed uint64) (active []Quirk) {
 	return active
 }
 
-func source(seed uint64, concern string) *rand.Rand {
+func source(seed uint64, purpose string) *rand.Rand {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(concern)) // never fails
+	_, _ = h.Write([]byte(purpose)) // never fails
 	return rand.New(rand.NewPCG(seed, h.Sum64()))
 }
 
@@ -52,7 +52,7 @@ func Begin(seed uint64, active []Quirk) {
 	run.probes, run.fired, run.active = map[Probe]int{}, map[Quirk]int{}, map[Quirk]*activeQuirk{}
 	for _, row := range Quirks() {
 		if slices.Contains(active, row.Name) {
-			run.active[row.Name] = &activeQuirk{source(seed, "fires/"+string(row.Name)), row.Fires}
+			run.active[row.Name] = &activeQuirk{source(seed, "fires/"+string(row.Name)), row.Probability}
 		}
 	}
 }
@@ -87,7 +87,7 @@ func Buggify(b Quirk) bool {
 	run.Lock()
 	defer run.Unlock()
 	a := run.active[b]
-	if a == nil || a.r.Float64() >= a.fires {
+	if a == nil || a.r.Float64() >= a.probability {
 		return false
 	}
 	run.fired[b]++

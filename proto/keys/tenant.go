@@ -32,7 +32,7 @@ const MaxTenant proto.TenantID = math.MaxUint32 - 1
 // The byte after the stream's name in a key says which part of the stream the key belongs to.
 const (
 	PartRecords = 'm' // a record; its sequence number follows, 8 bytes big endian
-	PartTail    = 'z' // the tail block: the stream's state (its head) and recent record ids
+	PartTail    = 'z' // the tail block: metadata keys, which sort after the records
 )
 
 // TenantPrefix is the beginning of all replicated keys of a tenant.
@@ -56,18 +56,18 @@ func TenantSpan(tenant proto.TenantID) (start, end []byte) {
 	return TenantPrefix(tenant), TenantPrefix(tenant + 1)
 }
 
-// Replicated is the replicated key of a tenant's own key in a space.
-func Replicated(tenant proto.TenantID, space Space, own []byte) []byte {
-	k := make([]byte, 0, TenantLength+1+len(own)+1)
+// Replicated is the replicated key of a user's key in a space.
+func Replicated(tenant proto.TenantID, space Space, userKey []byte) []byte {
+	k := make([]byte, 0, TenantLength+1+len(userKey)+1)
 	k = binary.BigEndian.AppendUint32(k, uint32(tenant))
-	return append(append(k, byte(space)), own...)
+	return append(append(k, byte(space)), userKey...)
 }
 
 // Plain is the replicated key of a plain key.
 func Plain(tenant proto.TenantID, key []byte) []byte { return Replicated(tenant, SpacePlain, key) }
 
-// ParseReplicated is the inverse of Replicated. own aliases key.
-func ParseReplicated(key []byte) (tenant proto.TenantID, space Space, own []byte, err error) {
+// ParseReplicated is the inverse of Replicated. userKey aliases key.
+func ParseReplicated(key []byte) (tenant proto.TenantID, space Space, userKey []byte, err error) {
 	if len(key) <= TenantLength {
 		return 0, 0, nil, fmt.Errorf("not a replicated key: %d bytes", len(key))
 	}
@@ -110,7 +110,8 @@ func StreamTail(tenant proto.TenantID, name []byte) []byte {
 // RowHead follows PartTail in the key of a stream's head.
 const RowHead = 'h'
 
-// StreamHead is the key of a stream's head, in its tail block. Commands latch it, and transactions lock it.
+// StreamHead is the key of a stream's head: its current state, such as the last sequence number. The key is in the tail
+// block, next to the recent record ids. Commands latch it, and transactions lock it.
 func StreamHead(tenant proto.TenantID, name []byte) []byte {
 	return append(StreamPrefix(tenant, name), PartTail, RowHead)
 }

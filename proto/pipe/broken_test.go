@@ -117,7 +117,7 @@ func (f *fake) Send(a *vipkvpb.Answers) error {
 func TestBrokenClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wait := func(ctx context.Context, r *Request) (Response, error) {
-			r.Taken()
+			r.MarkCharged()
 			<-ctx.Done()
 			return Response{}, ctx.Err()
 		}
@@ -140,8 +140,8 @@ func TestBrokenClients(t *testing.T) {
 // counted counts the ends of a charge.
 type counted struct{ moved, gone int }
 
-func (c *counted) Moved() { c.moved++ }
-func (c *counted) Gone()  { c.gone++ }
+func (c *counted) PartSent() { c.moved++ }
+func (c *counted) Release()  { c.gone++ }
 
 // meanwhile is a stream on which other answers become ready while the first message is sent.
 type meanwhile struct {
@@ -177,7 +177,7 @@ func TestLargeAnswersLetOthersPass(t *testing.T) {
 			t.Fatal(err)
 		}
 		at := slices.IndexFunc(f.answers, func(a *vipkvpb.Answer) bool { return a.Id == 3 })
-		if parts := len(f.answers) - 2; parts != 1<<20/answersBytes+1 || at > 3 {
+		if parts := len(f.answers) - 2; parts != 1<<20/answerBatchBytes+1 || at > 3 {
 			t.Errorf("%d parts; the small answer came after %d answers", parts, at)
 		}
 		if large.gone != 1 || large.moved == 0 || small.gone != 2 {
@@ -241,7 +241,7 @@ func TestRefusalsThatNobodyReads(t *testing.T) {
 		go func() { ended <- s.Connect(&deaf{fake: &fake{ctx: ctx}}) }()
 		synctest.Wait()
 		// The first message with answers may have taken some.
-		if n := refused.Load(); n < aheadMax || n > 4*aheadMax {
+		if n := refused.Load(); n < backlogMax || n > 4*backlogMax {
 			t.Errorf("%d calls were refused", n)
 		}
 		cancel()
@@ -293,7 +293,7 @@ func TestUnchargedRequestsAreFew(t *testing.T) {
 		f := &fake{ctx: t.Context()}
 		for id := range uint64(100) {
 			f.calls = append(f.calls, &vipkvpb.Calls{Calls: []*vipkvpb.Call{
-				{Id: id, Method: "x", Request: make([]byte, lateBytes/4), TimeoutMs: 10_000}}})
+				{Id: id, Method: "x", Request: make([]byte, unchargedMax/4), TimeoutMs: 10_000}}})
 		}
 		ended := make(chan error)
 		go func() { ended <- s.Connect(f) }()
@@ -377,7 +377,7 @@ func FuzzClient(f *testing.F) {
 		if proto.Unmarshal(b, in) != nil {
 			return
 		}
-		l := newLine()
+		l := newClientPipe()
 		l.opened(t.Context())
 		c := &call{done: make(chan struct{})}
 		l.begin(&vipkvpb.Call{Method: "x"}, c, new(peer.Peer))

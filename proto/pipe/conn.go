@@ -15,8 +15,8 @@ import (
 const (
 	// requestBytesMax is the size of the largest request that travels on a pipe. Larger ones would hold up others.
 	requestBytesMax = 32 << 10
-	// linesMax bounds the pipes of one connection: one for each credential.
-	linesMax = 16
+	// pipesMax bounds the pipes of one connection: one for each credential.
+	pipesMax = 16
 	// reopenAfter is the pause after a server has refused a pipe.
 	reopenAfter = time.Second
 	// reopenAtLimit is the pause after a server has refused a pipe because it has too many.
@@ -36,19 +36,19 @@ type Conn struct {
 	peerMethods []string // see NewPeer; nil on a client's connection
 	responseMax int      // size of the largest response on a pipe, in bytes
 
-	running sync.WaitGroup // the goroutines of all lines
+	running sync.WaitGroup // the goroutines of all pipes
 
 	mu struct { // never held across I/O
 		sync.Mutex
 		closed bool
-		lines  map[string]*line // by credential
+		pipes  map[string]*clientPipe // by credential
 	}
 }
 
 // New returns a Conn on an existing connection, which Conn.Close closes.
 func New(cc *grpc.ClientConn) *Conn {
 	c := &Conn{ClientConn: cc, responseMax: responseBytesMax}
-	c.mu.lines = map[string]*line{}
+	c.mu.pipes = map[string]*clientPipe{}
 	return c
 }
 
@@ -88,7 +88,7 @@ func (c *Conn) Invoke(
 		}
 	}
 	if credential, ok := c.credential(ctx, method); ok && fits {
-		if l := c.line(credential); l != nil {
+		if l := c.pipeFor(credential); l != nil {
 			if sent, err := l.invoke(ctx, method, in, out, to); sent {
 				return err
 			}
@@ -110,29 +110,29 @@ func (c *Conn) credential(ctx context.Context, method string) (credential string
 	return "", false
 }
 
-// line returns the pipe of a credential. If there is none, it starts to open one for later calls, and returns nil.
-func (c *Conn) line(credential string) *line {
+// pipeFor returns the pipe of a credential. If there is none, it starts to open one for later calls, and returns nil.
+func (c *Conn) pipeFor(credential string) *clientPipe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.mu.lines[credential]
-	if l != nil && !l.over() {
+	l := c.mu.pipes[credential]
+	if l != nil && !l.needsReplacement() {
 		return l
 	}
-	if l == nil && len(c.mu.lines) >= linesMax && !c.forgetLocked() || c.mu.closed {
+	if l == nil && len(c.mu.pipes) >= pipesMax && !c.evictLocked() || c.mu.closed {
 		return nil
 	}
-	l = newLine()
+	l = newClientPipe()
 	l.responseMax = c.responseMax
-	c.mu.lines[credential] = l
+	c.mu.pipes[credential] = l
 	c.running.Go(func() { l.run(c.ClientConn, credential) })
 	return nil
 }
 
-// forgetLocked removes a pipe that has ended, and returns false if there is none.
-func (c *Conn) forgetLocked() bool {
-	for credential, l := range c.mu.lines {
-		if l.over() {
-			delete(c.mu.lines, credential)
+// evictLocked removes a pipe that has ended, and returns false if there is none.
+func (c *Conn) evictLocked() bool {
+	for credential, l := range c.mu.pipes {
+		if l.needsReplacement() {
+			delete(c.mu.pipes, credential)
 			return true
 		}
 	}

@@ -1,7 +1,7 @@
 // Package pipe carries many unary calls on one gRPC stream, called a pipe. All calls that are waiting to be sent share
 // one message. This is much cheaper for both sides than opening a stream for each call. Conn is the client's side and
-// Server is the server's side. Internally, the client's end of one pipe is a line, and the server's is a serverPipe.
-// Nodes also use pipes to send each other commands and timestamp requests (NewPeer).
+// Server is the server's side. Internally, the client's end of one pipe is a clientPipe, and the server's is a
+// serverPipe. Nodes also use pipes to send each other commands and timestamp requests (NewPeer).
 //
 // Connections, TLS, keepalive and flow control are left to gRPC. The messages are defined in proto/vipkv/v1/pipe.proto.
 // The package does not retry, authorise or admit calls. The server passes each call to a Handler, which applies the
@@ -13,12 +13,12 @@
 //  1. Conn.Invoke passes the call to the pipe of its credential. While no pipe is open, the call is sent as an ordinary
 //     unary call, and a goroutine opens a pipe for later calls. If the server does not support pipes, all calls stay
 //     unary.
-//  2. line.write sends all queued calls in one message.
-//  3. serverPipe.start runs each call on its own goroutine, except that Gets share a goroutine (see get). Before it
+//  2. clientPipe.write sends all queued calls in one message.
+//  3. serverPipe.start runs each call on its own goroutine, except that Gets share a goroutine (see getCall). Before it
 //     starts more calls, it waits briefly for the handlers to charge their requests.
 //  4. serverPipe.write sends all queued answers in one message. A large answer is split into parts, which are
 //     interleaved with other answers.
-//  5. line.receive wakes the callers.
+//  5. clientPipe.receive wakes the callers.
 //
 // A call carries the time until its deadline. If its caller cancels it, the client tells the server. The server asks
 // clients to end their pipes when it stops (Drain), and when a pipe has been idle for a minute. Calls in progress still
@@ -31,7 +31,7 @@
 //   - I3. A client counts a call as in progress at least as long as the server does. So if the client's count stays
 //     within callsMax, the server's count does too.
 //   - I4. All calls on a pipe have the same credential.
-//   - I5. The server reads no further calls while aheadMax answers wait to be sent. So a client that reads no answers
+//   - I5. The server reads no further calls while backlogMax answers wait to be sent. So a client that reads no answers
 //     cannot make the server queue refusals without bound. The Handler limits the calls that it admits.
 //     Between nodes, only callsMax bounds the waiting answers (NewPeerServer).
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged. A Get also

@@ -8,27 +8,27 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// get is one call of KV.Get. It implements context.Context and is passed to the call's handler.
+// getCall is one call of KV.Get. It implements context.Context and is passed to the call's handler.
 //
 // Most Gets are answered from memory, which is faster than starting a timer and switching goroutines. So the Gets of
 // one message run one after the other on one goroutine. A handler that is about to block calls the context's Done
 // method. The first such call starts the deadline timer and moves the remaining Gets to another goroutine, so that they
 // are not delayed (I6).
-type get struct {
+type getCall struct {
 	pipe     *serverPipe
 	parent   context.Context // the context of the pipe
 	request  *Request
 	deadline time.Time
 
 	mu        sync.Mutex
-	rest      []*get // the Gets queued behind this one; set while it runs, until Done is called
+	rest      []*getCall // the Gets queued behind this one; set while it runs, until Done is called
 	cancelled bool
 	timed     context.Context // the context with the timer; nil before the first call of Done
 	stop      context.CancelFunc
 }
 
 // runGets carries out Gets one after the other on a worker. Their answers are sent together.
-func (p *serverPipe) runGets(gets []*get) {
+func (p *serverPipe) runGets(gets []*getCall) {
 	p.server.workers.do(func() {
 		for len(gets) > 0 {
 			g := gets[0]
@@ -41,7 +41,7 @@ func (p *serverPipe) runGets(gets []*get) {
 	})
 }
 
-func (g *get) swapRest(rest []*get) (old []*get) {
+func (g *getCall) swapRest(rest []*getCall) (old []*getCall) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	old, g.rest = g.rest, rest
@@ -49,7 +49,7 @@ func (g *get) swapRest(rest []*get) (old []*get) {
 }
 
 // cancel ends the context.
-func (g *get) cancel() {
+func (g *getCall) cancel() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.cancelled = true; g.timed != nil {
@@ -59,7 +59,7 @@ func (g *get) cancel() {
 
 // timedLocked returns the context with the timer. The first call creates it, and moves the remaining Gets to another
 // goroutine.
-func (g *get) timedLocked() context.Context {
+func (g *getCall) timedLocked() context.Context {
 	if g.timed == nil {
 		g.timed, g.stop = context.WithDeadline(g.parent, g.deadline)
 		if g.cancelled {
@@ -75,17 +75,17 @@ func (g *get) timedLocked() context.Context {
 }
 
 // Deadline implements context.Context.
-func (g *get) Deadline() (time.Time, bool) { return g.deadline, true }
+func (g *getCall) Deadline() (time.Time, bool) { return g.deadline, true }
 
 // Done implements context.Context.
-func (g *get) Done() <-chan struct{} {
+func (g *getCall) Done() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.timedLocked().Done()
 }
 
 // Err implements context.Context.
-func (g *get) Err() error {
+func (g *getCall) Err() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.timed == nil && !g.cancelled && g.parent.Err() == nil && time.Until(g.deadline) > 0 {
@@ -95,7 +95,7 @@ func (g *get) Err() error {
 }
 
 // Value implements context.Context.
-func (g *get) Value(key any) any {
+func (g *getCall) Value(key any) any {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.timed != nil {

@@ -21,7 +21,7 @@ func TestWaitingGetHoldsUpNoOther(t *testing.T) {
 		var mu sync.Mutex
 		began, ends := time.Now(), map[uint64]end{}
 		s := NewServer(func(ctx context.Context, r *Request) (Response, error) {
-			r.Taken()
+			r.MarkCharged()
 			if string(r.Request) == "wait" {
 				derived, cancel := context.WithTimeout(ctx, time.Hour)
 				defer cancel()

@@ -46,7 +46,7 @@ func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 			return Response{}, err
 		}
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
-			defer r.Taken()
+			defer r.MarkCharged()
 			return proto.Unmarshal(r.Request, into.(proto.Message))
 		}, i)
 		if err != nil {

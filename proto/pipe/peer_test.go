@@ -63,7 +63,7 @@ func TestLargeAnswersDoNotStallAPeer(t *testing.T) {
 		n.open()
 		var large sync.WaitGroup
 		defer large.Wait()
-		for range aheadMax + 6 {
+		for range backlogMax + 6 {
 			large.Go(func() { _, _ = n.get(t.Context(), []byte("L")) })
 		}
 		synctest.Wait()

@@ -235,7 +235,7 @@ func TestDeadlinesAndCancellation(t *testing.T) {
 			t.Errorf("the handler got %v", err)
 		}
 		synctest.Wait()
-		l := n.conn.mu.lines["me"]
+		l := n.conn.mu.pipes["me"]
 		if len(l.mu.calls) != 0 {
 			t.Errorf("%d calls are still in progress", len(l.mu.calls))
 		}
@@ -276,9 +276,9 @@ func TestServerWithoutPipes(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if first := n.conn.mu.lines["me"]; first.mu.state != ended || first.over() {
+		if first := n.conn.mu.pipes["me"]; first.mu.state != ended || first.needsReplacement() {
 			t.Errorf("the pipe is in state %d", first.mu.state)
-		} else if time.Sleep(reopenAfter); !first.over() {
+		} else if time.Sleep(reopenAfter); !first.needsReplacement() {
 			t.Error("no pipe will be opened when the server has been replaced")
 		}
 		if n.kv.unary.Load() != 100 {
@@ -290,12 +290,12 @@ func TestServerWithoutPipes(t *testing.T) {
 // A server that has no room for more pipes is not asked each second.
 func TestServerWithTooManyPipes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLine()
+		l := newClientPipe()
 		l.end(status.Error(codes.ResourceExhausted, "too many pipes"))
-		if time.Sleep(reopenAtLimit - 1); l.over() {
+		if time.Sleep(reopenAtLimit - 1); l.needsReplacement() {
 			t.Error("the client asks again too early")
 		}
-		if time.Sleep(time.Nanosecond); !l.over() {
+		if time.Sleep(time.Nanosecond); !l.needsReplacement() {
 			t.Error("the client does not ask again")
 		}
 	})
@@ -345,17 +345,17 @@ func TestIdlePipesEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := start(t, itself)
 		n.open()
-		first := n.conn.mu.lines["me"]
+		first := n.conn.mu.pipes["me"]
 		for range 5 {
-			time.Sleep(idleTime / 2)
+			time.Sleep(idleTimeout / 2)
 			if _, err := n.get(t.Context(), nil); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if first.over() {
+		if first.needsReplacement() {
 			t.Error("a pipe in use was ended")
 		}
-		time.Sleep(2 * idleTime)
+		time.Sleep(2 * idleTimeout)
 		synctest.Wait()
 		if first.mu.state != ended {
 			t.Errorf("an idle pipe is in state %d", first.mu.state)
@@ -391,8 +391,8 @@ func TestReconnect(t *testing.T) {
 }
 
 // openLine returns the client's end of an open pipe without a server.
-func openLine(t *testing.T) *line {
-	l := newLine()
+func openLine(t *testing.T) *clientPipe {
+	l := newClientPipe()
 	l.opened(t.Context())
 	return l
 }
@@ -478,7 +478,7 @@ func TestCredentials(t *testing.T) {
 		return &vipkvpb.GetResponse{Value: []byte(who[0])}, nil
 	}
 	for range 20 {
-		for i := range 2 * linesMax {
+		for i := range 2 * pipesMax {
 			who := fmt.Sprint("user", i)
 			resp, err := vipkvpb.NewKVClient(n.conn).Get(as(t.Context(), who), &vipkvpb.GetRequest{})
 			if err != nil || string(resp.Value) != who {
@@ -486,8 +486,8 @@ func TestCredentials(t *testing.T) {
 			}
 		}
 	}
-	if len(n.conn.mu.lines) != linesMax {
-		t.Errorf("%d pipes", len(n.conn.mu.lines))
+	if len(n.conn.mu.pipes) != pipesMax {
+		t.Errorf("%d pipes", len(n.conn.mu.pipes))
 	}
 }
 

@@ -18,37 +18,38 @@ import (
 )
 
 const (
-	// answersBytes bounds the response bytes in one message. A larger response is sent in parts of this size, and other
-	// answers travel between them. The limit is below 32 KiB because a gRPC client zeroes a 1 MiB buffer for each
+	// answerBatchBytes bounds the response bytes in one message. A larger response is sent in parts of this size, and
+	// other answers travel between them. The limit is below 32 KiB because a gRPC client zeroes a 1 MiB buffer for each
 	// larger message that it receives.
-	answersBytes = 30 << 10
-	// aheadMax limits how far the server runs ahead. The server begins at most this many calls before it waits for
+	answerBatchBytes = 30 << 10
+	// backlogMax limits two backlogs of the server. The server begins at most this many calls before it waits for
 	// their requests to be charged. It also begins no calls while this many answers wait to be sent (I5).
-	aheadMax = 64
-	// chargeTime is how long the server waits for handlers to charge their requests (Request.Taken). A handler may need
-	// longer when it has to look up the caller's rights. The server then begins further calls anyway, unless the
-	// uncharged requests add up to more than lateBytes.
-	chargeTime = 20 * time.Millisecond
-	lateBytes  = 64 << 10
-	// idleTime is the time without calls after which the server ends a pipe. An open pipe would keep gRPC from closing
-	// the idle connection.
-	idleTime = time.Minute
+	backlogMax = 64
+	// chargeTimeout is how long the server waits for handlers to charge their requests (Request.MarkCharged). A handler
+	// may need longer when it has to look up the caller's rights. The server then begins further calls anyway, unless
+	// the uncharged requests add up to more than unchargedMax bytes.
+	chargeTimeout = 20 * time.Millisecond
+	unchargedMax  = 64 << 10
+	// idleTimeout is the time without calls after which the server ends a pipe. An open pipe would keep gRPC from
+	// closing the idle connection.
+	idleTimeout = time.Minute
 )
 
 // Request is a call that came on a pipe.
 type Request struct {
 	*vipkvpb.Call
-	pipe *serverPipe // nil after Taken
+	pipe *serverPipe // nil after MarkCharged
 	// size is the length of the encoded request. It is kept here because the handler may free the request.
 	size int
 	// uncharged is shared by the requests that serverPipe.start began together. It counts the requests in this group for
-	// which Taken has not been called yet. Guarded by pipe.mu.
+	// which MarkCharged has not been called yet. Guarded by pipe.mu.
 	uncharged *int
 }
 
-// Taken tells the pipe that the handler has charged the request, or will not read it. Until then the pipe reads no
-// further calls, normally for at most chargeTime. Taken is idempotent. The pipe also calls it when the handler returns.
-func (r *Request) Taken() {
+// MarkCharged tells the pipe that the handler has charged the request, or will not read it. Until then the pipe reads
+// no further calls, normally for at most chargeTimeout. MarkCharged is idempotent. The pipe also calls it when the
+// handler returns.
+func (r *Request) MarkCharged() {
 	p := r.pipe
 	if p == nil {
 		return
@@ -56,9 +57,10 @@ func (r *Request) Taken() {
 	r.pipe = nil
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before := p.mu.late
-	p.mu.late -= r.size
-	if *r.uncharged--; *r.uncharged == 0 || before > lateBytes && p.mu.late <= lateBytes {
+	before := p.mu.unchargedBytes
+	p.mu.unchargedBytes -= r.size
+	if *r.uncharged--; *r.uncharged == 0 ||
+		before > unchargedMax && p.mu.unchargedBytes <= unchargedMax {
 		wait.Signal(p.room)
 	}
 }
@@ -71,8 +73,8 @@ type Response struct {
 
 // Charge accounts for the memory of a response until it is sent.
 type Charge interface {
-	Moved() // a part was sent
-	Gone()  // the response was sent completely or dropped; always the last method called
+	PartSent() // a part was sent
+	Release()  // the response was sent completely or dropped; always the last method called
 }
 
 // Handler carries out a call. The context has the headers of the pipe, and ends at the call's deadline or when the
@@ -139,18 +141,18 @@ func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 type serverPipe struct {
 	server *Server
 	stream vipkvpb.Pipe_ConnectServer
-	wake   chan struct{}  // capacity 1: an answer was queued, or mu.last was set
+	wake   chan struct{}  // capacity 1: an answer was queued, or mu.finished was set
 	room   chan struct{}  // capacity 1: the queue has become shorter, or requests were charged
 	calls  sync.WaitGroup // in progress
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		cancels map[uint64]context.CancelFunc // by call id, until the answer's last part is sent
-		queue   []*outgoing                   // not completely sent
-		late    int                           // bytes of the requests that are not charged yet
-		used    bool                          // a call has begun since the last check by idle
-		last    bool                          // no call is in progress, and none will begin
-		broken  bool                          // nothing can be sent
+		cancels        map[uint64]context.CancelFunc // by call id, until the answer's last part is sent
+		queue          []*outgoing                   // not completely sent
+		unchargedBytes int                           // bytes of the requests that are not charged yet
+		used           bool                          // a call has begun since the last idle check
+		finished       bool                          // no call is in progress, and none will begin
+		broken         bool                          // nothing can be sent
 	}
 }
 
@@ -161,15 +163,15 @@ type outgoing struct {
 	status []byte
 }
 
-// moved tells the charge that a part was sent. If gone is true, no further part follows, and moved releases the charge.
-func (o *outgoing) moved(gone bool) {
+// updateCharge tells the charge that a part was sent. If no further part follows, it releases the charge instead.
+func (o *outgoing) updateCharge(finished bool) {
 	switch {
 	case o.Charge == nil:
-	case gone:
-		o.Charge.Gone()
+	case finished:
+		o.Charge.Release()
 		o.Charge = nil
 	default:
-		o.Charge.Moved()
+		o.Charge.PartSent()
 	}
 }
 
@@ -181,7 +183,7 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 		if err != nil {
 			return err
 		}
-		for calls := range slices.Chunk(in.Calls, aheadMax) {
+		for calls := range slices.Chunk(in.Calls, backlogMax) {
 			if err := p.start(ctx, calls); err != nil {
 				cancel()
 				return err
@@ -195,7 +197,7 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 // calls may begin (hasRoom).
 func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	uncharged := new(int) // see Request.uncharged
-	var gets []*get
+	var gets []*getCall
 	var err error
 	for _, c := range calls {
 		if c.Method == "" {
@@ -203,16 +205,16 @@ func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 			continue
 		}
 		r := &Request{Call: c, pipe: p, size: len(c.Request), uncharged: uncharged}
-		var limited context.Context
-		if limited, err = p.begin(ctx, r); err != nil {
+		var callCtx context.Context
+		if callCtx, err = p.begin(ctx, r); err != nil {
 			break
 		}
-		if g, ok := limited.(*get); ok {
+		if g, ok := callCtx.(*getCall); ok {
 			gets = append(gets, g)
 			continue
 		}
 		p.server.workers.do(func() {
-			p.call(limited, r)
+			p.call(callCtx, r)
 			wait.Signal(p.wake)
 		})
 	}
@@ -222,13 +224,13 @@ func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	if err != nil || p.hasRoom(uncharged, false) {
 		return err
 	}
-	patience := time.NewTimer(chargeTime)
-	defer patience.Stop()
-	for late := false; !p.hasRoom(uncharged, late); {
+	timer := time.NewTimer(chargeTimeout)
+	defer timer.Stop()
+	for timedOut := false; !p.hasRoom(uncharged, timedOut); {
 		select {
 		case <-p.room:
-		case <-patience.C:
-			late = true
+		case <-timer.C:
+			timedOut = true
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -237,14 +239,14 @@ func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 }
 
 // hasRoom reports whether more calls may begin. That requires two things:
-//   - Fewer than aheadMax answers are queued, or the client is another node.
-//   - The requests that were just started are all charged (*uncharged is 0). Once chargeTime has passed, late is true,
-//     and it is enough that at most lateBytes of requests are still uncharged.
-func (p *serverPipe) hasRoom(uncharged *int, late bool) bool {
+//   - Fewer than backlogMax answers are queued, or the client is another node.
+//   - The requests that were just started are all charged (*uncharged is 0). Once chargeTimeout has passed, timedOut is
+//     true, and it is enough that at most unchargedMax bytes of requests are still uncharged.
+func (p *serverPipe) hasRoom(uncharged *int, timedOut bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return (p.server.peers || len(p.mu.queue) < aheadMax) &&
-		(*uncharged == 0 || late && p.mu.late <= lateBytes)
+	return (p.server.peers || len(p.mu.queue) < backlogMax) &&
+		(*uncharged == 0 || timedOut && p.mu.unchargedBytes <= unchargedMax)
 }
 
 // begin registers a call, counts its request as uncharged, and returns the call's context.
@@ -254,7 +256,7 @@ func (p *serverPipe) begin(ctx context.Context, c *Request) (context.Context, er
 	case timeout == 0:
 		ctx, cancel = context.WithCancel(ctx)
 	case c.Method == vipkvpb.KV_Get_FullMethodName:
-		g := &get{pipe: p, parent: ctx, request: c, deadline: time.Now().Add(timeout)}
+		g := &getCall{pipe: p, parent: ctx, request: c, deadline: time.Now().Add(timeout)}
 		ctx, cancel = g, g.cancel
 	default:
 		ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -268,7 +270,7 @@ func (p *serverPipe) begin(ctx context.Context, c *Request) (context.Context, er
 	}
 	p.mu.cancels[c.Id] = cancel
 	p.mu.used = true
-	p.mu.late += c.size
+	p.mu.unchargedBytes += c.size
 	*c.uncharged++
 	p.calls.Add(1)
 	return ctx, nil
@@ -285,7 +287,7 @@ func (p *serverPipe) cancel(id uint64) {
 // call carries out a call and queues its answer. The caller then wakes the writer.
 func (p *serverPipe) call(ctx context.Context, r *Request) {
 	defer p.calls.Done()
-	defer r.Taken() // runs after the answer is queued, so that hasRoom counts the answer
+	defer r.MarkCharged() // runs after the answer is queued, so that hasRoom counts the answer
 	response, err := p.server.handle(ctx, r)
 	o := &outgoing{id: r.Id, Response: response}
 	if err != nil {
@@ -304,14 +306,14 @@ func (p *serverPipe) call(ctx context.Context, r *Request) {
 	}
 	p.mu.Unlock()
 	if broken {
-		o.moved(true)
+		o.updateCharge(true)
 	}
 }
 
-// finish lets write return when it has sent all answers.
+// finish lets serverPipe.write return when it has sent all answers.
 func (p *serverPipe) finish() {
 	p.mu.Lock()
-	p.mu.last = true
+	p.mu.finished = true
 	p.mu.Unlock()
 	wait.Signal(p.wake)
 }
@@ -319,7 +321,7 @@ func (p *serverPipe) finish() {
 // write sends the queued answers, many in one message, until the pipe ends.
 func (p *serverPipe) write(ctx context.Context) {
 	defer p.abandon()
-	idle := time.NewTicker(idleTime)
+	idle := time.NewTicker(idleTimeout)
 	defer idle.Stop()
 	drain := p.server.drain
 	for {
@@ -343,7 +345,7 @@ func (p *serverPipe) write(ctx context.Context) {
 			batch.Closing, closing = closing, false
 			err := p.stream.Send(batch)
 			for _, o := range parts {
-				o.moved(err != nil || len(o.Bytes) == 0)
+				o.updateCharge(err != nil || len(o.Bytes) == 0)
 			}
 			if err != nil {
 				return // read gets the stream's error from Recv
@@ -369,8 +371,8 @@ func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last boo
 	defer p.mu.Unlock()
 	for size := 0; len(p.mu.queue) > 0; {
 		o := p.mu.queue[0]
-		n := min(len(o.Bytes), answersBytes)
-		if size += n + len(o.status); size > answersBytes && len(parts) > 0 {
+		n := min(len(o.Bytes), answerBatchBytes)
+		if size += n + len(o.status); size > answerBatchBytes && len(parts) > 0 {
 			break
 		}
 		p.mu.queue = p.mu.queue[1:]
@@ -384,17 +386,17 @@ func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last boo
 		batch.Answers, parts = append(batch.Answers, a), append(parts, o)
 	}
 	wait.Signal(p.room)
-	return batch, parts, p.mu.last
+	return batch, parts, p.mu.finished
 }
 
 // abandon drops the answers that can no longer be sent.
 func (p *serverPipe) abandon() {
 	p.mu.Lock()
-	left := p.mu.queue
+	unsent := p.mu.queue
 	p.mu.queue, p.mu.broken = nil, true
 	p.mu.Unlock()
 	wait.Signal(p.room)
-	for _, o := range left {
-		o.moved(true)
+	for _, o := range unsent {
+		o.updateCharge(true)
 	}
 }

@@ -48,8 +48,8 @@ const (
 	variantAt, variantMask, variant  = 8, 0xC0, 0x80
 )
 
-// New makes an id that was issued at ms, in milliseconds since 1970. It takes 74 bits from the argument random. ms is
-// clamped to the range that an id can hold.
+// New makes an id that was issued at ms, in milliseconds since 1970. The id's 74 random bits come from the second
+// argument. ms is clamped to the range that an id can hold.
 func New(ms int64, random [Length]byte) ID {
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], uint64(min(max(ms, 0), maxMillis))<<16)
@@ -96,12 +96,12 @@ func CheckClientID(madeMs, nowMs int64) error {
 	return err
 }
 
-// Check is like ID.Check, but uses the window w. issued is the id's time.
-func (w Window) Check(issued, nowMs int64) error {
-	if issued >= nowMs-w.AgeMillis && issued <= nowMs+w.AheadMillis {
+// Check is like ID.Check, but uses the window w. issuedMs is the id's time.
+func (w Window) Check(issuedMs, nowMs int64) error {
+	if issuedMs >= nowMs-w.AgeMillis && issuedMs <= nowMs+w.AheadMillis {
 		return nil
 	}
-	return w.refuse(issued, nowMs)
+	return w.refuse(issuedMs, nowMs)
 }
 
 // OutsideWindow builds the error for an id that is too old. issued is the id's time, and ageMax is the maximum age. All

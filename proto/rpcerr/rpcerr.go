@@ -136,15 +136,15 @@ func (e *RequestOutsideWindowError) Error() string {
 	}
 	now := time.UnixMilli(e.NowMs).UTC().Format(time.RFC3339)
 	issued := fmt.Sprintf("issued %d s %s the cluster's time, %s", age/1000, side, now)
-	told := fmt.Sprintf("%s; the limit is %d s", issued, limit/1000)
+	details := fmt.Sprintf("%s; the limit is %d s", issued, limit/1000)
 	switch {
 	case !e.ClientId:
-		return "not executed: the request id was " + told
+		return "not executed: the request id was " + details
 	case side == "after":
-		return "not appended: a client id was " + told +
+		return "not appended: a client id was " + details +
 			": send the time at which the id was made, from a correct clock"
 	}
-	return "not appended: a client id was " + told +
+	return "not appended: a client id was " + details +
 		": look for the id in the stream, and append the record without the time if it is not there"
 }
 

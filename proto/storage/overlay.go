@@ -101,7 +101,7 @@ type overlayIter struct {
 	baseOK   bool // base is at an item
 	change   overlayChange
 	changeOK bool
-	onChange bool // the current item comes from change rather than from base
+	atChange bool // the current item comes from change rather than from base
 }
 
 func (i *overlayIter) SeekGE(key []byte) bool {
@@ -111,7 +111,7 @@ func (i *overlayIter) SeekGE(key []byte) bool {
 	i.reverse = false
 	i.baseOK = i.base.SeekGE(key)
 	i.changeFrom(key)
-	return i.settle()
+	return i.selectCurrent()
 }
 
 func (i *overlayIter) SeekLT(key []byte) bool {
@@ -121,7 +121,7 @@ func (i *overlayIter) SeekLT(key []byte) bool {
 	i.reverse = true
 	i.baseOK = i.base.SeekLT(key)
 	i.changeBefore(key)
-	return i.settle()
+	return i.selectCurrent()
 }
 
 // changeFrom finds the first change at or after key.
@@ -145,9 +145,9 @@ func (i *overlayIter) changeBefore(key []byte) {
 	})
 }
 
-// settle makes the cursor that comes first in the direction of iteration the current item, skipping deleted keys. It
-// returns false if both cursors are exhausted.
-func (i *overlayIter) settle() bool {
+// selectCurrent makes the cursor that comes first in the direction of iteration the current item, skipping deleted
+// keys. It returns false if both cursors are exhausted.
+func (i *overlayIter) selectCurrent() bool {
 	for i.changeOK {
 		order := -1
 		if i.baseOK {
@@ -163,12 +163,12 @@ func (i *overlayIter) settle() bool {
 			i.stepBase()
 		}
 		if !i.change.deleted {
-			i.onChange = true
+			i.atChange = true
 			return true
 		}
 		i.stepChange()
 	}
-	i.onChange = false
+	i.atChange = false
 	return i.baseOK
 }
 
@@ -205,12 +205,12 @@ func (i *overlayIter) step(reverse bool) bool {
 		}
 		i.SeekGE(key) // the same item, now going forward
 	}
-	if i.onChange {
+	if i.atChange {
 		i.stepChange()
 	} else {
 		i.stepBase()
 	}
-	return i.settle()
+	return i.selectCurrent()
 }
 
 func (i *overlayIter) Next() bool { return i.step(false) }
@@ -223,7 +223,7 @@ func (i *overlayIter) NextPrefix() bool {
 }
 
 func (i *overlayIter) Item() (key, value []byte) {
-	if i.onChange {
+	if i.atChange {
 		return i.change.key, i.change.value
 	}
 	return i.base.Item()

@@ -29,8 +29,8 @@ func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 	}
 }
 
-// GiveUp calls obsolete with the destination of each call in progress, and cancels the call if the result is true.
-func (a *Attempts[To]) GiveUp(obsolete func(To) bool) {
+// CancelIf calls obsolete with the destination of each call in progress, and cancels the call if the result is true.
+func (a *Attempts[To]) CancelIf(obsolete func(To) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for to, cancel := range a.open {

@@ -8,7 +8,7 @@ import (
 // Keys counts the tasks that wait for each key. The zero value is ready, and is safe for concurrent use.
 type Keys struct {
 	mu    sync.Mutex
-	byKey map[string]int // no count is 0
+	byKey map[string]int // a key is removed when its count reaches 0
 }
 
 // Any reports whether a task waits for one of the keys.

@@ -11,9 +11,9 @@ import (
 type Turns[User comparable] struct {
 	wait Scheduler
 
-	mu   sync.Mutex
-	max  int             // the limit of running tasks for each user
-	used map[User]*queue // users with running tasks
+	mu     sync.Mutex
+	max    int             // the limit of running tasks for each user
+	queues map[User]*queue // users with running tasks
 }
 
 type queue struct {
@@ -23,16 +23,17 @@ type queue struct {
 
 // NewTurns returns a Turns that lets each user run up to max tasks at a time.
 func NewTurns[User comparable](max int, w Scheduler) *Turns[User] {
-	return &Turns[User]{max: max, wait: Or(w), used: make(map[User]*queue)}
+	return &Turns[User]{max: max, wait: Or(w), queues: make(map[User]*queue)}
 }
 
-// Take waits for a turn. The caller ends the turn with Give. If the context ends first, Take returns its error.
-func (t *Turns[User]) Take(ctx context.Context, u User) error {
+// Acquire waits for a turn. The caller ends the turn with Release. If the context ends first, Acquire returns its
+// error.
+func (t *Turns[User]) Acquire(ctx context.Context, u User) error {
 	t.mu.Lock()
-	q := t.used[u]
+	q := t.queues[u]
 	if q == nil {
 		q = &queue{}
-		t.used[u] = q
+		t.queues[u] = q
 	}
 	if len(q.waiting) == 0 && q.running < t.max {
 		q.running++
@@ -44,7 +45,7 @@ func (t *Turns[User]) Take(ctx context.Context, u User) error {
 	t.mu.Unlock()
 	err := t.wait.Await(ctx, turn)
 	if err != nil && !t.leave(q, turn) {
-		t.Give(u) // the turn came at the same moment: pass it on
+		t.Release(u) // the turn came at the same moment: pass it on
 	}
 	return err
 }
@@ -60,24 +61,24 @@ func (t *Turns[User]) leave(q *queue, turn chan struct{}) bool {
 	return i >= 0
 }
 
-// Give ends a turn and passes it to the next waiting task. It reports whether tasks of the user were waiting.
-func (t *Turns[User]) Give(u User) (waited bool) {
+// Release ends a turn and passes it to the next waiting task. It reports whether tasks of the user were waiting.
+func (t *Turns[User]) Release(u User) (waited bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	q := t.used[u]
+	q := t.queues[u]
 	waited = len(q.waiting) > 0
 	for q.running--; len(q.waiting) > 0 && q.running < t.max; q.running++ {
 		close(q.waiting[0])
 		q.waiting = q.waiting[1:]
 	}
 	if q.running == 0 {
-		delete(t.used, u)
+		delete(t.queues, u)
 	}
 	return waited
 }
 
 // SetMax changes how many tasks each user may run at a time. max must be at least 1. A higher limit wakes waiting tasks
-// only at the next Give.
+// only at the next Release.
 func (t *Turns[User]) SetMax(max int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

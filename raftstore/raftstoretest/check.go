@@ -27,9 +27,9 @@ type Writer struct {
 	// Size is the length of values in bytes, at least 8.
 	Size int
 
-	mu     sync.Mutex
-	acked  []bool // acked[number] tells whether the write was acknowledged; number 0 is never written
-	counts struct{ stale, ambiguous int }
+	mu    sync.Mutex
+	acked []bool // acked[number] tells whether the write was acknowledged; number 0 is never written
+	stale int    // writes that were refused because of a stale epoch
 }
 
 // Key returns the key to which a number is written.
@@ -68,23 +68,23 @@ func (w *Writer) Write(ctx context.Context, c *Cluster) error {
 			_ = pause(ctx) // in a synctest bubble, time passes only while all goroutines wait
 			return nil
 		}
-		if !Harmless(err) || ctx.Err() != nil {
-			w.note(err)
+		if !HadNoEffect(err) || ctx.Err() != nil {
+			w.countError(err)
 			return err
 		}
-		w.note(err)
+		w.countError(err)
 		if err := pause(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// ack records an acknowledgement, unless a store has crashed since the write began: the acknowledgement may then come
-// from a store that was already without power.
+// ack records an acknowledgement, unless a store has crashed since the write began. Crash copies the disk before it
+// stops the store, so the store may still acknowledge a write that the copy lacks.
 func (w *Writer) ack(c *Cluster, number uint64, crashes int) {
 	c.acks.RLock()
 	defer c.acks.RUnlock()
-	if c.acks.crashes == crashes {
+	if c.acks.crashes == crashes && c.acks.crashing == 0 {
 		w.mu.Lock()
 		w.acked[number] = true
 		w.mu.Unlock()
@@ -110,8 +110,8 @@ func (w *Writer) WasAcked(number uint64) bool {
 	return number < uint64(len(w.acked)) && w.acked[number]
 }
 
-// Load runs all writers until stop is called. stop returns after their last writes.
-func (c *Cluster) Load(writers ...*Writer) (stop func()) {
+// StartLoad runs all writers until stop is called. stop returns after their last writes.
+func (c *Cluster) StartLoad(writers ...*Writer) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, w := range writers {
@@ -160,7 +160,7 @@ func (w *Writer) lastAcked(key uint64) uint64 {
 }
 
 // CheckReplica returns an error if a replica has a write but lacks an earlier acknowledged write of the same writer.
-// Otherwise the writers' keys are in the state after some prefix of the log.
+// A nil result means that the writers' keys match some prefix of the log.
 func CheckReplica(r storage.Reader, d *internalpb.Descriptor, writers ...*Writer) error {
 	for _, w := range writers {
 		held := make([]uint64, w.Keys)
@@ -189,8 +189,8 @@ func CheckReplica(r storage.Reader, d *internalpb.Descriptor, writers ...*Writer
 	return nil
 }
 
-// checkPrefix does the work of CheckReplica for one writer. held has the number in each of its keys, and newest is the
-// greatest of them.
+// checkPrefix does the work of CheckReplica for one writer. held[k] is the number stored in key k, and newest is the
+// greatest of these numbers.
 func (w *Writer) checkPrefix(d *internalpb.Descriptor, held []uint64, newest uint64) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -349,6 +349,8 @@ func (l *Ledger) note(s rangeState, hash uint64) error {
 // Compared returns how many ranges Check has seen, and how many of them it was able to compare. A comparison requires
 // seeing a range twice at the same applied index.
 func (l *Ledger) Compared() (ranges, compared int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, c := range l.compared {
 		if c {
 			compared++
@@ -389,7 +391,7 @@ func (c *Cluster) CheckReplicas() {
 	ids := map[proto.RangeID]bool{}
 	for _, n := range c.nodes {
 		if s := n.Store(); s != nil {
-			s.Statuses(func(st *replica.Status) bool { ids[st.Range] = ids[st.Range] || st.Descriptor != nil; return true })
+			s.Statuses(func(st *replica.Status) bool { ids[st.Range] = true; return true })
 		}
 	}
 	for id := range ids {
@@ -440,13 +442,11 @@ func (c *Cluster) compare(id proto.RangeID) error {
 	return nil
 }
 
-func (w *Writer) note(err error) {
+func (w *Writer) countError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if isStale(err) {
-		w.counts.stale++
-	} else if !Harmless(err) {
-		w.counts.ambiguous++
+		w.stale++
 	}
 }
 
@@ -454,5 +454,5 @@ func (w *Writer) note(err error) {
 func (w *Writer) StaleEpochs() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.counts.stale
+	return w.stale
 }

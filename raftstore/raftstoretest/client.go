@@ -12,12 +12,13 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
 // Key returns a key of tenant 1.
-func Key(name string) []byte { return append(slices.Clone(UserStart), "k"+name...) }
+func Key(name string) []byte { return keys.Plain(1, []byte(name)) }
 
 // Contains reports whether a descriptor's span holds a key.
 func Contains(d *internalpb.Descriptor, key []byte) bool {
@@ -83,7 +84,7 @@ func (c *Cluster) LeaderStore(id proto.RangeID) proto.StoreID {
 // ErrNoLeader means that no store claims to lead the range.
 var ErrNoLeader = errors.New("no store leads the range")
 
-// Put writes a key once: begin, evaluate, propose.
+// Put makes one attempt to write a key through its range's leader.
 func (c *Cluster) Put(ctx context.Context, key, value []byte) error {
 	s, st := c.Leader(func(st *replica.Status) bool { return Contains(st.Descriptor, key) })
 	if s == nil {
@@ -92,7 +93,7 @@ func (c *Cluster) Put(ctx context.Context, key, value []byte) error {
 	return Put(ctx, s, st.Range, key, value)
 }
 
-// Put writes a key once through a store.
+// Put makes one attempt to write a key through a store.
 func Put(ctx context.Context, s *raftstore.Store, id proto.RangeID, key, value []byte) error {
 	led, err := s.Begin(id)
 	if err != nil {
@@ -111,8 +112,8 @@ func WriteCommand(d *internalpb.Descriptor, term uint64, key, value []byte) *int
 			Tenant: 1, Batch: b.Bytes(), DeltaBytes: int64(len(k) + len(value))}}}
 }
 
-// Harmless reports whether err means that a write had no effect and may be evaluated again.
-func Harmless(err error) bool {
+// HadNoEffect reports whether err means that a write had no effect and may be evaluated again.
+func HadNoEffect(err error) bool {
 	retry := rpcerr.RetryOf(err)
 	return retry == rpcerr.Elsewhere || retry == rpcerr.Later || errors.Is(err, ErrNoLeader)
 }
@@ -126,14 +127,14 @@ func (c *Cluster) MustPut(key, value []byte) {
 	c.Wait(fmt.Sprintf("write %q", key), func() bool {
 		err := c.Put(ctx, key, value)
 		var ambiguous *rpcerr.AmbiguousError
-		if err != nil && !Harmless(err) && !errors.As(err, &ambiguous) {
+		if err != nil && !HadNoEffect(err) && !errors.As(err, &ambiguous) {
 			c.T.Fatalf("write %q: %v", key, err)
 		}
 		return err == nil
 	})
 }
 
-// Get reads a key linearizably, once.
+// Get makes one attempt to read a key linearizably.
 func (c *Cluster) Get(ctx context.Context, key []byte) ([]byte, error) {
 	s, st := c.Leader(func(st *replica.Status) bool { return Contains(st.Descriptor, key) })
 	if s == nil {
@@ -166,7 +167,7 @@ func (c *Cluster) MustGet(key []byte) (value []byte, found bool) {
 		defer cancel()
 		v, err := c.Get(ctx, key)
 		value, found = v, err == nil
-		if err != nil && !Harmless(err) && !errors.Is(err, storage.ErrNotFound) && ctx.Err() == nil {
+		if err != nil && !HadNoEffect(err) && !errors.Is(err, storage.ErrNotFound) && ctx.Err() == nil {
 			c.T.Fatalf("read %q: %v", key, err)
 		}
 		return err == nil || errors.Is(err, storage.ErrNotFound)
@@ -277,12 +278,5 @@ func isStale(err error) bool {
 
 // pause waits a moment before a retry.
 func pause(ctx context.Context) error {
-	t := time.NewTimer(2 * time.Millisecond)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
+	return wait.Real{}.Sleep(ctx, 2*time.Millisecond)
 }

@@ -31,7 +31,7 @@ type Options struct {
 	Stores int
 	// Mem selects the in-memory engine instead of Pebble on a crashable file system.
 	Mem bool
-	// Engine changes an engine's options before it is opened.
+	// Engine changes the options of a Pebble engine before it is opened. It is ignored if Mem is set.
 	Engine func(*engine.Options)
 	// Config changes a store's config before it is opened.
 	Config func(*raftstore.Config)
@@ -46,16 +46,17 @@ type Cluster struct {
 	T   testing.TB
 	Net *Network
 
-	opts  Options
-	nodes []*Node // nodes[i] is store i+1; immutable
-	ids   atomic.Uint64
-	wg    sync.WaitGroup
+	opts        Options
+	nodes       []*Node // nodes[i] is store i+1; immutable
+	lastRangeID atomic.Uint64
+	wg          sync.WaitGroup
 
-	// acks is locked for reading while a Writer records an acknowledgement, and for writing during Crash. So a Writer
-	// can ignore acknowledgements that a store sent after its crash.
+	// acks is locked for reading while a Writer records an acknowledgement, and for writing while Crash copies the
+	// disks. So a Writer can ignore acknowledgements that a store sent after its crash.
 	acks struct {
 		sync.RWMutex
-		crashes int // the number of crashes so far
+		crashes  int // completed calls of Crash
+		crashing int // calls of Crash in progress
 	}
 }
 
@@ -79,7 +80,7 @@ type Node struct {
 // New starts a cluster. Only store 1 has replicas: those of ranges 1 and 2.
 func New(t testing.TB, o Options) *Cluster {
 	c := &Cluster{T: t, Net: newNetwork(), opts: o}
-	c.ids.Store(uint64(proto.FirstUserRange))
+	c.lastRangeID.Store(uint64(proto.FirstUserRange))
 	ctx, cancel := context.WithCancel(context.Background())
 	for i := range o.Stores {
 		n := &Node{ID: proto.StoreID(i + 1), c: c, disk: engine.NewCrashableMemFS(), memDisk: engine.NewMemDisk()}
@@ -191,7 +192,7 @@ func (n *Node) TryStart() error {
 	}
 	cfg := Config(n.ID, e, fs)
 	cfg.Transport = &endpoint{n.c, n.ID}
-	cfg.AllocateRange = func(context.Context) (proto.RangeID, error) { return proto.RangeID(n.c.ids.Add(1)), nil }
+	cfg.AllocateRange = func(context.Context) (proto.RangeID, error) { return proto.RangeID(n.c.lastRangeID.Add(1)), nil }
 	cfg.OnFatal = func(err error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -282,8 +283,8 @@ func (n *Node) SetDisk(d *engine.CrashableFS) {
 	n.disk = d
 }
 
-// Fatal returns the errors with which OnFatal was called.
-func (n *Node) Fatal() []error {
+// FatalErrors returns the errors with which OnFatal was called.
+func (n *Node) FatalErrors() []error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return append([]error(nil), n.fatal...)
@@ -302,7 +303,7 @@ func (c *Cluster) Node(id proto.StoreID) *Node { return c.nodes[id-1] }
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
 // Crash cuts the power of stores at about the same moment. The stores stay down, and their disks hold only the synced
-// bytes.
+// bytes. Afterwards all their links are open, including those that were cut before.
 func (c *Cluster) Crash(ids ...proto.StoreID) {
 	c.acks.Lock()
 	for _, id := range ids {
@@ -315,8 +316,14 @@ func (c *Cluster) Crash(ids ...proto.StoreID) {
 			c.Node(id).memDisk.Crash(0)
 		}
 	}
-	c.acks.crashes++
+	c.acks.crashing++
 	c.acks.Unlock()
+	defer func() {
+		c.acks.Lock()
+		defer c.acks.Unlock()
+		c.acks.crashing--
+		c.acks.crashes++
+	}()
 	for i, id := range ids {
 		_ = c.Node(id).Stop() // errors do not matter, because the store has no power
 		c.Node(id).SetDisk(disks[i])

@@ -59,7 +59,7 @@ func (n *Network) Filter(f func(*internalpb.RaftMessage) bool) {
 	n.filter = f
 }
 
-func (n *Network) open(from, to proto.StoreID) bool {
+func (n *Network) isOpen(from, to proto.StoreID) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !n.cut[link{from, to}]
@@ -95,7 +95,7 @@ func (e *endpoint) Send(m *internalpb.RaftMessage) {
 
 // Snapshot implements raftstore.Transport.
 func (e *endpoint) Snapshot(ctx context.Context, to proto.StoreID) (internalpb.Raft_SnapshotClient, error) {
-	if !e.c.Net.open(e.from, to) {
+	if !e.c.Net.isOpen(e.from, to) {
 		return nil, errCut
 	}
 	conn := e.c.Node(to).dial()
@@ -117,7 +117,7 @@ type cuttableStream struct {
 }
 
 func (s *cuttableStream) Send(c *internalpb.SnapshotChunk) error {
-	if !s.net.open(s.from, s.to) {
+	if !s.net.isOpen(s.from, s.to) {
 		return errCut
 	}
 	return s.Raft_SnapshotClient.Send(c)
@@ -125,7 +125,7 @@ func (s *cuttableStream) Send(c *internalpb.SnapshotChunk) error {
 
 func (s *cuttableStream) Recv() (*internalpb.SnapshotResponse, error) {
 	r, err := s.Raft_SnapshotClient.Recv()
-	if err == nil && !s.net.open(s.to, s.from) {
+	if err == nil && !s.net.isOpen(s.to, s.from) {
 		return nil, errCut
 	}
 	return r, err
@@ -143,7 +143,7 @@ func (c *Cluster) deliver(ctx context.Context, id proto.StoreID, q chan []byte) 
 			if err := gproto.Unmarshal(b, m); err != nil {
 				panic(err)
 			}
-			if !c.Net.open(proto.StoreID(m.FromStore), id) { // the link was cut while the message was in the queue
+			if !c.Net.isOpen(proto.StoreID(m.FromStore), id) { // the link was cut while the message was in the queue
 				continue
 			}
 			if s := c.Node(id).Store(); s != nil {

@@ -335,14 +335,14 @@ func TestStalledAnswers(t *testing.T) {
 		}
 		for range 8 {
 			time.Sleep(stallTimeout / 4)
-			answers["reads"].Moved()
+			answers["reads"].PartSent()
 		}
 		if _, held := c.Held(); held != 1<<20+answerOverhead {
 			t.Errorf("%d bytes of answers are held", held)
 		}
-		answers["stalls"].Gone()
-		answers["reads"].Gone()
-		answers["reads"].Gone()
+		answers["stalls"].Release()
+		answers["reads"].Release()
+		answers["reads"].Release()
 		if _, held := c.Held(); held != 0 {
 			t.Errorf("%d bytes of answers are held when none waits", held)
 		}
@@ -407,7 +407,7 @@ func TestReadsOfLargeValuesAreChargedInAdvance(t *testing.T) {
 			}
 			a, err := s.Answer(answer)
 			if err == nil {
-				a.Gone()
+				a.Release()
 			}
 			return err
 		})

@@ -8,7 +8,7 @@ type Answer struct {
 	owner
 	bytes        int64
 	conn         *Connection
-	lastProgress time.Time // when a part of it was last sent; guarded by from.mu
+	lastProgress time.Time // when a part of it was last sent; guarded by conn.mu
 }
 
 // register attaches the answer, which is already charged, to its connection. If the connection has ended, it
@@ -19,19 +19,19 @@ func (a *Answer) register() {
 	ended := a.conn.mu.closed
 	a.conn.mu.Unlock()
 	if ended {
-		a.Gone()
+		a.Release()
 	}
 }
 
-// Moved records that a part of the answer was sent.
-func (a *Answer) Moved() {
+// PartSent records that a part of the answer was sent.
+func (a *Answer) PartSent() {
 	a.conn.mu.Lock()
 	defer a.conn.mu.Unlock()
 	a.lastProgress = time.Now()
 }
 
-// Gone releases the charge, because the answer was sent or dropped. It is idempotent.
-func (a *Answer) Gone() {
+// Release releases the charge, because the answer was sent or dropped. It is idempotent.
+func (a *Answer) Release() {
 	a.conn.mu.Lock()
 	_, charged := a.conn.mu.answers[a]
 	delete(a.conn.mu.answers, a)

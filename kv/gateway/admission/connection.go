@@ -177,7 +177,7 @@ func (c *Connection) Close() error {
 		c.mu.closed = true
 		c.mu.Unlock()
 		for a := range answers {
-			a.Gone()
+			a.Release()
 		}
 	})
 	return c.Conn.Close()

@@ -210,7 +210,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	if s.Rule.Manages {
 		c.audit(s, err)
 	}
-	if s.pool == c.tenants && !s.Rule.Carries {
+	if s.pool == c.tenants && !s.Rule.OpensPipe {
 		c.usage.add(time.Now(), s.party.tenant, s.receivedBytes, s.sentBytes)
 	}
 	return err

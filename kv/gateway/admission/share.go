@@ -89,7 +89,7 @@ func (c *Control) lookUp(ctx context.Context, call Call) (authz.Principal, error
 // takePlace counts the call as in progress for the owner. A pipe counts towards pipes instead of places, because it may
 // stay open without a call in progress. takePlace also refuses the call if the party's unsent answers exceed its quota.
 func (s *Share) takePlace(by owner) error {
-	if s.Rule.Carries {
+	if s.Rule.OpensPipe {
 		s.place = pipes
 	}
 	if !by.pool.take(by.party, s.place, 1) {
@@ -178,10 +178,10 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 // may have only largeRequestsMax large messages in progress. The turn ends when the message's charge is released. A
 // pipe's messages need no turn.
 func (s *Share) WaitForTurn(ctx context.Context) error {
-	if s.requestCharge < largeBytes || s.Rule.Carries {
+	if s.requestCharge < largeBytes || s.Rule.OpensPipe {
 		return nil
 	}
-	if err := s.control.turns.Take(ctx, s.party); err != nil {
+	if err := s.control.turns.Acquire(ctx, s.party); err != nil {
 		return fmt.Errorf("wait for other large requests of the caller: %w", err)
 	}
 	s.holdsTurn = true
@@ -192,7 +192,7 @@ func (s *Share) WaitForTurn(ctx context.Context) error {
 // elements). The encoded size does not cover that memory: an empty part has only two bytes on the wire. The charge is
 // released together with the message's charge.
 func (s *Share) ChargeDecoding(parts int) error {
-	if s.Rule.Carries { // charged by ReceiveCalls
+	if s.Rule.OpensPipe { // charged by ReceiveCalls
 		if parts > pipeCallsMax {
 			return rpcerr.TooLarge("calls of a message", parts, pipeCallsMax)
 		}
@@ -212,7 +212,7 @@ func (s *Share) ChargeDecoding(parts int) error {
 // ReleaseRequest releases the charge of the newest message.
 func (s *Share) ReleaseRequest() {
 	if s.holdsTurn {
-		s.control.turns.Give(s.party)
+		s.control.turns.Release(s.party)
 		s.holdsTurn = false
 	}
 	s.pool.add(s.party, received, -s.requestCharge)

@@ -27,7 +27,7 @@ const (
 	ReplicaRole_VOTER          ReplicaRole = 0
 	ReplicaRole_LEARNER        ReplicaRole = 1
 	ReplicaRole_VOTER_INCOMING ReplicaRole = 2 // joint configuration: only in the new half
-	ReplicaRole_VOTER_OUTGOING ReplicaRole = 3 // joint configuration: only in the old half; removed when the joint configuration is left
+	ReplicaRole_VOTER_OUTGOING ReplicaRole = 3 // joint configuration: only in the old half; becomes a learner afterwards
 )
 
 // Enum value maps for ReplicaRole.

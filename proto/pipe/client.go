@@ -22,26 +22,26 @@ import (
 // callsMax bounds the calls in progress on one pipe. The server ends a pipe with more of them.
 const callsMax = 1024
 
-// callsBytes is the size at which the client stops adding calls to a message. Large messages help on links with high
-// latency, because the server enlarges its flow control window to fit a whole message.
-const callsBytes = 256 << 10
+// callBatchBytes is the size at which the client stops adding calls to a message. Large messages help on links with
+// high latency, because the server enlarges its flow control window to fit a whole message.
+const callBatchBytes = 256 << 10
 
 // responseBytesMax is the size of the largest response to a client. A page of 4 MiB and its framing fit.
 const responseBytesMax = 16 << 20
 
-// line is the client's end of a pipe. A line that has ended is never reopened; Conn replaces it with a new one.
-type line struct {
+// clientPipe is the client's end of a pipe. A pipe that has ended is never reopened; Conn replaces it with a new one.
+type clientPipe struct {
 	wake        chan struct{} // capacity 1: there is something to write, or the pipe is closing
 	responseMax int           // Conn.responseMax
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		state state
-		retry time.Time        // earliest time to open a new pipe; set by end
-		peer  peer.Peer        // the server
-		calls map[uint64]*call // in progress; the value is nil if the caller has given up
-		last  uint64           // id of the newest call
-		queue []*vipkvpb.Call  // not written yet
+		state    state
+		reopenAt time.Time        // earliest time to open a new pipe, once this one has ended
+		peer     peer.Peer        // the server
+		calls    map[uint64]*call // in progress; the value is nil if the caller has given up
+		lastID   uint64           // id of the newest call
+		queue    []*vipkvpb.Call  // not written yet
 	}
 }
 
@@ -65,21 +65,21 @@ type call struct {
 // errNotSent is the error of a call that was still queued when its pipe ended.
 var errNotSent = errors.New("not sent")
 
-func newLine() *line {
-	l := &line{wake: make(chan struct{}, 1), responseMax: responseBytesMax}
+func newClientPipe() *clientPipe {
+	l := &clientPipe{wake: make(chan struct{}, 1), responseMax: responseBytesMax}
 	l.mu.calls = map[uint64]*call{}
 	return l
 }
 
-// over reports whether another pipe should be opened in place of this one.
-func (l *line) over() bool {
+// needsReplacement reports whether another pipe should be opened in place of this one.
+func (l *clientPipe) needsReplacement() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.state == closing || l.mu.state == ended && !time.Now().Before(l.mu.retry)
+	return l.mu.state == closing || l.mu.state == ended && !time.Now().Before(l.mu.reopenAt)
 }
 
 // run opens the pipe and reads it until it ends.
-func (l *line) run(cc grpc.ClientConnInterface, credential string) {
+func (l *clientPipe) run(cc grpc.ClientConnInterface, credential string) {
 	ctx := metadata.AppendToOutgoingContext(context.Background(), credentialHeader, credential)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -107,7 +107,7 @@ func (l *line) run(cc grpc.ClientConnInterface, credential string) {
 	writer.Wait()
 }
 
-func (l *line) opened(ctx context.Context) {
+func (l *clientPipe) opened(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.state = open
@@ -116,19 +116,19 @@ func (l *line) opened(ctx context.Context) {
 	}
 }
 
-// end fails all calls in progress. Calls that are still queued get errNotSent. Calls that were sent normally get the
+// end fails all calls in progress. Calls that are still queued get errNotSent. Sent calls usually get the
 // code Unavailable, because the server may have executed them. If the server has rejected the pipe's credential, they
 // get that error instead: the server first answers every call that it has started, so the rest were not executed.
-func (l *line) end(err error) {
+func (l *clientPipe) end(err error) {
 	lost := status.Errorf(codes.Unavailable, "the connection ended before the answer: %v", err)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
 		lost = err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.state, l.mu.retry = ended, time.Now().Add(reopenAfter)
+	l.mu.state, l.mu.reopenAt = ended, time.Now().Add(reopenAfter)
 	if status.Code(err) == codes.ResourceExhausted {
-		l.mu.retry = time.Now().Add(reopenAtLimit)
+		l.mu.reopenAt = time.Now().Add(reopenAtLimit)
 	}
 	for _, out := range l.mu.queue {
 		if c := l.mu.calls[out.Id]; c != nil {
@@ -148,7 +148,7 @@ func (l *line) end(err error) {
 
 // invoke makes a call, and stores the server's address in *to. sent is false if the pipe did not take the call, and the
 // caller must then make an ordinary gRPC call.
-func (l *line) invoke(
+func (l *clientPipe) invoke(
 	ctx context.Context, method string, request, response proto.Message, to *peer.Peer,
 ) (sent bool, err error) {
 	encoded, err := proto.Marshal(request)
@@ -180,14 +180,14 @@ func (l *line) invoke(
 }
 
 // begin queues a call, and returns false if the pipe takes no more.
-func (l *line) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
+func (l *clientPipe) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
 	l.mu.Lock()
 	if l.mu.state != open || len(l.mu.calls) >= callsMax {
 		l.mu.Unlock()
 		return false
 	}
-	l.mu.last++
-	out.Id = l.mu.last
+	l.mu.lastID++
+	out.Id = l.mu.lastID
 	l.mu.calls[out.Id] = c
 	l.mu.queue = append(l.mu.queue, out)
 	*to = l.mu.peer
@@ -196,25 +196,25 @@ func (l *line) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
 	return true
 }
 
-// abandon gives up a call. If tell is true, it asks the server to cancel the call. A call that was sent stays in
+// abandon gives up a call. If sendCancel is true, it asks the server to cancel the call. A call that was sent stays in
 // progress until the server has answered it (I3).
-func (l *line) abandon(id uint64, tell bool) {
+func (l *clientPipe) abandon(id uint64, sendCancel bool) {
 	l.mu.Lock()
 	_, running := l.mu.calls[id]
 	if running {
 		l.mu.calls[id] = nil
-		if tell {
+		if sendCancel {
 			l.mu.queue = append(l.mu.queue, &vipkvpb.Call{Id: id})
 		}
 	}
 	l.mu.Unlock()
-	if running && tell {
+	if running && sendCancel {
 		wait.Signal(l.wake)
 	}
 }
 
 // write sends the queued calls, many in one message, until the pipe ends.
-func (l *line) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
+func (l *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -225,7 +225,7 @@ func (l *line) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 		batch, last := l.take()
 		for len(batch) > 0 {
 			n, size := 0, 0
-			for n < len(batch) && size < callsBytes {
+			for n < len(batch) && size < callBatchBytes {
 				size += len(batch[n].Request)
 				n++
 			}
@@ -243,7 +243,7 @@ func (l *line) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 
 // take empties the queue and returns the calls to send, leaving out abandoned calls. last is true if the pipe is
 // closing, so that no new calls will follow.
-func (l *line) take() (batch []*vipkvpb.Call, last bool) {
+func (l *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	batch, l.mu.queue = l.mu.queue, nil
@@ -264,7 +264,7 @@ func (l *line) take() (batch []*vipkvpb.Call, last bool) {
 }
 
 // receive passes answers to their callers.
-func (l *line) receive(in *vipkvpb.Answers) error {
+func (l *clientPipe) receive(in *vipkvpb.Answers) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range in.Answers {
@@ -273,7 +273,7 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 			return errors.New("the server answered an unknown call id")
 		}
 		if c != nil {
-			if err := c.take(a, l.responseMax); err != nil {
+			if err := c.addPart(a, l.responseMax); err != nil {
 				return err
 			}
 			if !a.More || c.err != nil {
@@ -292,8 +292,8 @@ func (l *line) receive(in *vipkvpb.Answers) error {
 	return nil
 }
 
-// take adds a part of the answer. An error means that the server has sent a malformed status.
-func (c *call) take(a *vipkvpb.Answer, responseMax int) error {
+// addPart adds a part of the answer. An error means that the server has sent a malformed status.
+func (c *call) addPart(a *vipkvpb.Answer, responseMax int) error {
 	if len(c.response)+len(a.Response) > responseMax {
 		c.err = status.Errorf(codes.ResourceExhausted, // the code that gRPC uses for a unary call
 			"the response has more than %d bytes", responseMax)
