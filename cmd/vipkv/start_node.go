@@ -42,5 +42,6 @@ func runNode(ctx context.Context, c nodeConfig) error {
 	if os.Getenv("GOGC") == "" {
 		tuneGC()
 	}
+	useHugePages()
 	return node.Run(ctx, cfg)
 }
