@@ -50,6 +50,7 @@ test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whos
 	@echo "make test-all runs what is left: mutants, more seeds, faults of processes and machines, a short soak"
 
 test-all: ## the tests that make test leaves out (half an hour; some need root)
+	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
 	@$(STAGE) nullcipher $(MAKE) nullcipher
 	@$(STAGE) no-faults $(MAKE) no-faults
 	@$(STAGE) costs $(MAKE) costs
@@ -175,7 +176,6 @@ lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tid
 		$$(grep -rlE --include='*.go' '^//go:build.*chaos' . | xargs -n1 dirname | sort -u)
 	$(TOOL) staticcheck ./...
 	go test ./cmd/internal/tidy ./chaos/mutants -count=1
-	@./tools/lint-bench.sh
 
 proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
 	@mkdir -p bin
