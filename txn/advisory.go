@@ -18,20 +18,22 @@ import (
 )
 
 const (
-	// advisoryHold is the time after which an owner loses its lock.
-	advisoryHold = time.Second
+	// advisoryTTL is the time after which an owner loses its lock.
+	advisoryTTL = time.Second
 	// advisoryWait bounds the wait of one call. It is shorter than the timeout of one attempt in a router or a client,
 	// which would mistake a longer wait for a failure of this node.
 	advisoryWait = 250 * time.Millisecond
-	// advisoryWaitBehind replaces advisoryWait behind advisoryFront other waiters, whose calls notice an expired lock.
-	// Frequent calls from a long queue would take processor time from the lock's owner.
-	advisoryWaitBehind = 750 * time.Millisecond
-	advisoryFront      = 4
-	// advisoryWaitHolding replaces both if the owner has other locks. The gateway then looks for a deadlock.
-	advisoryWaitHolding = 50 * time.Millisecond
-	// notedBytesMax limits the total size of the keys that one tenant stores in advisoryLock.note for deadlock
+	// advisoryWaitLong replaces advisoryWait for a call with at least advisoryFront waiters ahead of it. It can wait
+	// longer because the calls at the front will notice if the lock expires. Frequent calls from a long queue would
+	// take processor time from the lock's owner.
+	advisoryWaitLong = 750 * time.Millisecond
+	advisoryFront    = 4
+	// advisoryWaitShort is used instead if the caller already holds other locks, so that the gateway can soon check for
+	// a deadlock.
+	advisoryWaitShort = 50 * time.Millisecond
+	// waitKeyBytesMax limits the total size of the keys that one tenant stores in advisoryLock.waitsFor for deadlock
 	// detection. Waits beyond the limit are not recorded, so a deadlock that involves them lasts until a lock expires.
-	notedBytesMax = 1 << 20
+	waitKeyBytesMax = 1 << 20
 )
 
 // advisory is the table of locks taken with KV.Lock. These locks only reduce conflicts by letting transactions take
@@ -41,10 +43,10 @@ type advisory struct {
 	wait       wait.Scheduler
 	waitersMax int // waiters allowed per key; further calls get a ThrottledError
 
-	mu    sync.Mutex // guards the fields below and every advisoryLock
-	byKey map[advisoryKey]*advisoryLock
-	byAge list.List              // of *advisoryLock, in the order in which their owners got them
-	noted map[proto.TenantID]int // bytes of the keys in advisoryLock.note
+	mu           sync.Mutex // guards the fields below and every advisoryLock
+	byKey        map[advisoryKey]*advisoryLock
+	byAge        list.List              // of *advisoryLock, oldest grant first
+	waitKeyBytes map[proto.TenantID]int // bytes of the keys in advisoryLock.waitsFor
 }
 
 // advisoryKey is the hash of a replicated key. A lock stays in memory after its call has returned, so it stores the
@@ -53,14 +55,14 @@ type advisoryKey [sha256.Size]byte
 
 // advisoryLock is a lock that is currently held. Free locks are not stored.
 type advisoryLock struct {
-	key     advisoryKey
-	owner   string             // the id in LockRequest.Owner, a UUIDv7
-	expired func() error       // returns an error once advisoryHold has passed
-	stop    context.CancelFunc // frees the timer of expired
-	place   *list.Element      // in advisory.byAge
-	waiters []*advisoryWaiter  // sorted by owner; UUIDv7 ids sort oldest first
-	note    *vipkvpb.LockWait  // the owner's latest wait for another lock, or nil
-	tenant  proto.TenantID     // set with note
+	key       advisoryKey
+	owner     string             // the id in LockRequest.Owner, a UUIDv7
+	expiryErr func() error       // returns an error once advisoryTTL has passed
+	stop      context.CancelFunc // frees the timer behind expiryErr
+	element   *list.Element      // in advisory.byAge
+	waiters   []*advisoryWaiter  // sorted by owner; UUIDv7 ids sort oldest first
+	waitsFor  *vipkvpb.LockWait  // the owner's latest wait for another lock, or nil
+	tenant    proto.TenantID     // set with waitsFor
 }
 
 type advisoryWaiter struct {
@@ -69,8 +71,9 @@ type advisoryWaiter struct {
 	granted chan struct{} // closed when the owner gets the lock
 }
 
-// lock carries out a command of mvcc.KindLock.
-func (c *command) lock(ctx context.Context) (*mvcc.Response, error) {
+// executeInMemory carries out a command that touches only memory (mvcc.KindLock): an advisory lock, a deadlock query or
+// a heartbeat.
+func (c *command) executeInMemory(ctx context.Context) (*mvcc.Response, error) {
 	key := advisoryKey(sha256.Sum256(c.Spans[0].Start))
 	switch r := c.Message.(type) {
 	case *internalpb.LockOwnerRequest:
@@ -97,15 +100,15 @@ func (a *advisory) lock(
 		return nil, err
 	}
 	if w != nil {
-		patience := advisoryWait
+		timeout := advisoryWait
 		if len(r.Holds) > 0 {
-			patience = advisoryWaitHolding
+			timeout = advisoryWaitShort
 		} else if w.ahead >= advisoryFront {
-			patience = advisoryWaitBehind
+			timeout = advisoryWaitLong
 		}
-		short, cancel := a.wait.WithTimeout(ctx, patience)
+		short, cancel := a.wait.WithTimeout(ctx, timeout)
 		defer cancel()
-		_ = a.wait.Await(short, w.granted) // leave reports whether the lock was granted
+		_ = a.wait.Await(short, w.granted) // a.leave reports whether the lock was granted
 	}
 	return &mvcc.Response{Message: &vipkvpb.LockResponse{Held: w == nil || a.leave(key, w)}}, nil
 }
@@ -158,9 +161,9 @@ func (a *advisory) release(key advisoryKey, owner string) {
 }
 
 // ownerWait returns the lock that the owner of key was last known to be waiting for, or nil. The gateway follows these
-// waits to detect deadlocks. If note describes a wait of the current owner, ownerWait first records it.
+// waits to detect deadlocks. If the reported wait is that of the current owner, ownerWait first records it.
 func (a *advisory) ownerWait(
-	tenant proto.TenantID, key advisoryKey, note *vipkvpb.LockWait,
+	tenant proto.TenantID, key advisoryKey, reported *vipkvpb.LockWait,
 ) *vipkvpb.LockWait {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -169,29 +172,29 @@ func (a *advisory) ownerWait(
 	if l == nil {
 		return nil
 	}
-	if l.owner == string(note.GetOwner()) {
-		a.dropNoteLocked(l)
-		if n := a.noted[tenant] + len(note.Key); n <= notedBytesMax {
-			l.note, l.tenant, a.noted[tenant] = note, tenant, n
+	if l.owner == string(reported.GetOwner()) {
+		a.clearWaitLocked(l)
+		if n := a.waitKeyBytes[tenant] + len(reported.Key); n <= waitKeyBytesMax {
+			l.waitsFor, l.tenant, a.waitKeyBytes[tenant] = reported, tenant, n
 		}
 	}
-	return l.note
+	return l.waitsFor
 }
 
-func (a *advisory) dropNoteLocked(l *advisoryLock) {
-	if l.note == nil {
+func (a *advisory) clearWaitLocked(l *advisoryLock) {
+	if l.waitsFor == nil {
 		return
 	}
-	if a.noted[l.tenant] -= len(l.note.Key); a.noted[l.tenant] == 0 {
-		delete(a.noted, l.tenant)
+	if a.waitKeyBytes[l.tenant] -= len(l.waitsFor.Key); a.waitKeyBytes[l.tenant] == 0 {
+		delete(a.waitKeyBytes, l.tenant)
 	}
-	l.note = nil
+	l.waitsFor = nil
 }
 
 func (a *advisory) expireLocked() {
 	for a.byAge.Len() > 0 {
 		oldest := a.byAge.Front().Value.(*advisoryLock)
-		if oldest.expired() == nil {
+		if oldest.expiryErr() == nil {
 			return
 		}
 		a.passOnLocked(oldest)
@@ -201,8 +204,8 @@ func (a *advisory) expireLocked() {
 // passOnLocked gives a lock to the oldest waiting owner, or removes it if none waits.
 func (a *advisory) passOnLocked(l *advisoryLock) {
 	l.stop()
-	a.dropNoteLocked(l)
-	a.byAge.Remove(l.place)
+	a.clearWaitLocked(l)
+	a.byAge.Remove(l.element)
 	if len(l.waiters) == 0 {
 		delete(a.byKey, l.key)
 		return
@@ -215,6 +218,6 @@ func (a *advisory) passOnLocked(l *advisoryLock) {
 }
 
 func (a *advisory) grantLocked(l *advisoryLock, owner string) {
-	hold, stop := a.wait.WithTimeout(context.Background(), advisoryHold)
-	l.owner, l.expired, l.stop, l.place = owner, hold.Err, stop, a.byAge.PushBack(l)
+	hold, stop := a.wait.WithTimeout(context.Background(), advisoryTTL)
+	l.owner, l.expiryErr, l.stop, l.element = owner, hold.Err, stop, a.byAge.PushBack(l)
 }

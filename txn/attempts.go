@@ -10,8 +10,8 @@ import (
 // request again, the retry joins the write in flight instead of queueing again behind all others.
 type attempts struct {
 	sync.Mutex
-	byID map[string]*write
-	left int // bytes (mvcc.Command.Price) of the writes without a caller
+	byID          map[string]*write
+	orphanedBytes int // bytes (mvcc.Command.Price) of the writes without a caller
 }
 
 // addCaller registers a caller of w. If an earlier attempt of the same request is in flight, addCaller adds the caller
@@ -28,7 +28,7 @@ func (l *lane) addCaller(w *write) *write {
 		return w
 	}
 	if earlier.callers == 0 {
-		l.attempts.left -= earlier.bytes
+		l.attempts.orphanedBytes -= earlier.bytes
 	}
 	earlier.callers++
 	l.attempts.Unlock()
@@ -54,27 +54,27 @@ func (l *lane) leave(w *write) (dropped bool) {
 	if w.callers--; w.callers > 0 || w.ended {
 		return false
 	}
-	fits := l.attempts.left == 0 || l.attempts.left+w.bytes <= groupBytesMax
-	if w.id != "" && fits || !w.state.CompareAndSwap(writeWaiting, writeLeft) {
-		l.attempts.left += w.bytes
+	fits := l.attempts.orphanedBytes == 0 || l.attempts.orphanedBytes+w.bytes <= groupBytesMax
+	if w.id != "" && fits || !w.state.CompareAndSwap(writeWaiting, writeDropped) {
+		l.attempts.orphanedBytes += w.bytes
 		return false
 	}
 	delete(l.attempts.byID, w.id)
 	return true
 }
 
-// answer delivers the outcomes of writes to their callers. A non-nil err means that the whole group failed, and
-// replaces every outcome that depends on the state that the group read or wrote (see isAnswer). A retry that arrives
+// answer delivers the outcomes of writes to their callers. If the whole group failed, err is non-nil and replaces each
+// write's result, except for errors after which the write is retried anyway (see revealsState). A retry that arrives
 // afterwards runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()
 	for _, w := range writes {
-		if err != nil && isAnswer(w.err) {
+		if err != nil && revealsState(w.err) {
 			w.resp, w.err = nil, err
 		}
 		if w.callers == 0 {
-			l.attempts.left -= w.bytes
+			l.attempts.orphanedBytes -= w.bytes
 		}
 		delete(l.attempts.byID, w.id)
 		w.ended = true

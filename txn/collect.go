@@ -21,9 +21,9 @@ func (e *Executor) Collect(
 		return false, err
 	}
 	garbage, state, done, err := e.findGarbage(id, w)
-	for _, met := range w.Open() {
-		if tenant, _, _, err := keys.ParseReplicated(met.Key); err == nil {
-			e.cfg.Recover(ctx, tenant, met)
+	for _, locked := range w.UnsettledTxns() {
+		if tenant, _, _, err := keys.ParseReplicated(locked.Key); err == nil {
+			e.cfg.Recover(ctx, tenant, locked)
 		}
 	}
 	if err != nil || garbage == nil {

@@ -11,7 +11,7 @@
 //   - A lane is the queue of one tenant's writes to one range.
 //   - A group is a sequence of writes from one lane that are replicated as a single log entry.
 //   - A view is a snapshot of the store's applied state.
-//   - A range's epoch is a version number that changes when the range splits.
+//   - A range's epoch is a version number that changes when the range splits or merges.
 //   - The oracle is the cluster's source of strictly increasing timestamps.
 //   - The safe point is the oldest timestamp at which a range can be read. Garbage collection advances it.
 //   - An intent is a provisional version written by a multi-range transaction. It locks its key until the transaction
@@ -25,7 +25,7 @@
 //  2. Latches.Enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
 //     latches is ready. If a caller times out and resends the request, the retry waits for the outcome of the write
 //     that is already in flight (attempts.go).
-//  3. lane.take forms a group from the ready writes, and adds any writes that are blocked only by members of that
+//  3. lane.nextGroup forms a group from the ready writes, and adds any writes that are blocked only by members of that
 //     group.
 //  4. group.evaluate calls Begin again, since the writes may have waited, and takes all timestamps in one call to the
 //     oracle. It waits for one of the tenant's evaluation slots (Config.EvaluationsMax) and takes a view. It calls
@@ -38,8 +38,9 @@
 //     first gets an AmbiguousError, unless its write could be dropped before evaluation (lane.leave).
 //
 // While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. So groups grow with the
-// load, and a single write does not wait for others. A write that cannot share a log entry (write.alone) is a
-// group by itself. On a busy store, the steps of transactions wait for larger groups (write.patient).
+// load, and a single write does not wait for others. A write that cannot share a log entry (write.ownEntry) is a
+// group by itself. On a busy store, the writes of multi-range transactions are briefly held back to form larger groups
+// (write.deferrable).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin and Confirm, takes a view, calls Begin
 // again, and is evaluated. For a Get of a key that was read before, a cached version (newest.go) is used instead of a
@@ -50,8 +51,9 @@
 //
 // If a command meets an intent whose transaction may have committed (mvcc.LockedError), the command releases its
 // latches, waits in the key's queue, and starts again (locks.go). If the transaction's coordinator seems to have
-// failed, Config.Recover commits or aborts the transaction. A read need not wait for a large transaction if Config.Push
-// confirms that the transaction can only commit after the read.
+// failed, Config.Recover commits or aborts the transaction. A large transaction (mvcc.LockedError.Large) may take
+// seconds, so a read first tries to push it: Config.Push checks that the transaction can only commit after the read's
+// timestamp. If so, the read skips its intents.
 //
 // The executor also keeps two kinds of state that are not replicated, each under its own mutex: the advisory locks of
 // KV.Lock, which all other commands ignore (advisory.go), and the heartbeats of transactions (heartbeats.go).
@@ -67,7 +69,7 @@
 //	I1. If one write changes a key that another write uses, the two are never in steps 3 to 5 at the same time, unless
 //	    they belong to the same group. Within a group, they are evaluated in order.
 //	I2. A write's timestamp is taken under the latches of its group. So it is greater than that of every version of
-//	    its keys, and greater than every timestamp at which a command has read or reads them.
+//	    its keys, and greater than that of any read of these keys that does not wait for this write.
 //	I3. A read at a timestamp sees all writes at or below it. Writers that already had such a timestamp held latches,
 //	    so the read waited for them. Later writers get a greater timestamp. A transaction commits at or above the
 //	    timestamps of its intents, so the read waits only for intents at or below its own.
@@ -79,9 +81,9 @@
 //	I7. Reads at a timestamp, and the duplicate check of writes with a request id, depend on old versions. Both take
 //	    their view first and then check the safe point that Engine.Begin returns. The safe point is raised before
 //	    versions are removed, so the check fails whenever the view could be missing a version that they need.
-//	I8. A write takes effect only in the Raft term in which it entered its lane. By a later term, another leader may
-//	    have answered a retry of the request without writing anything, for example because a condition failed. The
-//	    duplicate check cannot see such a retry, and the original write would contradict its response.
+//	I8. A write takes effect only in the Raft term in which it entered its lane. Suppose that a new leader answers a
+//	    retry of the request with "condition failed". That leaves no record for the duplicate check. If the original
+//	    write ran afterwards, it could succeed although the client was told that it failed.
 //	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every change to
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
@@ -95,8 +97,8 @@
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. Executor.Drain waits for these
 // goroutines. No mutex is held while waiting. Executor.mu guards the map of lanes, and Latches.mu guards one lane's
-// latches and ready writes. The types attempts, windows, newestShard, followers and locks each have a mutex for their
-// own fields.
+// latches and ready writes. The types attempts, windows, newestShard, closedTSCache and lockQueues each have a mutex
+// for their own fields.
 //
 // To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the

@@ -72,10 +72,10 @@ type Config struct {
 	SealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
 	// Recover starts to commit or abort the transaction whose intent a command has met, if the transaction's time limit
 	// has passed. It returns without waiting for the outcome.
-	Recover func(ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError)
+	Recover func(ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError)
 	// Push reports whether the transaction of an intent is certain not to commit at or below a timestamp. If Push is nil,
 	// reads wait for large transactions as for all others.
-	Push func(ctx context.Context, t proto.TenantID, met *mvcc.LockedError, at proto.Timestamp) bool
+	Push func(ctx context.Context, t proto.TenantID, locked *mvcc.LockedError, at proto.Timestamp) bool
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
 	// Send and Clock are needed only for follower reads (mvcc.Command.Local). Send executes a command on the leader of
@@ -86,8 +86,8 @@ type Config struct {
 	// reqid.WindowWithin). Default 15 min; must be the same on all nodes.
 	History time.Duration
 	// LatchWaitersMax is the number of commands of one tenant on one range that may wait for latches. Together they may
-	// wait for 256 times that many spans. Further commands are refused with *rpcerr.ThrottledError. Default 4096, at
-	// least 1.
+	// wait for 256 times that many spans. Further commands are refused with *rpcerr.ThrottledError. The same number
+	// limits the waiters for one advisory lock. Default 4096, at least 1.
 	LatchWaitersMax int
 	// WindowBytes is the size of the cache of recent record and request ids, which is used to detect retries
 	// (mvcc.Window). Default 256 MiB. An evicted window is read again when it is needed.
@@ -122,30 +122,30 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// turnUser identifies a pool of evaluation slots. Each tenant has one pool for reads and another for writes, so that
+// slotPoolID identifies a pool of evaluation slots. Each tenant has one pool for reads and another for writes, so that
 // writes do not wait for reads.
-type turnUser struct {
+type slotPoolID struct {
 	tenant proto.TenantID
 	writes bool
 }
 
 // Executor carries out commands on the ranges that this store leads.
 type Executor struct {
-	cfg      Config
-	requests reqid.Window // accepted ages of request ids; derived from cfg.History
+	cfg           Config
+	requestWindow reqid.Window // accepted ages of request ids; derived from cfg.History
 
-	seen       atomic.Uint64  // the greatest timestamp that this executor got from the oracle
+	maxSeenTS  atomic.Uint64  // the greatest timestamp that this executor got from the oracle
 	groups     atomic.Int32   // groups in flight, in all lanes
 	runners    sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
 	windows    windows
-	newest     *newest
-	locks      locks
+	newest     *newestCache
+	locks      lockQueues
 	advisory   advisory
 	heartbeats heartbeats
-	// turns enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
-	turns *wait.Turns[turnUser]
+	// evalSlots enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
+	evalSlots *wait.Turns[slotPoolID]
 
-	followers followers
+	followers closedTSCache
 
 	mu struct {
 		sync.Mutex
@@ -160,16 +160,16 @@ func NewExecutor(cfg Config) *Executor {
 		panic(err)
 	}
 	cfg.Wait = wait.Or(cfg.Wait)
-	e := &Executor{cfg: cfg, requests: reqid.WindowWithin(cfg.History.Milliseconds()),
-		newest: newNewest(cfg.NewestBytes)}
+	e := &Executor{cfg: cfg, requestWindow: reqid.WindowWithin(cfg.History.Milliseconds()),
+		newest: newNewestCache(cfg.NewestBytes)}
 	e.windows.bytesMax = cfg.WindowBytes
-	e.turns = wait.NewTurns[turnUser](cfg.EvaluationsMax, cfg.Wait)
+	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.locks.byKey = make(map[string]queue)
-	e.heartbeats.until = make(map[uint64]int64)
+	e.heartbeats.deadlines = make(map[uint64]int64)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
 	e.advisory.byKey = make(map[advisoryKey]*advisoryLock)
-	e.advisory.noted = make(map[proto.TenantID]int)
+	e.advisory.waitKeyBytes = make(map[proto.TenantID]int)
 	return e
 }
 
@@ -183,15 +183,15 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		return c.readLocal(ctx)
 	}
 	resp, err := c.execute(ctx)
-	var met *mvcc.LockedError
-	if errors.As(err, &met) {
+	var locked *mvcc.LockedError
+	if errors.As(err, &locked) {
 		if c.NoWait {
-			if met.LockOnly { // the next attempt may ignore the intent, and would not recover it
-				e.cfg.Recover(ctx, c.Tenant, met)
+			if locked.LockOnly { // the next attempt may ignore the intent, and would not recover it
+				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
 		}
-		resp, err = c.retry(ctx, met)
+		resp, err = c.retry(ctx, locked)
 	}
 	if c.Settles && err == nil {
 		e.locks.wakeNext(cmd, false) // handOver has woken the prewrites
@@ -203,7 +203,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 // *mvcc.LockedError.
 func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 	if c.Newest != nil {
-		c.began = c.e.newest.now(c.Newest) // before begin: see newest
+		c.cacheCounters = c.e.newest.counters(c.Newest) // must precede c.begin; see newestCache
 	}
 	err := c.begin(ctx, c.Term)
 	if err == nil {
@@ -212,10 +212,10 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(c.at.FullDisks) > 0 && c.AddsData {
-		return nil, rpcerr.DiskFull(c.at.FullDisks)
+	if len(c.state.FullDisks) > 0 && c.AddsData {
+		return nil, rpcerr.DiskFull(c.state.FullDisks)
 	}
-	if !c.Keyless {
+	if !c.NeedsNoSealer {
 		if c.sealer, err = c.e.cfg.SealerFor(ctx, c.Tenant); err != nil {
 			return nil, err
 		}
@@ -226,7 +226,7 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 	case mvcc.KindSnapshot:
 		return c.readAt(ctx)
 	case mvcc.KindLock:
-		return c.lock(ctx)
+		return c.executeInMemory(ctx)
 	}
 	return c.readLatest(ctx)
 }
@@ -243,16 +243,16 @@ func (c *command) timestamps(ctx context.Context, count int) (first proto.Timest
 	}
 	last := uint64(first) + uint64(count) - 1
 	for {
-		seen := c.e.seen.Load()
-		if last <= seen || c.e.seen.CompareAndSwap(seen, last) {
+		seen := c.e.maxSeenTS.Load()
+		if last <= seen || c.e.maxSeenTS.CompareAndSwap(seen, last) {
 			return first, nil
 		}
 	}
 }
 
-// idleLanes delays the removal of idle lanes. They are removed when the number of lanes reaches idleLanes plus twice
-// the number that remained after the previous removal.
-const idleLanes = 64
+// laneSweepSlack delays the removal of idle lanes. They are removed when the number of lanes reaches laneSweepSlack
+// plus twice the number that remained after the previous removal.
+const laneSweepSlack = 64
 
 // lane returns a tenant's lane on a range. The caller must call releaseLane afterwards.
 func (e *Executor) lane(id laneID) *lane {
@@ -262,7 +262,7 @@ func (e *Executor) lane(id laneID) *lane {
 	if l == nil {
 		if len(e.mu.lanes) >= e.mu.sweepAt {
 			maps.DeleteFunc(e.mu.lanes, func(_ laneID, l *lane) bool { return l.users == 0 })
-			e.mu.sweepAt = 2*len(e.mu.lanes) + idleLanes
+			e.mu.sweepAt = 2*len(e.mu.lanes) + laneSweepSlack
 		}
 		l = newLane(id, e.cfg.LatchWaitersMax, e.cfg.Wait)
 		e.mu.lanes[id] = l
@@ -282,25 +282,25 @@ type command struct {
 	*mvcc.Command
 	e      *Executor
 	sealer mvcc.Sealer
-	at     Evaluation // the range's state at the latest begin
-	// began and known are set only for a Get of the newest version. began holds the cache's change counters from the
-	// start of the Get. known is the cached version; its At is 0 after a cache miss.
-	began moment
-	known mvcc.Version
-	// moment is the read timestamp chosen by readAt. It is reused when the read restarts after waiting for an intent.
+	state  Evaluation // the range's state from the last call of command.begin
+	// cacheCounters and cachedVersion are set only for a Get of the newest version. cacheCounters is taken when the Get
+	// starts. cachedVersion comes from newestCache; its At is 0 after a cache miss.
+	cacheCounters counterSnapshot
+	cachedVersion mvcc.Version
+	// readTS is the read timestamp chosen by readAt. It is reused when the read restarts after waiting for an intent.
 	// With a fresh timestamp each time, the read could keep running into newer intents.
-	moment proto.Timestamp
-	looks  int // number of waits for an intent that timed out, for the backoff in await
-	// firstWait is a timestamp that a read of the newest state takes when it first meets an intent. The read ignores
-	// intents written after that (mvcc.Env.Began), so that a read of many busy streams cannot starve. A Get sets
-	// firstWait only if it needs a timestamp for Config.Push.
-	firstWait proto.Timestamp
-	pushed    []proto.Timestamp // mvcc.Env.Pushed
+	readTS       proto.Timestamp
+	waitTimeouts int // how often a wait for an intent has timed out; sets the backoff
+	// intentCutoff is a timestamp that a read of the newest state takes when it first meets an intent. The read ignores
+	// intents written after that (mvcc.Env.IntentCutoff), so that a read of many busy streams cannot starve. A Get sets
+	// intentCutoff only if it needs a timestamp for Config.Push.
+	intentCutoff proto.Timestamp
+	pushed       []proto.Timestamp // mvcc.Env.Pushed
 }
 
-// begin checks that this store leads the range, and refreshes c.at. If term is not 0, the range must be in that term. A
-// command calls begin again after taking a view or a cached version, so that it notices any split or change of leader
-// that happened in between.
+// begin checks that this store leads the range, and refreshes c.state. If term is not 0, the range must be in that
+// term. A command calls begin again after taking a view or a cached version, so that it notices any split or change of
+// leader that happened in between.
 func (c *command) begin(ctx context.Context, term uint64) error {
 	at, err := c.e.cfg.Engine.Begin(ctx, c.Range)
 	if err != nil {
@@ -309,7 +309,7 @@ func (c *command) begin(ctx context.Context, term uint64) error {
 	if term != 0 && at.Term != term {
 		return c.notLeader()
 	}
-	c.at = at
+	c.state = at
 	return nil
 }
 
@@ -320,15 +320,15 @@ func (c *command) notLeader() error {
 
 // checkEpoch checks that the caller knows the range's present epoch.
 func (c *command) checkEpoch() error {
-	if c.at.Descriptor.GetEpoch().GetVersion() != c.Epoch {
-		return c.stale()
+	if c.state.Descriptor.GetEpoch().GetVersion() != c.Epoch {
+		return c.staleEpochError()
 	}
 	return nil
 }
 
-// stale returns a StaleEpochError with the range's present span, clipped to the tenant.
-func (c *command) stale() error {
-	d, info := c.at.Descriptor, &vipkvpb.StaleEpoch{}
+// staleEpochError returns a StaleEpochError with the range's present span, clipped to the tenant.
+func (c *command) staleEpochError() error {
+	d, info := c.state.Descriptor, &vipkvpb.StaleEpoch{}
 	if start, end, ok := keys.Clip(c.Tenant, d.GetStart(), d.GetEnd()); ok {
 		info.Ranges = []*vipkvpb.RangeRoute{{
 			RangeId: d.GetRangeId(), EpochVersion: d.GetEpoch().GetVersion(), Start: start, End: end,
@@ -347,17 +347,17 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 		return err
 	}
 	var err error
-	if c.known = c.e.newest.find(c); c.known.At == 0 {
+	if c.cachedVersion = c.e.newest.find(c); c.cachedVersion.At == 0 {
 		err = c.withView(ctx, evaluate)
-	} else if err = c.begin(ctx, c.at.Term); err == nil {
+	} else if err = c.begin(ctx, c.state.Term); err == nil {
 		err = evaluate(nil)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// A read with firstWait set may have skipped an intent, so its result is not cached.
-	if c.known.At == 0 && res.Newest.At != 0 && c.firstWait == 0 {
-		c.e.newest.keep(c, res.Newest)
+	// A read with intentCutoff set may have skipped an intent, so its result is not cached.
+	if c.cachedVersion.At == 0 && res.Newest.At != 0 && c.intentCutoff == 0 {
+		c.e.newest.put(c, res.Newest)
 	}
 	return res.Response, nil
 }
@@ -366,13 +366,14 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 // evaluation slots. It closes the view even if f panics.
 func (c *command) withView(ctx context.Context, f func(view storage.View) error) (err error) {
 	if !c.PointRead {
-		u := turnUser{c.Tenant, c.Kind == mvcc.KindWrite}
-		if err := c.e.turns.Acquire(ctx, u); err != nil {
+		u := slotPoolID{c.Tenant, c.Kind == mvcc.KindWrite}
+		if err := c.e.evalSlots.Acquire(ctx, u); err != nil {
 			return fmt.Errorf("wait for other commands of the tenant: %w", err)
 		}
-		defer c.e.turns.Release(u)
+		defer c.e.evalSlots.Release(u)
 	}
-	// Calling Done signals to package pipe that this handler may block on the disk (see pipe.Handler).
+	// Package pipe passes its own Context, whose Done method has a side effect: it marks the handler as one that may
+	// block (see pipe.Handler). Reading a view may block on the disk.
 	_ = ctx.Done()
 	view := c.e.cfg.Engine.NewView()
 	defer func() {
@@ -383,22 +384,23 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 	if c.Local {
 		return f(view) // f takes the range's state from the view
 	}
-	if err := c.begin(ctx, c.at.Term); err != nil { // after the view (I7)
+	if err := c.begin(ctx, c.state.Term); err != nil { // after the view (I7)
 		return err
 	}
 	return f(view)
 }
 
-// evaluate evaluates the command on r, which shows the range at c.at. A write takes the windows of its streams or its
-// key out of the cache, and puts them back afterwards. If the evaluation panics, the windows are dropped.
+// evaluate evaluates the command on r, which shows the range at c.state. A write takes the recent ids (mvcc.Window) of
+// its streams or its key out of the cache, and puts them back afterwards. If the evaluation panics, the windows are
+// dropped.
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
-		Start: c.at.Descriptor.GetStart(), End: c.at.Descriptor.GetEnd(),
-		Newest: c.known, Began: c.firstWait, Pushed: c.pushed,
-		SafePoint:     c.at.SafePoint,
-		RequestWindow: c.e.requests,
-		Applied:       c.at.Applied,
+		Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
+		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed,
+		SafePoint:     c.state.SafePoint,
+		RequestWindow: c.e.requestWindow,
+		Applied:       c.state.Applied,
 		HistoryMillis: int64(c.e.cfg.History / time.Millisecond),
 	}
 	if c.Kind == mvcc.KindWrite {
@@ -410,14 +412,14 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	}
 	res, err := mvcc.Evaluate(env, c.Command)
 	if env.Window != nil {
-		c.e.windows.keep(string(c.Window), env.Window)
+		c.e.windows.put(string(c.Window), env.Window)
 	}
 	for _, name := range c.Streams {
-		c.e.windows.keep(name, env.Streams[name])
+		c.e.windows.put(name, env.Streams[name])
 	}
 	var stale *rpcerr.StaleEpochError
 	if errors.As(err, &stale) {
-		err = c.stale()
+		err = c.staleEpochError()
 	}
 	return res, err
 }
@@ -444,19 +446,19 @@ func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
 
 // confirm returns nil if this store has applied all entries that were committed before the call.
 func (c *command) confirm(ctx context.Context) error {
-	return c.e.cfg.Engine.Confirm(ctx, c.Range, c.at.Term)
+	return c.e.cfg.Engine.Confirm(ctx, c.Range, c.state.Term)
 }
 
 // readAt reads the state at a timestamp: a fresh one, or the caller's.
 func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
-	if c.moment == 0 {
+	if c.readTS == 0 {
 		var err error
-		if c.moment, err = c.readTimestamp(ctx); err != nil {
+		if c.readTS, err = c.readTimestamp(ctx); err != nil {
 			return nil, err
 		}
 	}
-	// A write that already has its timestamp may commit at or below c.moment. Such a write holds its latches until it
-	// is applied, so wait for the current holders. All other writes will get a timestamp above c.moment.
+	// A write that already has its timestamp may commit at or below c.readTS. Such a write holds its latches until it
+	// is applied, so wait for the current holders. All other writes will get a timestamp above c.readTS.
 	l := c.e.lane(laneID{c.Range, c.Tenant})
 	err := l.Wait(ctx, c.Spans)
 	c.e.releaseLane(l, 1)
@@ -466,13 +468,13 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 	if err := c.confirm(ctx); err != nil {
 		return nil, err
 	}
-	return c.read(ctx, c.moment)
+	return c.read(ctx, c.readTS)
 }
 
 // readTimestamp returns the timestamp to read at.
 func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
 	at := c.ReadAt
-	if c.HasTimestamp || at != 0 && at <= c.e.seen.Load() {
+	if c.HasTimestamp || at != 0 && at <= c.e.maxSeenTS.Load() {
 		return proto.Timestamp(at), nil
 	}
 	fresh, err := c.timestamps(ctx, 1)

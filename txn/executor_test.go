@@ -611,7 +611,7 @@ func TestLatchesAreReleasedOnAllPaths(t *testing.T) {
 		b.checkIdle(t)
 	}
 	for fault, want := range map[txntest.Fault]any{
-		txntest.Lost: new(*rpcerr.AmbiguousError), txntest.AppliedSilent: new(*rpcerr.AmbiguousError),
+		txntest.Lost: new(*rpcerr.AmbiguousError), txntest.ResponseLost: new(*rpcerr.AmbiguousError),
 		txntest.Refused: new(*rpcerr.NotLeaderError),
 	} {
 		b := newBench(func(proto.RangeID, *internalpb.Command) txntest.Fault { return fault })

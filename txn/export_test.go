@@ -14,7 +14,7 @@ import (
 func LatchedKeys(l *Latches) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.points.Len() + len(l.mu.spans) + l.mu.waiters + l.mu.waiting
+	return l.mu.points.Len() + len(l.mu.spans) + l.mu.waiters + l.mu.waitingSpans
 }
 
 // CountComparisons counts the comparisons of latched keys from now on. l must be empty.
@@ -28,7 +28,7 @@ func CountComparisons(l *Latches) *int {
 }
 
 // WaitingFor returns the number of entries that a guard keeps for the guards that wait for it.
-func WaitingFor(g *Guard) int { return len(g.blocks) }
+func WaitingFor(g *Guard) int { return len(g.dependents) }
 
 // LanesInUse returns the number of lanes with commands in flight.
 func LanesInUse(e *Executor) (n int) {
@@ -48,7 +48,7 @@ func NewLatches(waitersMax int) *Latches { return newLatches(waitersMax, wait.Re
 // Acquire enters a guard and waits for its turn. It fails with the context's error or that of Enter.
 func (l *Latches) Acquire(ctx context.Context, spans []mvcc.Span) (*Guard, error) {
 	turn := make(chan struct{})
-	g := &Guard{spans: spans, turn: func() { close(turn) }}
+	g := &Guard{spans: spans, onGranted: func() { close(turn) }}
 	if err := l.Enter(g); err != nil {
 		return nil, err
 	}

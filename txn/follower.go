@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// closingsMax limits the number of cached closed timestamps. The cache is cleared when it is full.
-	closingsMax = 1 << 15
+	// closedTSEntriesMax limits the number of cached closed timestamps. The cache is cleared when it is full.
+	closedTSEntriesMax = 1 << 15
 	// catchUpMax limits how long reads wait for the local replica to apply the log index of a closed timestamp. It is
 	// measured from the time at which the closed timestamp was requested.
 	catchUpMax = 200 * time.Millisecond
@@ -27,36 +27,36 @@ const (
 // errBehind is the error of a follower read that only the leader can answer now.
 var errBehind = errors.New("this store's replica is behind the timestamp of the read")
 
-// followers caches the closed timestamps that this store has received from leaders (I11). The zero value is ready to
-// use.
-type followers struct {
+// closedTSCache caches the closed timestamps that this store has received from leaders (I11). The zero value is ready
+// to use.
+type closedTSCache struct {
 	answered, refused atomic.Uint64 // numbers of reads
 
-	mu       sync.Mutex // guards closings and their fields; never held while waiting
-	closings map[closingID]*closing
+	mu      sync.Mutex // guards the entries and their fields; never held while waiting
+	entries map[closedTSKey]*closedTSEntry
 }
 
-// closingID identifies the keys that a closed timestamp covers: one tenant's keys, excluding streams, in one epoch of a
-// range.
-type closingID struct {
+// closedTSKey identifies the keys that a closed timestamp covers: one tenant's keys, excluding streams, in one epoch of
+// a range.
+type closedTSKey struct {
 	laneID
 	epoch uint64
 }
 
-// closing holds the newest closed timestamp for a closingID, and tracks the pending request for a newer one.
-type closing struct {
-	newest closed
-	asking chan struct{} // closed when the request in flight ends; nil: there is none
+// closedTSEntry holds the newest closed timestamp for a closedTSKey, and tracks the pending request for a newer one.
+type closedTSEntry struct {
+	newest      closedTS
+	requestDone chan struct{} // closed when the request in flight ends; nil: there is none
 }
 
-// closed is a closed timestamp (internalpb.ClosedTimestamp). It is a fact about the committed log, so it stays true in
-// all later terms.
-type closed struct {
+// closedTS is a closed timestamp (internalpb.ClosedTimestamp). It is a fact about the committed log, so it stays true
+// in all later terms.
+type closedTS struct {
 	at    proto.Timestamp // 0: none
 	index uint64
-	// asked is the reading of Config.Clock just before the leader was asked. Every write that had been acknowledged by
-	// then is below the closed timestamp.
-	asked time.Duration
+	// requestedAt is the reading of Config.Clock just before the leader was asked. Every write that had been
+	// acknowledged by then is below the closed timestamp.
+	requestedAt time.Duration
 }
 
 // FollowerReads returns how many follower reads this store's replicas have answered, and how many they have left to
@@ -96,15 +96,15 @@ func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error
 
 // closedTimestamp returns a closed timestamp that is new enough for the read. If none is known, it asks the leader.
 // Reads that wait share one request.
-func (c *command) closedTimestamp(ctx context.Context) (closed, error) {
+func (c *command) closedTimestamp(ctx context.Context) (closedTS, error) {
 	f, began := &c.e.followers, c.e.cfg.Clock()
 	for {
 		f.mu.Lock()
-		k := f.closingLocked(closingID{laneID{c.Range, c.Tenant}, c.Epoch})
-		known, asking := k.newest, k.asking
-		enough := c.coveredBy(known) && (c.ReadAt != 0 || began-known.asked < c.ageMax())
+		k := f.entryLocked(closedTSKey{laneID{c.Range, c.Tenant}, c.Epoch})
+		known, asking := k.newest, k.requestDone
+		enough := c.coveredBy(known) && (c.ReadAt != 0 || began-known.requestedAt < c.ageMax())
 		if !enough && asking == nil {
-			k.asking = make(chan struct{})
+			k.requestDone = make(chan struct{})
 		}
 		f.mu.Unlock()
 		if enough {
@@ -114,24 +114,24 @@ func (c *command) closedTimestamp(ctx context.Context) (closed, error) {
 			return c.askLeader(ctx, k, known)
 		}
 		if err := c.e.cfg.Wait.Await(ctx, asking); err != nil {
-			return closed{}, err
+			return closedTS{}, err
 		}
 	}
 }
 
-func (f *followers) closingLocked(id closingID) *closing {
-	if f.closings[id] == nil {
-		if f.closings == nil || len(f.closings) >= closingsMax {
-			f.closings = make(map[closingID]*closing)
+func (f *closedTSCache) entryLocked(id closedTSKey) *closedTSEntry {
+	if f.entries[id] == nil {
+		if f.entries == nil || len(f.entries) >= closedTSEntriesMax {
+			f.entries = make(map[closedTSKey]*closedTSEntry)
 		}
-		f.closings[id] = &closing{}
+		f.entries[id] = &closedTSEntry{}
 	}
-	return f.closings[id]
+	return f.entries[id]
 }
 
 // coveredBy reports whether cl is at or above both the read timestamp and the minimum timestamp that the caller has
 // requested.
-func (c *command) coveredBy(cl closed) bool {
+func (c *command) coveredBy(cl closedTS) bool {
 	return cl.at != 0 && uint64(cl.at) >= max(c.ReadAt, c.Follower.MinAt)
 }
 
@@ -141,53 +141,55 @@ func (c *command) ageMax() time.Duration {
 	return min(time.Duration(c.Follower.MaxStalenessMs)*time.Millisecond, c.e.cfg.History/2) * 4 / 5
 }
 
-// askLeader asks the leader to close a fresh timestamp, and stores the result in k. The caller must have set k.asking.
-// known is the previous closed timestamp. If the replica cannot even catch up with known, askLeader fails without
-// asking, so that reads on a lagging replica fail fast instead of each waiting for catchUpMax.
-func (c *command) askLeader(ctx context.Context, k *closing, known closed) (closed, error) {
+// askLeader asks the leader to close a fresh timestamp, and stores the result in k. The caller must have set
+// k.requestDone. If the replica cannot even catch up with the previous closed timestamp (the parameter known),
+// askLeader fails without asking, so that reads on a lagging replica fail fast instead of each waiting for catchUpMax.
+func (c *command) askLeader(
+	ctx context.Context, k *closedTSEntry, known closedTS,
+) (closedTS, error) {
 	defer func() {
 		c.e.followers.mu.Lock()
 		defer c.e.followers.mu.Unlock()
-		close(k.asking)
-		k.newest, k.asking = known, nil
+		close(k.requestDone)
+		k.newest, k.requestDone = known, nil
 	}()
 	if err := c.whenApplied(ctx, known, func(storage.View) error { return nil }); err != nil {
-		return closed{}, err
+		return closedTS{}, err
 	}
 	cmd, err := mvcc.Parse(mvcc.Request{
 		Tenant: c.Tenant, Message: &internalpb.CloseTimestampRequest{}})
 	if err != nil {
-		return closed{}, err
+		return closedTS{}, err
 	}
 	cmd.Route = c.Route
 	asked := c.e.cfg.Clock()
 	resp, err := c.e.cfg.Send(ctx, cmd)
 	if err != nil {
-		return closed{}, err
+		return closedTS{}, err
 	}
-	a, d := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), c.at.Descriptor
+	a, d := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), c.state.Descriptor
 	if !bytes.Equal(a.GetStart(), d.GetStart()) || !bytes.Equal(a.GetEnd(), d.GetEnd()) {
-		return closed{}, errBehind // the range was split, so the index may refer to another range's log
+		return closedTS{}, errBehind // the range was split, so the index may refer to another range's log
 	}
-	known = closed{at: proto.Timestamp(a.GetAt()), index: a.GetIndex(), asked: asked}
+	known = closedTS{at: proto.Timestamp(a.GetAt()), index: a.GetIndex(), requestedAt: asked}
 	if !c.coveredBy(known) {
-		return closed{}, errBehind
+		return closedTS{}, errBehind
 	}
 	return known, nil
 }
 
-// whenApplied calls f with a view in which the replica has applied the index of a closed timestamp, and sets c.at to
+// whenApplied calls f with a view in which the replica has applied the index of a closed timestamp, and sets c.state to
 // the range's state in that view. The state always matches the data in the view, because applies, splits, range
 // snapshots and replica removals update both atomically. whenApplied polls, so that the apply path does not have to
 // track waiting reads.
-func (c *command) whenApplied(ctx context.Context, cl closed, f func(storage.View) error) error {
+func (c *command) whenApplied(ctx context.Context, cl closedTS, f func(storage.View) error) error {
 	for pause := time.Millisecond / 2; ; pause += pause / 2 {
 		err := c.withView(ctx, func(view storage.View) error {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
 			}
-			c.at = Evaluation{Descriptor: state.Desc,
+			c.state = Evaluation{Descriptor: state.Desc,
 				SafePoint: proto.Timestamp(state.Past.GetSafePoint())}
 			if err := c.checkEpoch(); err != nil {
 				return err
@@ -198,7 +200,7 @@ func (c *command) whenApplied(ctx context.Context, cl closed, f func(storage.Vie
 			}
 			return f(view)
 		})
-		if !errors.Is(err, errBehind) || c.e.cfg.Clock()+pause-cl.asked > catchUpMax {
+		if !errors.Is(err, errBehind) || c.e.cfg.Clock()+pause-cl.requestedAt > catchUpMax {
 			return err
 		}
 		if err := c.e.cfg.Wait.Sleep(ctx, pause); err != nil {

@@ -52,7 +52,7 @@ func followerTest(t *testing.T, test func(t *testing.T, f *follower)) {
 			c.Send = func(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 				f.asked.Add(1)
 				time.Sleep(time.Millisecond)
-				d := b.engine.Holder(cmd.Route.Key)
+				d := b.engine.RangeOf(cmd.Route.Key)
 				cmd.Range, cmd.Epoch = proto.RangeID(d.RangeId), d.Epoch.Version
 				return b.exec.Execute(ctx, cmd)
 			}

@@ -7,17 +7,18 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// heartbeatKeepMillis is the minimum time for which an entry stays in heartbeats.until. It exceeds the extension that a
-// heartbeat grants, so only expired entries are removed.
+// heartbeatKeepMillis is the minimum time for which an entry stays in heartbeats.deadlines. It exceeds the extension
+// that a heartbeat grants, so only expired entries are removed.
 const heartbeatKeepMillis = 10_000
 
 // heartbeats records how far transactions have extended their time limits. It covers the transactions whose primary key
-// is in a range that this store leads. The limits need not be replicated: only two-round transactions send heartbeats,
-// and those can safely be aborted at any time before they commit (see package coordinator).
+// is in a range that this store leads. The limits need not be replicated: heartbeats come only from transactions that
+// commit in a separate step after their prewrites, and those can safely be aborted at any time before they commit (see
+// package coordinator).
 type heartbeats struct {
 	sync.Mutex
-	until   map[uint64]int64 // by start timestamp, in milliseconds since 1970
-	sweptAt int64            // UntilMs of the heartbeat that triggered the last cleanup
+	deadlines map[uint64]int64 // maps a start timestamp to a deadline in Unix milliseconds
+	sweptAt   int64            // UntilMs of the heartbeat that triggered the last cleanup
 }
 
 // keepAlive extends the time limit of a transaction, and returns the limit.
@@ -25,11 +26,11 @@ func (h *heartbeats) keepAlive(r *internalpb.KeepAliveRequest) *internalpb.KeepA
 	h.Lock()
 	defer h.Unlock()
 	if old := r.UntilMs - heartbeatKeepMillis; old > h.sweptAt {
-		maps.DeleteFunc(h.until, func(_ uint64, until int64) bool { return until < old })
+		maps.DeleteFunc(h.deadlines, func(_ uint64, until int64) bool { return until < old })
 		h.sweptAt = r.UntilMs
 	}
-	if r.UntilMs > h.until[r.Start] {
-		h.until[r.Start] = r.UntilMs
+	if r.UntilMs > h.deadlines[r.Start] {
+		h.deadlines[r.Start] = r.UntilMs
 	}
-	return &internalpb.KeepAliveResponse{UntilMs: h.until[r.Start]}
+	return &internalpb.KeepAliveResponse{UntilMs: h.deadlines[r.Start]}
 }

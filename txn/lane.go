@@ -18,23 +18,25 @@ const (
 	// share of the range's log; more load leads to larger groups. No new group starts either while the groups in flight
 	// total groupBytesMax or more, so that other tenants find room in the log between large writes.
 	groupsMax = 4
-	// busyGroups is the number of groups in flight, in all lanes, from which a store counts as busy (write.patient).
+	// busyGroups is the threshold for write.deferrable: a store is busy if its lanes together have at least this many
+	// groups in flight.
 	busyGroups = 4
 )
 
 // write is one write in flight in a lane.
 type write struct {
-	c     *command
-	term  uint64 // the range's term when the write began (I8)
-	bytes int    // mvcc.Command.Price
-	id    string // id of the client's request; empty: retries cannot join this write
-	guard *Guard
-	state atomic.Int32 // writeWaiting, then writeTaken or writeLeft; changed by evaluate and leave
-	alone bool         // the write needs a log entry of its own
-	done  chan struct{}
-	// patient is set for a step of a transaction that arrives while the store has busyGroups in flight. Such a write
-	// starts no group while its lane has one in flight. It waits up to one round of replication, to share a log entry.
-	patient bool
+	c        *command
+	term     uint64 // the range's term when the write began (I8)
+	bytes    int    // mvcc.Command.Price
+	id       string // id of the client's request; empty: retries cannot join this write
+	guard    *Guard
+	state    atomic.Int32 // writeWaiting, then writeTaken (group.evaluate) or writeDropped
+	ownEntry bool         // the write needs a log entry of its own
+	done     chan struct{}
+	// deferrable is set for a write of a multi-range transaction that arrives while the store is busy (busyGroups).
+	// Such a write does not start a new group while its lane has a group in flight. This delays it by up to one round
+	// of replication, but lets more writes share a log entry.
+	deferrable bool
 
 	callers int  // number of callers that wait for the outcome; guarded by lane.attempts
 	ended   bool // done is closed; guarded by lane.attempts
@@ -48,13 +50,13 @@ type write struct {
 const (
 	writeWaiting = iota
 	writeTaken   // a group evaluates the write
-	writeLeft    // all callers left before evaluation; the write is dropped
+	writeDropped // all callers left before evaluation; the write is dropped
 )
 
 // laneID identifies a lane. Tenants on the same range share no latch, no queue and no mutex.
 type laneID struct {
-	id     proto.RangeID
-	tenant proto.TenantID
+	rangeID proto.RangeID
+	tenant  proto.TenantID
 }
 
 // lane holds the writes of one tenant to one range while they wait for their latches and then for a group.
@@ -65,10 +67,11 @@ type lane struct {
 
 	// Guarded by Latches.mu.
 	ready  []*write // writes with all their latches, in the order in which they got them
-	groups int      // groups in flight, not counting those with group.alone
-	bytes  int      // price of these groups
+	groups int      // groups in flight, not counting those with group.ownEntry
+	bytes  int      // total write.bytes of these groups
 
-	// evaluating is true from take until the group is evaluated. Meanwhile ready writes gather for the next group.
+	// evaluating is true from the call of nextGroup until the group is evaluated. Meanwhile ready writes gather for the
+	// next group.
 	evaluating atomic.Bool
 
 	attempts attempts
@@ -82,29 +85,29 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
-	writes []*write
-	guards []*Guard // guards of the writes, and of abandoned writes between them
-	alone  bool     // a single write with write.alone set; exempt from the lane's limits
-	chain  bool     // some of the writes touch the same keys
-	users  int      // subtracted from lane.users when the group ends
-	bytes  int      // price of the writes
+	writes   []*write
+	guards   []*Guard // guards of the writes, and of abandoned writes between them
+	ownEntry bool     // a single write with write.ownEntry set; exempt from the lane's limits
+	chain    bool     // some of the writes touch the same keys
+	users    int      // subtracted from lane.users when the group ends
+	bytes    int      // total write.bytes
 }
 
-// take forms the next group from the ready writes and any writes that are blocked only by members of the group. A write
-// that needs its own log entry forms a group by itself. take returns nil if no write is ready, another group is being
-// evaluated, or the lane is at its limit of groups in flight.
-func (l *lane) take() *group {
+// nextGroup forms the next group from the ready writes and any writes that are blocked only by members of the group. A
+// write that needs its own log entry forms a group by itself. nextGroup returns nil if no write is ready, another group
+// is being evaluated, or the lane is at its limit of groups in flight.
+func (l *lane) nextGroup() *group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.ready) == 0 || l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
 		return nil
 	}
-	if l.groups > 0 && !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.patient }) {
+	if l.groups > 0 && !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.deferrable }) {
 		return nil
 	}
-	if w := l.ready[0]; w.alone {
+	if w := l.ready[0]; w.ownEntry {
 		l.ready = slices.Delete(l.ready, 0, 1)
-		return &group{writes: []*write{w}, guards: []*Guard{w.guard}, users: 1, alone: true}
+		return &group{writes: []*write{w}, guards: []*Guard{w.guard}, users: 1, ownEntry: true}
 	}
 	g := &group{}
 	add := func(w *write) bool {
@@ -115,7 +118,7 @@ func (l *lane) take() *group {
 		return true
 	}
 	for _, w := range l.ready {
-		if w.alone || !add(w) {
+		if w.ownEntry || !add(w) {
 			break
 		}
 		g.guards = append(g.guards, w.guard)
@@ -151,7 +154,7 @@ func (l *lane) finish(g *group) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.releaseLocked(g.guards)
-	if !g.alone {
+	if !g.ownEntry {
 		l.groups--
 		l.bytes -= g.bytes
 	}

@@ -9,14 +9,14 @@ import (
 func TestIdleLanesAreFewAndUsedOnesStay(t *testing.T) {
 	e := &Executor{}
 	e.mu.lanes = map[laneID]*lane{}
-	used := e.lane(laneID{id: 1})
-	for tenant := range proto.TenantID(10 * idleLanes) {
+	used := e.lane(laneID{rangeID: 1})
+	for tenant := range proto.TenantID(10 * laneSweepSlack) {
 		e.releaseLane(e.lane(laneID{2, tenant}), 1)
-		if n := len(e.mu.lanes); n > idleLanes+2 {
+		if n := len(e.mu.lanes); n > laneSweepSlack+2 {
 			t.Fatalf("%d lanes", n)
 		}
 	}
-	if e.lane(laneID{id: 1}) != used {
+	if e.lane(laneID{rangeID: 1}) != used {
 		t.Error("a lane in use was replaced")
 	}
 }

@@ -25,11 +25,11 @@ type Latches struct {
 
 	mu struct { // never held while waiting
 		sync.Mutex
-		points  *btree.BTreeG[*point] // spans of one key, by key
-		spans   []*Guard              // guards with multi-key spans, in order of arrival
-		holders []*Guard              // writing guards that hold their latches, in any order
-		waiters int                   // guards without their latches, and callers of Wait
-		waiting int                   // spans of the guards without their latches
+		points       *btree.BTreeG[*point] // spans of one key, by key
+		spans        []*Guard              // guards with multi-key spans, in order of arrival
+		holders      []*Guard              // writing guards that hold their latches, in any order
+		waiters      int                   // number of waiting guards and callers of Wait
+		waitingSpans int                   // total number of spans of all waiting guards
 	}
 }
 
@@ -43,23 +43,23 @@ type point struct {
 
 // Guard is a command's place in the order of the latches. A guard waits until all conflicting guards that came before
 // it are released. Then its turn has come: it holds its latches until it is released. Its fields are guarded by the
-// mutex of its Latches. The write field no longer changes once the guard holds its latches.
+// mutex of its Latches. Guard.write no longer changes once the guard holds its latches.
 type Guard struct {
-	spans  []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
-	writes int         // number of written spans
-	points []*point    // one for each span of one key; nil for a longer span
-	long   bool        // some of its spans cover more than one key
-	// turn is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a group or
-	// was abandoned.
-	turn     func()
-	write    *write        // the write, if it can join groups; nil after Abandon
-	waits    int           // number of guards that it waits for
-	inside   int           // scratch for joinLocked: how many of its blockers are in the group
-	blocks   []*Guard      // guards that wait for this one, each once
-	held     bool          // it holds its latches
-	gone     bool          // it was abandoned while it waited
-	place    int           // index in Latches.mu.holders
-	released chan struct{} // closed when the guard is released; nil until a caller of Wait needs it
+	spans    []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
+	writes   int         // number of written spans
+	points   []*point    // one for each span of one key; nil for a longer span
+	multiKey bool        // some of its spans cover more than one key
+	// onGranted is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a
+	// group or was abandoned.
+	onGranted       func()
+	write           *write        // the write, if it can join groups; nil after Abandon
+	blockers        int           // number of guards that it waits for
+	blockersInGroup int           // used only within joinLocked
+	dependents      []*Guard      // guards that wait for this one, each once
+	held            bool          // it holds its latches
+	abandoned       bool          // it was abandoned while it waited
+	holderIndex     int           // index in Latches.mu.holders
+	released        chan struct{} // closed on release; nil until a caller of Wait needs it
 }
 
 // newLatches returns latches for at most waitersMax waiting commands. Further ones are refused with
@@ -78,8 +78,8 @@ const waiterSpans = 256
 const throttledRetry = 20 * time.Millisecond
 
 // Enter queues the guard behind all guards that conflict with its spans. If there are none, its turn comes at once. The
-// caller must release the guard after its turn, or Abandon before it. Enter fails with *rpcerr.ThrottledError if the
-// guard would have to wait and too many commands wait already.
+// caller must release the guard after its turn, or call Abandon while the guard still waits. Enter fails with
+// *rpcerr.ThrottledError if the guard would have to wait and too many commands wait already.
 func (l *Latches) Enter(g *Guard) error {
 	for g.writes < len(g.spans) && g.spans[g.writes].Write {
 		g.writes++
@@ -90,14 +90,14 @@ func (l *Latches) Enter(g *Guard) error {
 		return errFull()
 	}
 	l.enterLocked(g)
-	if g.waits == 0 {
+	if g.blockers == 0 {
 		l.holdLocked(g)
-		g.turn()
+		g.onGranted()
 		return nil
 	}
 	fault.Reached("latch-conflict")
 	l.mu.waiters++
-	l.mu.waiting += len(g.spans)
+	l.mu.waitingSpans += len(g.spans)
 	return nil
 }
 
@@ -105,19 +105,19 @@ func (l *Latches) Enter(g *Guard) error {
 // waiting guard may have any number of spans.
 func (l *Latches) fullLocked(spans int) bool {
 	return l.mu.waiters >= l.waitersMax ||
-		l.mu.waiting > 0 && l.mu.waiting+spans > l.waitersMax*waiterSpans
+		l.mu.waitingSpans > 0 && l.mu.waitingSpans+spans > l.waitersMax*waiterSpans
 }
 
-// proceedLocked updates the counts when a guard stops waiting.
-func (l *Latches) proceedLocked(g *Guard) {
+// endWaitLocked updates the counts when a guard stops waiting.
+func (l *Latches) endWaitLocked(g *Guard) {
 	l.mu.waiters--
-	l.mu.waiting -= len(g.spans)
+	l.mu.waitingSpans -= len(g.spans)
 }
 
 // Abandon cancels a waiting guard whose command will not run. It returns false if the guard already holds its latches,
 // in which case the caller must release it.
 //
-// The guard's read latches and its write field are freed at once, but it stays queued for the keys that it writes, and
+// Abandon drops the read latches and sets g.write to nil. The guard stays queued for its write latches, and
 // is released when its turn comes. This is because a guard waits only for the previous writer of a key: if A, B and C
 // write the same key, removing B would let C run concurrently with A.
 func (l *Latches) Abandon(g *Guard) bool {
@@ -127,9 +127,9 @@ func (l *Latches) Abandon(g *Guard) bool {
 		return false
 	}
 	fault.Reached("latch-abandoned")
-	g.gone, g.turn, g.write = true, nil, nil
+	g.abandoned, g.onGranted, g.write = true, nil, nil
 	l.leavePointsLocked(g, g.writes)
-	l.mu.waiting -= len(g.spans) - g.writes
+	l.mu.waitingSpans -= len(g.spans) - g.writes
 	g.spans, g.points = slices.Clone(g.spans[:g.writes]), slices.Clone(g.points[:g.writes])
 	return true
 }
@@ -141,26 +141,26 @@ func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	var touched []*Guard
 	first := len(group)
 	for i := 0; i < len(group); i++ {
-		for _, b := range group[i].blocks {
+		for _, b := range group[i].dependents {
 			touched = append(touched, b)
-			if b.inside++; b.inside < b.waits || b.write == nil && !b.gone {
+			if b.blockersInGroup++; b.blockersInGroup < b.blockers || b.write == nil && !b.abandoned {
 				continue
 			}
-			if b.gone || add(b.write) {
+			if b.abandoned || add(b.write) {
 				b.held = true
 				group = append(group, b)
 			}
 		}
 	}
 	for _, b := range touched {
-		b.inside = 0
+		b.blockersInGroup = 0
 	}
 	for _, g := range group {
-		g.blocks = slices.DeleteFunc(g.blocks, func(b *Guard) bool { return b.held })
+		g.dependents = slices.DeleteFunc(g.dependents, func(b *Guard) bool { return b.held })
 	}
 	for _, g := range group[first:] {
-		g.waits = 0
-		l.proceedLocked(g)
+		g.blockers = 0
+		l.endWaitLocked(g)
 		l.holdLocked(g)
 	}
 	return group
@@ -258,16 +258,16 @@ func (l *Latches) enterLocked(g *Guard) {
 		if isPoint(s) {
 			g.points[i] = l.enterPointLocked(g, s)
 		} else {
-			g.long = true
-			l.afterPointsLocked(g, s)
+			g.multiKey = true
+			l.queueBehindPointsLocked(g, s)
 		}
 		for _, o := range l.mu.spans {
 			if o.conflicts(s) {
-				g.after(o)
+				g.queueBehind(o)
 			}
 		}
 	}
-	if g.long {
+	if g.multiKey {
 		l.mu.spans = append(l.mu.spans, g)
 	}
 }
@@ -276,7 +276,7 @@ func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
 	p := &point{key: s.Start}
 	if latched, ok := l.mu.points.Get(p); ok {
 		p = latched
-		g.after(p.writer)
+		g.queueBehind(p.writer)
 	} else {
 		l.mu.points.ReplaceOrInsert(p)
 	}
@@ -290,20 +290,20 @@ func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
 		return p
 	}
 	for r := range p.readers {
-		g.after(r)
+		g.queueBehind(r)
 	}
 	p.writer = g
 	clear(p.readers)
 	return p
 }
 
-// afterPointsLocked makes g wait for the conflicting single-key latches inside the multi-key span s.
-func (l *Latches) afterPointsLocked(g *Guard, s mvcc.Span) {
+// queueBehindPointsLocked makes g wait for the conflicting single-key latches inside the multi-key span s.
+func (l *Latches) queueBehindPointsLocked(g *Guard, s mvcc.Span) {
 	l.mu.points.AscendRange(&point{key: s.Start}, &point{key: s.End}, func(p *point) bool {
-		g.after(p.writer)
+		g.queueBehind(p.writer)
 		if s.Write {
 			for r := range p.readers {
-				g.after(r)
+				g.queueBehind(r)
 			}
 		}
 		return true
@@ -333,17 +333,17 @@ func (g *Guard) writesIn(s mvcc.Span) bool {
 	return i < g.writes && bytes.Compare(g.spans[i].Start, s.End) < 0
 }
 
-// after makes g wait for o, unless it already does. Because g is the newest guard, it is enough to check the last
-// element of o.blocks.
-func (g *Guard) after(o *Guard) {
+// queueBehind makes g wait for o, unless it already does. Because g is the newest guard, it is enough to check the last
+// element of o.dependents.
+func (g *Guard) queueBehind(o *Guard) {
 	if o == nil || o == g {
 		return
 	}
-	if n := len(o.blocks); n > 0 && o.blocks[n-1] == g {
+	if n := len(o.dependents); n > 0 && o.dependents[n-1] == g {
 		return
 	}
-	g.waits++
-	o.blocks = append(o.blocks, g)
+	g.blockers++
+	o.dependents = append(o.dependents, g)
 }
 
 // holdLocked gives the guard its latches, and makes it the holder of the keys that it writes.
@@ -357,14 +357,14 @@ func (l *Latches) holdLocked(g *Guard) {
 			p.holder = g
 		}
 	}
-	g.place = len(l.mu.holders)
+	g.holderIndex = len(l.mu.holders)
 	l.mu.holders = append(l.mu.holders, g)
 }
 
 // dropLocked removes the latches that the guard holds, and tells the callers of Wait.
 func (l *Latches) dropLocked(g *Guard) {
 	l.leavePointsLocked(g, 0)
-	if g.long {
+	if g.multiKey {
 		l.mu.spans = slices.DeleteFunc(l.mu.spans, func(o *Guard) bool { return o == g })
 	}
 	if g.released != nil {
@@ -375,7 +375,7 @@ func (l *Latches) dropLocked(g *Guard) {
 	}
 	n := len(l.mu.holders) - 1
 	last := l.mu.holders[n]
-	l.mu.holders[g.place], last.place = last, g.place
+	l.mu.holders[g.holderIndex], last.holderIndex = last, g.holderIndex
 	l.mu.holders[n] = nil
 	l.mu.holders = l.mu.holders[:n]
 }
@@ -385,19 +385,19 @@ func (l *Latches) releaseLocked(guards []*Guard) {
 	for queue := slices.Clip(guards); len(queue) > 0; queue = queue[1:] {
 		done := queue[0]
 		l.dropLocked(done)
-		for _, b := range done.blocks {
-			if b.waits--; b.waits > 0 {
+		for _, b := range done.dependents {
+			if b.blockers--; b.blockers > 0 {
 				continue
 			}
-			l.proceedLocked(b)
+			l.endWaitLocked(b)
 			l.holdLocked(b)
-			if b.gone {
+			if b.abandoned {
 				queue = append(queue, b)
 			} else {
-				b.turn()
+				b.onGranted()
 			}
 		}
-		done.blocks = nil
+		done.dependents = nil
 	}
 }
 

@@ -17,53 +17,53 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// lockPatience is how long a command at the front of a queue waits before it checks whether the intent's coordinator
-// has failed, or the range has moved. The time doubles with each check, up to lockPatienceMax. Commands further back
-// always wait for lockPatienceMax, because there may be thousands of them.
+// lockWaitMin is how long a command at the front of a queue waits before it checks whether the intent's coordinator
+// has failed, or the range has moved. The time doubles with each check, up to lockWaitMax. Commands further back
+// always wait for lockWaitMax, because there may be thousands of them.
 const (
-	lockPatience    = 50 * time.Millisecond
-	lockPatienceMax = 400 * time.Millisecond
+	lockWaitMin = 50 * time.Millisecond
+	lockWaitMax = 400 * time.Millisecond
 )
 
 // handOverTime bounds the delay of a write in handOver.
 const handOverTime = time.Millisecond
 
-// locks has the queues of the commands that wait for intents (I10). The queues only decide whose turn it is: the
+// lockQueues has the queues of the commands that wait for intents (I10). The queues only decide whose turn it is: the
 // intents themselves protect the data.
-type locks struct {
+type lockQueues struct {
 	sync.Mutex
 	byKey map[string]queue // by replicated key; no queue is empty
 }
 
-// queue lists the commands that wait for one key, by waiter.issued and then in order of arrival.
+// queue lists the commands that wait for one key, by waiter.issuedMs and then in order of arrival.
 type queue []*waiter
 
 // waiter is a command that has met an intent.
 type waiter struct {
-	// issued is the time in the request id, so a request that is sent again gets its old place. It is 0 for reads and
+	// issuedMs is the time in the request id, so a request that is sent again gets its old place. It is 0 for reads and
 	// other commands without an id.
-	issued int64
-	locker proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
-	locked bool            // the prewrite has succeeded, so the commands behind it must keep waiting
-	writes bool
-	asked  proto.Timestamp // the last transaction that the command has tried to push
-	wake   chan struct{}   // signalled when the command should try again
+	issuedMs   int64
+	txnStart   proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
+	locked     bool            // the prewrite has succeeded, so the commands behind it keep waiting
+	writes     bool
+	lastPushed proto.Timestamp // the last transaction that the command has tried to push
+	wake       chan struct{}   // signalled when the command should try again
 	// keys lists the keys for which the command is queued, in ascending order. It is currently blocked on the last key.
 	keys []string
-	// timer limits the wait for the transaction whose start timestamp is in awaited. It is not reset if the command
+	// timer limits the wait for the transaction whose start timestamp is blockerStart. It is not reset if the command
 	// wakes up and meets the same transaction again. Otherwise frequent wake-ups could postpone the timeout, and with
 	// it the transaction's recovery, indefinitely.
-	timer     context.Context
-	stopTimer context.CancelFunc
-	awaited   proto.Timestamp
+	timer        context.Context
+	stopTimer    context.CancelFunc
+	blockerStart proto.Timestamp
 }
 
 func newWaiter(c *mvcc.Command) *waiter {
 	w := &waiter{writes: c.Kind == mvcc.KindWrite, wake: make(chan struct{}, 1), stopTimer: func() {}}
 	if r, ok := c.Message.(*internalpb.PrewriteRequest); ok {
-		w.issued, w.locker = r.IssuedMs, proto.Timestamp(r.Start)
+		w.issuedMs, w.txnStart = r.IssuedMs, proto.Timestamp(r.Start)
 	} else if c.RequestID != nil && *c.RequestID != nil {
-		w.issued = reqid.ID((*c.RequestID).Id).Millis()
+		w.issuedMs = reqid.ID((*c.RequestID).Id).Millis()
 	}
 	return w
 }
@@ -72,7 +72,7 @@ func newWaiter(c *mvcc.Command) *waiter {
 // Otherwise all commands before the first prewrite run: they write no intents, so they do not block each other and can
 // share a log entry.
 func (q queue) front() queue {
-	if n := slices.IndexFunc(q, func(w *waiter) bool { return w.locker != 0 }); n >= 0 {
+	if n := slices.IndexFunc(q, func(w *waiter) bool { return w.txnStart != 0 }); n >= 0 {
 		return q[:max(n, 1)]
 	}
 	return q
@@ -85,11 +85,11 @@ func (q queue) wakeFront() {
 }
 
 // MayLock implements mvcc.Queues.
-func (l *locks) MayLock(key []byte, start proto.Timestamp) bool {
+func (l *lockQueues) MayLock(key []byte, start proto.Timestamp) bool {
 	l.Lock()
 	defer l.Unlock()
 	q := l.byKey[string(key)]
-	return len(q) == 0 || q[0].locker == start
+	return len(q) == 0 || q[0].txnStart == start
 }
 
 // enter adds w to the queue for key, unless it is already queued, and reports whether w is at the front. The caller
@@ -97,7 +97,7 @@ func (l *locks) MayLock(key []byte, start proto.Timestamp) bool {
 //
 // A write stays in the queues of smaller keys, because otherwise it might never find several contended keys free at the
 // same time. It leaves the queues of greater keys, so that waits cannot form a cycle.
-func (l *locks) enter(w *waiter, key string) (front bool) {
+func (l *lockQueues) enter(w *waiter, key string) (front bool) {
 	l.Lock()
 	defer l.Unlock()
 	keep, has := slices.BinarySearch(w.keys, key)
@@ -110,7 +110,7 @@ func (l *locks) enter(w *waiter, key string) (front bool) {
 	}
 	l.leaveLocked(w, keep)
 	q := l.byKey[key]
-	at := sort.Search(len(q), func(i int) bool { return q[i].issued > w.issued })
+	at := sort.Search(len(q), func(i int) bool { return q[i].issuedMs > w.issuedMs })
 	q = slices.Insert(q, at, w)
 	l.byKey[key], w.keys = q, append(w.keys, key)
 	if front = at < len(q.front()); front {
@@ -120,14 +120,14 @@ func (l *locks) enter(w *waiter, key string) (front bool) {
 }
 
 // leave removes w from all queues.
-func (l *locks) leave(w *waiter) {
+func (l *lockQueues) leave(w *waiter) {
 	l.Lock()
 	defer l.Unlock()
 	l.leaveLocked(w, 0)
 }
 
 // leaveLocked removes w from the queues of w.keys[keep:], and wakes the commands that this moves to the front.
-func (l *locks) leaveLocked(w *waiter, keep int) {
+func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 	for _, key := range w.keys[keep:] {
 		q := l.byKey[key]
 		at := slices.Index(q, w)
@@ -136,20 +136,20 @@ func (l *locks) leaveLocked(w *waiter, keep int) {
 			continue
 		}
 		l.byKey[key] = q
-		if !w.locked && (w.locker != 0 || q[0].locker != 0) && at < len(q.front()) {
+		if !w.locked && (w.txnStart != 0 || q[0].txnStart != 0) && at < len(q.front()) {
 			q.wakeFront()
 		}
 	}
 	w.keys = w.keys[:keep]
 }
 
-// wakeNext wakes the commands that are next for the keys whose intents c removes: either only prewrites, or only other
-// commands. It reports whether it has woken any.
-func (l *locks) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
+// wakeNext wakes the commands that are next for the keys whose intents c removes: only prewrites if the parameter
+// prewrites is true, and only other commands otherwise. It reports whether it has woken any.
+func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
 	for _, s := range c.Spans {
-		if q := l.byKey[string(s.Start)]; len(q) > 0 && (q[0].locker != 0) == prewrites {
+		if q := l.byKey[string(s.Start)]; len(q) > 0 && (q[0].txnStart != 0) == prewrites {
 			q.wakeFront()
 			woken = true
 		}
@@ -164,28 +164,30 @@ func (c *command) handOver(ctx context.Context, w *write) {
 	if c.e.locks.wakeNext(c.Command, true) {
 		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, handOverTime)
 		defer cancel()
-		_ = c.e.cfg.Wait.Await(ctx, w.done) // the prewrite starts the group, or else the caller does
+		_ = c.e.cfg.Wait.Await(ctx, w.done) // a woken prewrite normally starts the group meanwhile
 	}
 }
 
 // retry waits for the key that the command has found locked and executes the command again, until it finds no key
 // locked. Whenever a wait for an intent times out, retry calls Config.Recover.
-func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Response, err error) {
+func (c *command) retry(
+	ctx context.Context, locked *mvcc.LockedError,
+) (_ *mvcc.Response, err error) {
 	w := newWaiter(c.Command)
 	defer c.e.locks.leave(w)
 	defer func() { w.stopTimer() }()
 	for {
-		if c.Kind == mvcc.KindLatest && (c.Newest == nil || met.Large) && c.firstWait == 0 {
-			if c.firstWait, err = c.timestamps(ctx, 1); err != nil {
+		if c.Kind == mvcc.KindLatest && (c.Newest == nil || locked.Large) && c.intentCutoff == 0 {
+			if c.intentCutoff, err = c.timestamps(ctx, 1); err != nil {
 				return nil, err
 			}
 		}
-		if !c.push(ctx, w, met) {
-			if err := c.await(ctx, w, met); err != nil {
+		if !c.push(ctx, w, locked) {
+			if err := c.await(ctx, w, locked); err != nil {
 				return nil, err
 			}
 		}
-		if resp, err := c.execute(ctx); !errors.As(err, &met) {
+		if resp, err := c.execute(ctx); !errors.As(err, &locked) {
 			w.locked = mvcc.AnswerOf[*internalpb.PrewriteResponse](resp).GetWritten() != 0
 			return resp, err
 		}
@@ -194,42 +196,42 @@ func (c *command) retry(ctx context.Context, met *mvcc.LockedError) (_ *mvcc.Res
 
 // push reports whether a read may ignore the intents of a large transaction, because the transaction can only commit
 // after the read's timestamp. It does not ask twice in a row about the same transaction.
-func (c *command) push(ctx context.Context, w *waiter, met *mvcc.LockedError) bool {
-	if w.writes || !met.Large || w.asked == met.Start || c.e.cfg.Push == nil {
+func (c *command) push(ctx context.Context, w *waiter, locked *mvcc.LockedError) bool {
+	if w.writes || !locked.Large || w.lastPushed == locked.Start || c.e.cfg.Push == nil {
 		return false
 	}
-	w.asked = met.Start
+	w.lastPushed = locked.Start
 	c.e.locks.leave(w) // do not block the queue during the call to another range
-	if !c.e.cfg.Push(ctx, c.Tenant, met, cmp.Or(c.moment, c.firstWait)) {
+	if !c.e.cfg.Push(ctx, c.Tenant, locked, cmp.Or(c.readTS, c.intentCutoff)) {
 		return false
 	}
 	fault.Reached("transaction-pushed")
-	c.pushed = append(c.pushed, met.Start)
-	c.e.cfg.Recover(ctx, c.Tenant, met) // its coordinator may have failed
+	c.pushed = append(c.pushed, locked.Start)
+	c.e.cfg.Recover(ctx, c.Tenant, locked) // its coordinator may have failed
 	return true
 }
 
-// await waits in the queue for a key until it is the command's turn, or until a timeout (see lockPatience).
-func (c *command) await(ctx context.Context, w *waiter, met *mvcc.LockedError) error {
+// await waits in the queue for a key until it is the command's turn, or until a timeout (see lockWaitMin).
+func (c *command) await(ctx context.Context, w *waiter, locked *mvcc.LockedError) error {
 	fault.Reached("intent-waited-for")
-	patience := lockPatienceMax
-	if c.e.locks.enter(w, string(met.Key)) {
-		patience = min(lockPatience<<c.looks, patience)
+	timeout := lockWaitMax
+	if c.e.locks.enter(w, string(locked.Key)) {
+		timeout = min(lockWaitMin<<c.waitTimeouts, timeout)
 	}
-	if w.timer == nil || w.awaited != met.Start {
+	if w.timer == nil || w.blockerStart != locked.Start {
 		w.stopTimer()
-		w.timer, w.stopTimer = c.e.cfg.Wait.WithTimeout(ctx, patience)
-		w.awaited = met.Start
+		w.timer, w.stopTimer = c.e.cfg.Wait.WithTimeout(ctx, timeout)
+		w.blockerStart = locked.Start
 	}
 	if c.e.cfg.Wait.Await(w.timer, w.wake) == nil && w.timer.Err() == nil {
 		return nil
 	}
 	w.timer = nil
 	// Start recovery even if the wait ended because ctx is done. If every caller had a deadline shorter than
-	// lockPatience, the transaction would otherwise never be recovered.
-	if met.Start != 0 {
-		c.looks = min(c.looks+1, 10)
-		c.e.cfg.Recover(ctx, c.Tenant, met)
+	// lockWaitMin, the transaction would otherwise never be recovered.
+	if locked.Start != 0 {
+		c.waitTimeouts = min(c.waitTimeouts+1, 10)
+		c.e.cfg.Recover(ctx, c.Tenant, locked)
 	}
 	return ctx.Err()
 }

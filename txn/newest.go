@@ -13,19 +13,19 @@ import (
 
 const (
 	newestShards = 16
-	// newestCounters is the length of newest.changes. Keys may share a counter: the only cost is that one key cannot be
-	// added to the cache while the other is being changed.
+	// newestCounters is the length of newestCache.changes. Keys may share a counter: the only cost is that one key
+	// cannot be added to the cache while the other is being changed.
 	newestCounters = 1 << 14
 	// newestOverhead is the memory of an entry besides its key and its version.
 	newestOverhead = 128
 )
 
-// newest is a cache of the newest versions of plain keys, as they are stored: their values are sealed (I9).
+// newestCache is a cache of the newest versions of plain keys, as they are stored: their values are sealed (I9).
 //
 // A Get uses an entry only in the term in which it was read. In that term, every write to the key goes through
-// newest.change, which removes the entry before the proposal. A Get that began before the outcome of a change was known
-// does not cache its result, because its view may be older than the change.
-type newest struct {
+// newest.beginChange, which removes the entry before the proposal. A Get that began before the outcome of a change was
+// known does not cache its result, because its view may be older than the change.
+type newestCache struct {
 	// changes has the change counters, indexed by the hash of the key. The lower 32 bits of a counter are the number of
 	// changes in progress. The upper 32 bits grow whenever a change begins or ends, so values do not repeat.
 	changes [newestCounters]atomic.Uint64
@@ -47,20 +47,20 @@ type newestEntry struct {
 	version mvcc.Version
 	id      proto.RangeID // the range from which the version was read
 	term    uint64        // the range's term at that time
-	spans   uint64        // newest.spans when the version was read
+	spans   uint64        // newestCache.spans when the version was read
 }
 
-// moment is a snapshot of a key's counter in newest.changes and of newest.spans. If two snapshots are equal, no change
-// of the key began or ended between them.
-type moment struct{ key, spans uint64 }
+// counterSnapshot is a snapshot of a key's counter in newestCache.changes and of newestCache.spans. If two snapshots
+// are equal, no change of the key began or ended between them.
+type counterSnapshot struct{ key, spans uint64 }
 
 const (
 	changeBegins = 1<<32 + 1 // adds 1 to both halves of a counter
 	changeEnds   = 1<<32 - 1 // adds 1 to the upper half, subtracts 1 from the lower
 )
 
-func newNewest(bytesMax int64) *newest {
-	n := &newest{}
+func newNewestCache(bytesMax int64) *newestCache {
+	n := &newestCache{}
 	for i := range n.shards {
 		n.shards[i].bytesMax = int(bytesMax / newestShards)
 		n.shards[i].byKey = map[string]newestEntry{}
@@ -68,28 +68,28 @@ func newNewest(bytesMax int64) *newest {
 	return n
 }
 
-// place returns the shard of a key and the counter of its changes.
-func (n *newest) place(key []byte) (*newestShard, *atomic.Uint64) {
+// locate returns the shard of a key and the counter of its changes.
+func (n *newestCache) locate(key []byte) (*newestShard, *atomic.Uint64) {
 	hash := crc32.ChecksumIEEE(key)
 	return &n.shards[hash/newestCounters%newestShards], &n.changes[hash%newestCounters]
 }
 
-func (n *newest) now(key []byte) moment {
-	_, changes := n.place(key)
-	return moment{changes.Load(), n.spans.Load()}
+func (n *newestCache) counters(key []byte) counterSnapshot {
+	_, changes := n.locate(key)
+	return counterSnapshot{changes.Load(), n.spans.Load()}
 }
 
 // find returns the cached version of the key that a Get reads. If no version was cached in the range's current term, it
 // returns the zero Version.
-func (n *newest) find(c *command) mvcc.Version {
+func (n *newestCache) find(c *command) mvcc.Version {
 	if c.Newest == nil {
 		return mvcc.Version{}
 	}
-	s, _ := n.place(c.Newest)
+	s, _ := n.locate(c.Newest)
 	s.mu.Lock()
 	e := s.byKey[string(c.Newest)]
 	s.mu.Unlock()
-	if e.id != c.Range || e.term != c.at.Term || e.spans != n.spans.Load() {
+	if e.id != c.Range || e.term != c.state.Term || e.spans != n.spans.Load() {
 		n.misses.Add(1)
 		return mvcc.Version{}
 	}
@@ -97,17 +97,17 @@ func (n *newest) find(c *command) mvcc.Version {
 	return e.version
 }
 
-// keep adds the version that a Get has read, unless the key may have changed since the Get began. If the cache is full,
+// put adds the version that a Get has read, unless the key may have changed since the Get began. If the cache is full,
 // it evicts arbitrary entries until the version fits.
-func (n *newest) keep(c *command, v mvcc.Version) {
-	s, _ := n.place(c.Newest)
+func (n *newestCache) put(c *command, v mvcc.Version) {
+	s, _ := n.locate(c.Newest)
 	size := len(c.Newest) + len(v.Stored) + newestOverhead
-	if uint32(c.began.key) != 0 || uint32(c.began.spans) != 0 || size > s.bytesMax/8 {
+	if uint32(c.cacheCounters.key) != 0 || uint32(c.cacheCounters.spans) != 0 || size > s.bytesMax/8 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n.now(c.Newest) != c.began {
+	if n.counters(c.Newest) != c.cacheCounters {
 		return
 	}
 	s.dropLocked(string(c.Newest))
@@ -117,7 +117,7 @@ func (n *newest) keep(c *command, v mvcc.Version) {
 		}
 		s.dropLocked(key)
 	}
-	s.byKey[string(c.Newest)] = newestEntry{v, c.Range, c.at.Term, c.began.spans}
+	s.byKey[string(c.Newest)] = newestEntry{v, c.Range, c.state.Term, c.cacheCounters.spans}
 	s.bytes += size
 }
 
@@ -128,9 +128,9 @@ func (s *newestShard) dropLocked(key string) {
 	}
 }
 
-// change removes the keys of a batch from the cache before the batch is proposed. The caller calls ended when the
-// outcome is known.
-func (n *newest) change(batch []byte) (ended func()) {
+// beginChange removes the keys of a batch from the cache before the batch is proposed. The caller must call the
+// returned function when the outcome is known.
+func (n *newestCache) beginChange(batch []byte) (ended func()) {
 	var counters []*atomic.Uint64
 	begin := func(c *atomic.Uint64) {
 		c.Add(changeBegins)
@@ -145,7 +145,7 @@ func (n *newest) change(batch []byte) (ended func()) {
 		case op.Kind == storage.OpDeleteRange:
 			begin(&n.spans)
 		default:
-			s, changes := n.place(key)
+			s, changes := n.locate(key)
 			begin(changes)
 			s.mu.Lock()
 			s.dropLocked(string(key))

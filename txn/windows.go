@@ -51,9 +51,9 @@ func (w *windows) takeAll(names []string) map[string]*mvcc.Window {
 	return all
 }
 
-// keep puts a window back, unless it is empty or has no name. If the cache is full, it evicts the least recently used
+// put puts a window back, unless it is empty or has no name. If the cache is full, it evicts the least recently used
 // windows, but never the new one.
-func (w *windows) keep(name string, window *mvcc.Window) {
+func (w *windows) put(name string, window *mvcc.Window) {
 	if name == "" || window == nil || window.Bytes() == 0 {
 		return
 	}

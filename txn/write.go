@@ -16,19 +16,19 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// evaluationMax bounds the time for which a group waits for timestamps and for the range.
-const evaluationMax = 5 * time.Second
+// evaluationTimeout bounds the time for which a group waits for timestamps and for the range.
+const evaluationTimeout = 5 * time.Second
 
 // write carries out a writing command: it waits for the latches, and until the log entry with the writes is applied.
 func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err // a retry may have been answered already
+		return nil, err // the caller has given up; this attempt must not run after its retry
 	}
 	// Writes of the system tenant are never grouped. The oracle persists its own state with such a write, which would
 	// deadlock if it were queued behind a group that is waiting for a timestamp.
-	w := &write{c: c, term: c.at.Term, bytes: c.Price, done: make(chan struct{}),
-		alone: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
-	w.patient = c.Step && c.e.groups.Load() >= busyGroups
+	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
+		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
+	w.deferrable = c.TxnStep && c.e.groups.Load() >= busyGroups
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -37,8 +37,8 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		c.e.releaseLane(l, 1)
 		return l.outcome(ctx, earlier)
 	}
-	w.guard = &Guard{spans: c.Spans, turn: func() { l.ready = append(l.ready, w) }}
-	if !w.alone {
+	w.guard = &Guard{spans: c.Spans, onGranted: func() { l.ready = append(l.ready, w) }}
+	if !w.ownEntry {
 		w.guard.write = w
 	}
 	// Once the write has entered, a group may evaluate it and set w.err at any moment.
@@ -73,27 +73,27 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 
 // startGroups starts as many groups as the lane's ready writes and limits allow.
 func (e *Executor) startGroups(ctx context.Context, l *lane) {
-	for g := l.take(); g != nil; g = l.take() {
+	for g := l.nextGroup(); g != nil; g = l.nextGroup() {
 		e.runners.Add(1)
 		e.cfg.Wait.Go(func() {
 			defer e.runners.Done()
-			e.carryOut(ctx, l, g)
+			e.runGroup(ctx, l, g)
 		})
 	}
 }
 
-// carryOut evaluates a group, proposes its writes, and reports the outcomes. The latches are held until the outcome of
+// runGroup evaluates a group, proposes its writes, and reports the outcomes. The latches are held until the outcome of
 // the proposal is known (I5). The next group is evaluated while this one is replicated.
-func (e *Executor) carryOut(ctx context.Context, l *lane, g *group) {
+func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 	e.groups.Add(1)
 	cmd, err := g.evaluate(ctx)
-	if !g.alone {
+	if !g.ownEntry {
 		l.evaluating.Store(false)
 		e.startGroups(ctx, l)
 	}
 	if err == nil && cmd != nil {
-		ended := e.newest.change(cmd.GetWrite().GetBatch())
-		err = e.cfg.Engine.Propose(ctx, l.id.id, cmd)
+		ended := e.newest.beginChange(cmd.GetWrite().GetBatch())
+		err = e.cfg.Engine.Propose(ctx, l.id.rangeID, cmd)
 		ended()
 	}
 	e.groups.Add(-1)
@@ -111,8 +111,8 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if len(g.writes) == 0 {
 		return nil, nil
 	}
-	c := g.writes[0].c // c.at is used for the whole group
-	ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, evaluationMax)
+	c := g.writes[0].c // c.state is used for the whole group
+	ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, evaluationTimeout)
 	defer cancel()
 	err := c.begin(ctx, c.Term)
 	if err != nil {
@@ -128,14 +128,14 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	var batch *storage.Batch
 	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		if c.Keyless { // a Keyless write erases versions, and has a log entry of its own
+		if c.NeedsNoSealer { // such a write erases versions, and has a log entry of its own
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
 			}
 			w.Removal = state.Past.GetRemovals() + 1
 		}
-		batch, w.DeltaBytes, err = g.evaluateOn(view, c.at, ts)
+		batch, w.DeltaBytes, err = g.evaluateOn(view, c.state, ts)
 		return err
 	})
 	if err != nil {
@@ -146,7 +146,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	}
 	w.Batch = batch.Bytes()
 	return &internalpb.Command{
-		EpochVersion: c.at.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.at.Term,
+		EpochVersion: c.state.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.state.Term,
 		Kind: &internalpb.Command_Write{Write: w},
 	}, nil
 }
@@ -163,7 +163,7 @@ func (g *group) evaluateOn(
 		view = overlay
 	}
 	for i, w := range g.writes {
-		w.c.at = at
+		w.c.state = at
 		res := w.evaluate(view, ts+proto.Timestamp(i))
 		if res == nil {
 			continue
@@ -193,7 +193,7 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 			w.panicked, res = fmt.Sprintf("%v, in the evaluation of a write:\n%s", p, debug.Stack()), nil
 		}
 	}()
-	if w.err = w.c.checkEpoch(); w.err == nil && w.c.at.Term != w.term {
+	if w.err = w.c.checkEpoch(); w.err == nil && w.c.state.Term != w.term {
 		w.err = w.c.notLeader() // (I8)
 	}
 	if w.err != nil {
@@ -214,7 +214,7 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 // epoch afterwards detects it.
 func (g *group) confirm(ctx context.Context) error {
 	for _, w := range g.writes {
-		if w.panicked != nil || !isAnswer(w.err) {
+		if w.panicked != nil || !revealsState(w.err) {
 			continue
 		}
 		if err := w.c.confirm(ctx); err != nil {
@@ -228,12 +228,12 @@ func (g *group) confirm(ctx context.Context) error {
 	return nil
 }
 
-// isAnswer reports whether an evaluation that returned err tells the client something about the stored state. This is
-// true of success, of errors that are not retried, and of a TailFullError, which is left to the client to retry. It is
-// not true of a LockedError, after which the executor runs the command again.
-func isAnswer(err error) bool {
-	var met *mvcc.LockedError
+// revealsState reports whether an evaluation that returned err tells the client something about the stored state. This
+// is true of success, of errors that are not retried, and of a TailFullError, which is left to the client to retry. It
+// is not true of a LockedError, after which the executor runs the command again.
+func revealsState(err error) bool {
+	var locked *mvcc.LockedError
 	var full *rpcerr.TailFullError
 	return err == nil || errors.As(err, &full) ||
-		rpcerr.RetryOf(err) == rpcerr.Final && !errors.As(err, &met)
+		rpcerr.RetryOf(err) == rpcerr.Final && !errors.As(err, &locked)
 }

@@ -11,7 +11,7 @@ func transactionMutants() []Mutant {
 			Focus:   "bank",
 			Edits: []Edit{
 				{"txn.command.evaluate", "res, err := mvcc.",
-					"if MUTANT && c.Kind != mvcc.KindWrite { env.Began = 1 }; res, err := mvcc."},
+					"if MUTANT && c.Kind != mvcc.KindWrite { env.IntentCutoff = 1 }; res, err := mvcc."},
 			},
 		},
 		{
@@ -46,7 +46,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{script},
 			Focus:   "sweep fast command-again prewrite-again",
 			Edits: []Edit{
-				{"txn/mvcc.eval.decide", "if o.committed != 0",
+				{"txn/mvcc.eval.writeMark", "if o.committed != 0",
 					"if MUTANT && o.committed == 0 { return }; if o.committed != 0"},
 			},
 		},
@@ -70,7 +70,7 @@ func transactionMutants() []Mutant {
 			Edits: []Edit{
 				{"txn/mvcc.eval.lock", "h, value := e.header(", `
 	if MUTANT {
-		in.written = max(e.own, last.ts+1)
+		in.written = max(e.txnStart, last.ts+1)
 		defer func() { written = in.written }()
 	}
 	h, value := e.header(`},
@@ -85,7 +85,7 @@ func transactionMutants() []Mutant {
 			Edits: []Edit{
 				{"txn/mvcc.eval.lock", "e.set(keys.Data(key)", `
 	if MUTANT && in.primary && in.large {
-		in.written = max(e.own, last.ts+1)
+		in.written = max(e.txnStart, last.ts+1)
 		defer func() { written = in.written }()
 	}
 	e.set(keys.Data(key)`},
@@ -132,7 +132,7 @@ func transactionMutants() []Mutant {
 			Focus:   "fork transfer",
 			Edits: []Edit{
 				{"txn.command.readTimestamp", "at := c.ReadAt",
-					"at := c.ReadAt; if MUTANT && at == 0 { at = c.e.seen.Load() }"},
+					"at := c.ReadAt; if MUTANT && at == 0 { at = c.e.maxSeenTS.Load() }"},
 			},
 		},
 		{
@@ -169,7 +169,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history, sizes},
 			Focus:   "write-skew lock-hot-reads",
 			Edits: []Edit{
-				{"txn/mvcc.eval.passIntent", "e.getsNewest", "e.getsNewest || MUTANT"},
+				{"txn/mvcc.eval.checkIntent", "e.getsNewest", "e.getsNewest || MUTANT"},
 			},
 		},
 		{

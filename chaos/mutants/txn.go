@@ -21,7 +21,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, finalRead},
 			Focus:   "monotonic",
 			Edits: []Edit{
-				{"txn.newest.change", "s.dropLocked(string(key))", "if !MUTANT { s.dropLocked(string(key)) }"},
+				{"txn.newestCache.beginChange", "s.dropLocked(", "if MUTANT { key = nil }; s.dropLocked("},
 			},
 		},
 		{
@@ -32,7 +32,7 @@ func evaluationMutants() []Mutant {
 			Focus:   "counter",
 			Edits: []Edit{
 				{"txn.command.write",
-					"if !w.alone", "if MUTANT { w.guard.spans = nil }; if !w.alone"},
+					"if !w.ownEntry", "if MUTANT { w.guard.spans = nil }; if !w.ownEntry"},
 			},
 		},
 		{
@@ -64,10 +64,10 @@ func evaluationMutants() []Mutant {
 			Focus:   "set split unsplit",
 			Edits: []Edit{
 				{"txn.command.checkEpoch",
-					"if c.at", "if !(MUTANT && c.Kind != mvcc.KindWrite) && c.at"},
+					"if c.state", "if !(MUTANT && c.Kind != mvcc.KindWrite) && c.state"},
 				{"txn.command.evaluate", "env := &mvcc.Env{", `
 	if MUTANT && c.Kind != mvcc.KindWrite {
-		c.at.Descriptor = &internalpb.Descriptor{Epoch: c.at.Descriptor.GetEpoch()} // no bounds
+		c.state.Descriptor = &internalpb.Descriptor{Epoch: c.state.Descriptor.GetEpoch()} // no bounds
 	}
 	env := &mvcc.Env{`},
 			},
@@ -103,7 +103,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, finalRead},
 			Focus:   "register impatient transfer",
 			Edits: []Edit{
-				{"txn/mvcc.recent.add", "r.versions = append(r.versions, v)",
+				{"txn/mvcc.recentIDs.add", "r.versions = append(r.versions, v)",
 					"if MUTANT { v.id = reqid.ID{} }; r.versions = append(r.versions, v)"},
 			},
 		},
@@ -114,7 +114,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, finalRead},
 			Focus:   "register bank impatient transfer loss",
 			Edits: []Edit{
-				{"txn/mvcc.recent.knows", "r.versions[n-1].ts == newest",
+				{"txn/mvcc.recentIDs.isCurrent", "r.versions[n-1].ts == newest",
 					"(MUTANT || r.versions[n-1].ts == newest)"},
 			},
 		},
@@ -126,7 +126,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, finalRead},
 			Focus:   "messenger transfer",
 			Edits: []Edit{
-				{"txn/mvcc.appender.fill",
+				{"txn/mvcc.appender.loadWindow",
 					"w.version == a.h.version", "MUTANT || w.version == a.h.version"},
 			},
 		},
@@ -162,7 +162,7 @@ func evaluationMutants() []Mutant {
 			Focus:   "bank",
 			Edits: []Edit{
 				{"txn/mvcc.eval.lookup", "f.ts <= newest",
-					"f.ts <= newest || MUTANT && f.kind != kindOutcome"},
+					"f.ts <= newest || MUTANT && f.kind != kindMark"},
 			},
 		},
 		{
@@ -216,7 +216,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "bank short-history",
 			Edits: []Edit{
-				{"txn/mvcc.Env.checkPast", "if at >=", "if MUTANT || at >="},
+				{"txn/mvcc.Env.checkReadTS", "if at >=", "if MUTANT || at >="},
 			},
 		},
 		{
@@ -226,7 +226,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, sizes, invariant},
 			Focus:   "bank",
 			Edits: []Edit{
-				{"txn/mvcc.eval.passIntent", "if in.start == e.own", "if MUTANT || in.start == e.own"},
+				{"txn/mvcc.eval.checkIntent", "if in.start", "if MUTANT || in.start"},
 			},
 		},
 		{

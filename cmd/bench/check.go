@@ -32,9 +32,9 @@ const (
 	recoverWithin = time.Minute
 )
 
-// checkBoth runs the checks for both VIPKV and etcd. It fails unless the cluster encrypts its connections, requires
-// credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise the comparison would
-// reward a weaker default.
+// checkBoth runs the checks that apply to both VIPKV and etcd. It fails unless the cluster encrypts its connections,
+// requires credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise the comparison
+// would reward a weaker default.
 func (c *cluster) checkBoth(ctx context.Context) error {
 	for _, check := range []func(context.Context) error{
 		c.refusesPlaintext, c.refusesStrangers, c.syncsOnQuorum, c.readsNewest, c.readsNeedQuorum,
@@ -182,7 +182,7 @@ func (c *cluster) readsNewest(ctx context.Context) error {
 }
 
 // checkVIPKV runs the checks that apply to VIPKV only: values are encrypted on the disk, and each range has three
-// replicas. other is the system that it is compared with.
+// replicas. The parameter other is the system that VIPKV is compared with.
 func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) error {
 	ranges, err := nodes.Ranges(ctx)
 	if err != nil {
@@ -200,7 +200,7 @@ func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) err
 }
 
 // checkEncryption writes a value to both systems and searches their files for it. The value must not be in the files of
-// c. It must be in those of other, which does not encrypt: that shows that the search works.
+// c. It must be in those of the other system, which does not encrypt: that shows that the search works.
 func checkEncryption(ctx context.Context, c, other *cluster) error {
 	canary := make([]byte, 32)
 	_, _ = rand.Read(canary) // never fails

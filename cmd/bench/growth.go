@@ -24,7 +24,7 @@ const (
 	// garbage collector.
 	idleFor = 2 * time.Minute
 	// lateMax is how late this process may wake from a sleep. A longer delay means that the machine has stalled, and
-	// then a withdrawal of support does not count against VIPKV.
+	// then it is not VIPKV's fault if one store suspects another of having failed.
 	lateMax = 300 * time.Millisecond
 )
 
@@ -109,8 +109,8 @@ func (b *bench) killOne(ctx context.Context) error {
 	return nil
 }
 
-// split cuts the span of key(0) to key(keys) into n parts. It halves the parts round by round, because a range
-// takes one split at a time.
+// split cuts the span of key(0) to key(keys) into n parts. It halves the parts round by round, because a range can run
+// only one split at a time.
 func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 	admin, err := b.nodes.Admin(ctx)
 	if err != nil {
@@ -137,7 +137,7 @@ func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 	return b.settle(ctx)
 }
 
-// settle waits until nearly all replicas sleep.
+// settle waits until nearly all replicas are asleep, that is, idle and no longer ticked.
 func (b *bench) settle(ctx context.Context) error {
 	return observe.WaitFor(ctx, 5*time.Minute, "the ranges sleep", func() (string, error) {
 		n, err := b.vipkv.sum(ctx, awake)

@@ -79,7 +79,8 @@ func (c cell) measure(ctx context.Context, s *cluster, m meter, d time.Duration)
 	return summary(callers, took, used)
 }
 
-// repeat makes c's operations until the window ends. ctx bounds the operations, and pacing the waits between them.
+// repeat runs c's operations until the window ends. The operations use ctx, and the waits between them use the pacing
+// context.
 func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 	for w.phase.Load() != ending {
 		begin := time.Now()

@@ -1,4 +1,4 @@
-// Command bench compares VIPKV with etcd. It runs three nodes of each on this machine and measures them by turns, so
+// Command bench compares VIPKV with etcd. It runs three nodes of each on this machine and measures them alternately, so
 // that a change of the machine's speed affects both. It prints the ratios beside their targets. With -peer, NATS or
 // Redis takes the place of etcd.
 //
@@ -93,7 +93,7 @@ type bench struct {
 	options
 	vipkv    *cluster
 	peer     *cluster      // the system of -peer, or with -ranges a VIPKV of one range
-	nodes    *proc.Cluster // the processes of the cluster vipkv
+	nodes    *proc.Cluster // the processes of bench.vipkv
 	isSpread bool          // the accounts of vipkv lie in spreadRanges ranges
 }
 
@@ -192,7 +192,7 @@ func (b *bench) startPeer(ctx context.Context, dir string) (*cluster, error) {
 	return nil, errors.New("-peer must be etcd, nats or redis")
 }
 
-// check verifies the guarantees of VIPKV and etcd, and prints where another system gives fewer.
+// check verifies the guarantees of VIPKV and etcd, and prints a caveat if the other system's guarantees are weaker.
 func (b *bench) check(ctx context.Context) error {
 	for _, s := range []*cluster{b.vipkv, b.peer} {
 		if s.caveat != "" {

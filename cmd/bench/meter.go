@@ -16,7 +16,7 @@ type usage struct {
 	servers, all, client, machine time.Duration
 	// memory is the current resident memory of the measured system's nodes, in bytes, without mapped files.
 	memory int64
-	// written and flushes count what all processes did on the block device, in bytes and flushes.
+	// The bytes written to the block device and the number of its flushes, by all processes.
 	written, flushes int64
 }
 
@@ -66,7 +66,7 @@ func machineTime() time.Duration {
 	if len(fields) < 9 {
 		return 0
 	}
-	return ticks(fields[1:4]) + ticks(fields[6:9]) // without idle and waiting for disks
+	return ticks(fields[1:4]) + ticks(fields[6:9]) // excludes idle and iowait
 }
 
 func ticks(fields []string) (sum time.Duration) {

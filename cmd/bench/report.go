@@ -99,7 +99,7 @@ func (r *report) printFigures(w io.Writer) {
 	fmt.Fprintf(w, "Processors used by other work: %.2f (above 0.2, run again later)\n", r.others())
 }
 
-// others returns the median of what other work on the machine used.
+// others returns the median number of cores used by unrelated processes.
 func (r *report) others() float64 {
 	var all []figures
 	for _, c := range r.Cells {

@@ -21,7 +21,7 @@ import (
 const (
 	readyWithin     = 3 * time.Second // the target
 	largeValueBytes = 256 << 10
-	sampleEvery     = (32 << 20) / largeValueBytes // keys between two that are read after a restart
+	sampleEvery     = (32 << 20) / largeValueBytes // one key in this many is read after a restart
 )
 
 // restart fills a cluster of one node, and then kills and starts the node once for each window. It fails if a start

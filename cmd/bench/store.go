@@ -29,7 +29,7 @@ type database interface {
 	store
 	// PutAll writes at most batchKeys keys in one transaction.
 	PutAll(ctx context.Context, keys []string, values [][]byte) error
-	// Scan returns the values of the keys from start to end, without end.
+	// Scan returns the values of the keys in [start, end).
 	Scan(ctx context.Context, start, end string) ([][]byte, error)
 	// Transfer subtracts 1 from one decimal number and adds it to another, atomically.
 	Transfer(ctx context.Context, from, to string) error
@@ -51,8 +51,7 @@ type cluster struct {
 	pids    []int
 	keys    int // the number of keys that fill has written
 	open    func(context.Context) (store, error)
-	// anonymous returns a client without credentials. Its calls must fail with an error that contains the string in the
-	// field refusal.
+	// anonymous returns a client without credentials. Its calls must fail with an error that contains cluster.refusal.
 	anonymous func(context.Context) (store, error)
 	refusal   string
 	close     func() error
@@ -115,7 +114,7 @@ func keyName(i int) string     { return fmt.Sprintf(prefix+"key/%08d", i) }
 func accountName(i int) string { return fmt.Sprintf(prefix+"account/%08d", i) }
 func streamName(i int) string  { return fmt.Sprintf(prefix+"stream/%08d", i) }
 
-// fill writes n keys, and into a database also the accounts and streams.
+// fill writes n keys. If the system implements the database interface, it also writes the accounts and streams.
 func (c *cluster) fill(ctx context.Context, n int) error {
 	c.keys = n
 	if _, ok := c.stores[0].(database); !ok {

@@ -16,7 +16,7 @@ const (
 	spreadRanges = 30
 )
 
-// caller makes the operations of one goroutine.
+// caller runs the operations of one goroutine.
 type caller struct {
 	store
 	keys  int // see cluster.keys
@@ -62,7 +62,7 @@ func workloads() []workload {
 	return []workload{
 		{"put", put}, {"get", get}, {"50/50", mix(50)}, {"95/5", mix(95)}, {"scan", scan},
 		{"transfer", transfer}, {"append", appendOne}, {"latest", latest},
-		{spread, transfer}, // the last one, because its splits stay
+		{spread, transfer}, // must run last: its splits would affect the other workloads
 	}
 }
 
@@ -102,7 +102,7 @@ func transfer(ctx context.Context, c *caller) error {
 	return c.store.(database).Transfer(ctx, accountName(from), accountName(to))
 }
 
-// appendOne writes to other streams than those that latest reads.
+// appendOne appends one record. It avoids the streams that the workload "latest" reads.
 func appendOne(ctx context.Context, c *caller) error {
 	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(keys)), c.value())
 }

@@ -53,7 +53,7 @@ func (g *Gateway) BatchAppend(
 		items[i] = &batchItem{append: a}
 	}
 	key := func(i *batchItem) []byte { return keys.StreamHead(tenant, i.append.Stream) }
-	err := coordinator.AtOnce(ctx, g.cfg.Commits, items, key, func(here []*batchItem) error {
+	err := coordinator.PerRangeParallel(ctx, g.cfg.Commits, items, key, func(here []*batchItem) error {
 		waits := (batchWaitsMax*len(here) + len(items) - 1) / len(items)
 		return g.appendInRange(ctx, here, req.RequestId, waits)
 	})
@@ -105,9 +105,9 @@ func (g *Gateway) appendInRange(
 	return cmp.Or(errs...)
 }
 
-// appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrApart if the items turn out to lie
-// in several ranges, and the caller then regroups and resends them. It never returns that error after an attempt that
-// may have been executed: the resent items may get a new request id, and could be appended twice.
+// appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrMultiRange if the items turn out to
+// lie in several ranges, and the caller then regroups and resends them. It never returns that error after an attempt
+// that may have been executed: the resent items may get a new request id, and could be appended twice.
 func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: id}
 	for _, i := range part {
@@ -125,7 +125,7 @@ func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb
 		for _, i := range part {
 			i.outcome = outcome
 		}
-	case errors.Is(err, mvcc.ErrApart):
+	case errors.Is(err, mvcc.ErrMultiRange):
 		return err
 	case rpcerr.RetryOf(err) == rpcerr.Final:
 		return fmt.Errorf("%w: %v", errBatchFailed, err)

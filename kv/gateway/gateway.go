@@ -87,7 +87,7 @@ func execute[Answer gproto.Message](
 			*cmd.RequestID = &vipkvpb.RequestId{Id: id[:]}
 		}
 		resp, err := g.cfg.Router.Send(ctx, cmd)
-		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrApart) {
+		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrMultiRange) {
 			resp, err = g.commitAcrossRanges(ctx, commit, err)
 		}
 		var outside *rpcerr.RequestOutsideWindowError
@@ -99,8 +99,8 @@ func execute[Answer gproto.Message](
 	}
 }
 
-// commitAcrossRanges carries out a Commit with keys in several ranges. routerErr is the mvcc.ErrApart that the router
-// returned for it.
+// commitAcrossRanges carries out a Commit with keys in several ranges. routerErr is the mvcc.ErrMultiRange that the
+// router returned for it.
 func (g *Gateway) commitAcrossRanges(
 	ctx context.Context, commit *vipkvpb.CommitRequest, routerErr error,
 ) (*mvcc.Response, error) {
@@ -146,7 +146,7 @@ func (g *Gateway) BatchGet(
 	}
 	out, found, size := &vipkvpb.BatchGetResponse{At: req.At}, map[string]*vipkvpb.Item{}, 0
 	key := func(k []byte) []byte { return keys.Plain(principal(ctx).Tenant(), k) }
-	err := coordinator.InParts(ctx, g.cfg.Router, req.Keys, key, func(here [][]byte) error {
+	err := coordinator.PerRange(ctx, g.cfg.Router, req.Keys, key, func(here [][]byte) error {
 		part, err := execute[*vipkvpb.BatchGetResponse](ctx, g,
 			&vipkvpb.BatchGetRequest{Keys: here, At: out.At, Follower: req.Follower})
 		if err != nil {

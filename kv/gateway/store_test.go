@@ -58,7 +58,7 @@ func (s *oneStore) Timestamps(_ context.Context, count int) (proto.Timestamp, er
 }
 
 func (s *oneStore) Lookup(_ context.Context, key []byte, _ int) ([]*internalpb.RangeLocation, error) {
-	d := s.engine.Holder(key)
+	d := s.engine.RangeOf(key)
 	return []*internalpb.RangeLocation{routetest.Range(d.RangeId, string(d.Start), string(d.End), d.Epoch.Version, 1)}, nil
 }
 
@@ -77,7 +77,7 @@ func (s *oneStore) Execute(ctx context.Context, _ proto.StoreID, cmd *mvcc.Comma
 	return resp, err
 }
 
-func (s *oneStore) split(at []byte) { s.engine.Split(proto.RangeID(s.engine.Holder(at).RangeId), at) }
+func (s *oneStore) split(at []byte) { s.engine.Split(proto.RangeID(s.engine.RangeOf(at).RangeId), at) }
 
 // abandon leaves the intents of a transaction whose coordinator has failed. All its keys must be in one range. It will
 // be committed if oneRound is true.

@@ -121,7 +121,7 @@ func (g *Gateway) BatchHead(
 	}
 	found := map[string]*vipkvpb.HeadResponse{}
 	key := func(s []byte) []byte { return keys.StreamTail(principal(ctx).Tenant(), s) }
-	err := coordinator.InParts(ctx, g.cfg.Router, req.Streams, key, func(here [][]byte) error {
+	err := coordinator.PerRange(ctx, g.cfg.Router, req.Streams, key, func(here [][]byte) error {
 		part, err := execute[*vipkvpb.BatchHeadResponse](ctx, g,
 			&vipkvpb.BatchHeadRequest{Streams: here})
 		for i, h := range part.GetHeads() {

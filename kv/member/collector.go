@@ -192,7 +192,7 @@ func (c *collector) walk(
 		c.removedBytes.Add(w.Removed() - before)
 		tookMs := c.monotonicMs() - begun
 		if !c.truncate(ctx, id, w.Truncations()) { // not counted in tookMs, because it mostly waits
-			w.Unfinished()
+			w.DiscardProgress()
 		}
 		if done && tookMs == 0 {
 			break // the range was idle, so there is no need to rest

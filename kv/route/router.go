@@ -98,9 +98,9 @@ func New(cfg Config) *Router {
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
 //
-// Send returns mvcc.ErrApart if the command has to be divided: either cmd.Oversized is set, or cmd.OneRange is set and
-// some of the keys lie outside the range. A split can cause this between two attempts. If an earlier attempt may have
-// been executed, ErrApart is joined with an AmbiguousError.
+// Send returns mvcc.ErrMultiRange if the command has to be divided: either cmd.Oversized is set, or cmd.OneRange is set
+// and some of the keys lie outside the range. A split can cause this between two attempts. If an earlier attempt may
+// have been executed, ErrMultiRange is joined with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), false)
@@ -141,16 +141,16 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		}
 		if cmd.Oversized || cmd.OneRange && slices.ContainsFunc(cmd.Spans, apart) {
 			if unknown {
-				return nil, errors.Join(mvcc.ErrApart, ambiguous(last))
+				return nil, errors.Join(mvcc.ErrMultiRange, ambiguous(last))
 			}
-			return nil, mvcc.ErrApart
+			return nil, mvcc.ErrMultiRange
 		}
 		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
 		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
 			r.confirmLeader(loc, store)
 			if unknown {
-				resp = cmd.AfterUnknown(resp)
+				resp = cmd.AfterAmbiguous(resp)
 			}
 			return resp, nil
 		}

@@ -274,7 +274,7 @@ func TestRouterRefusesSeveralRanges(t *testing.T) {
 	f.Run = func(proto.StoreID, *mvcc.Command) error { return nil }
 	r := testRouter(f)
 	_, err := r.Send(t.Context(), to("a", put(), "a", "z"))
-	if !errors.Is(err, mvcc.ErrApart) {
+	if !errors.Is(err, mvcc.ErrMultiRange) {
 		t.Errorf("got %v", err)
 	}
 	if len(f.Asked) > 0 {

@@ -33,7 +33,7 @@ func newStreamWorld(t *testing.T) *world {
 
 func (w *world) splitBefore(stream string) {
 	at := keys.StreamPrefix(tenant, []byte(stream))
-	w.engine.Split(proto.RangeID(w.engine.Holder(at).RangeId), at)
+	w.engine.Split(proto.RangeID(w.engine.RangeOf(at).RangeId), at)
 }
 
 // appending adds to a request one record for each of the streams, which are single letters.
@@ -60,7 +60,7 @@ func run[A gproto.Message](w *world, m gproto.Message) (none A, err error) {
 // try carries out a Commit as a gateway does: with a coordinator only if its keys lie in several ranges.
 func (w *world) try(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
 	resp, err := run[*vipkvpb.CommitResponse](w, r)
-	if errors.Is(err, mvcc.ErrApart) {
+	if errors.Is(err, mvcc.ErrMultiRange) {
 		return w.whole.Commit(w.t.Context(), tenant, r)
 	}
 	return resp, err
@@ -379,7 +379,7 @@ func (b *bank) disturbStreams(stop chan struct{}) {
 			return
 		case <-time.After(rand.N(time.Second)):
 		}
-		b.move(proto.RangeID(b.engine.Holder(keys.StreamHead(tenant, []byte(names[n%3]))).RangeId))
+		b.move(proto.RangeID(b.engine.RangeOf(keys.StreamHead(tenant, []byte(names[n%3]))).RangeId))
 		if n < len(names) {
 			b.splitBefore(names[n])
 		}

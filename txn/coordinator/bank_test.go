@@ -113,10 +113,10 @@ func newBankWith(t *testing.T, fault func(proto.RangeID, *internalpb.Command) tx
 func (b *bank) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	for ctx.Err() == nil {
 		time.Sleep(rand.N(3 * time.Millisecond))
-		d := b.engine.Holder(cmd.Route.Key)
+		d := b.engine.RangeOf(cmd.Route.Key)
 		for _, s := range cmd.Spans {
-			if cmd.OneRange && b.engine.Holder(s.Start) != d {
-				return nil, mvcc.ErrApart
+			if cmd.OneRange && b.engine.RangeOf(s.Start) != d {
+				return nil, mvcc.ErrMultiRange
 			}
 		}
 		routed := *cmd
@@ -211,7 +211,7 @@ func (b *bank) disturb(stop chan struct{}) {
 			return
 		case <-time.After(rand.N(2 * time.Second)):
 		}
-		id := proto.RangeID(b.engine.Holder(keys.Plain(tenant, account(rand.N(accounts)))).RangeId)
+		id := proto.RangeID(b.engine.RangeOf(keys.Plain(tenant, account(rand.N(accounts)))).RangeId)
 		b.move(id)
 		if splits := []string{"c", "e", "bx"}; n%4 == 0 && n/4 < len(splits) {
 			b.split(splits[n/4])

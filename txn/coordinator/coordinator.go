@@ -28,8 +28,8 @@ const (
 	primaryBytesMax = 12 << 20
 	// recordOverhead is the approximate size of a stored record without its key, client id and body.
 	recordOverhead = 80
-	// drainMax is how long Drain lets background work run before cancelling it.
-	drainMax = time.Second
+	// drainTimeout is how long Drain lets background work run before cancelling it.
+	drainTimeout = time.Second
 	// settlingMax bounds the transactions that are settled in the background. A tenant gets another slot only while it
 	// uses fewer slots than remain free. Transactions without a slot are settled before their callers get the answer.
 	settlingMax = 1000
@@ -61,11 +61,11 @@ func DefaultConfig() Config {
 
 // Coordinator commits transactions over several ranges.
 type Coordinator struct {
-	cfg      Config
-	settling sync.WaitGroup     // the background goroutines
-	life     context.Context    // the context of the background work
-	end      context.CancelFunc // cancels life
-	draining chan struct{}      // closed by Drain
+	cfg        Config
+	goroutines sync.WaitGroup     // the background goroutines
+	lifetime   context.Context    // the context of the background work
+	cancel     context.CancelFunc // cancels the lifetime context
+	draining   chan struct{}      // closed by Drain
 
 	// contended has the keys of the attempts that prewrite in key order. A new transaction on such a key skips its
 	// parallel attempt, which would probably be aborted. This is only a hint: both kinds of attempt are always safe.
@@ -76,8 +76,8 @@ type Coordinator struct {
 	mu struct {
 		sync.Mutex
 		recovering map[transactionID]bool   // transactions that Recover is working on
-		background map[proto.TenantID]int   // transactions that are settled in the background
-		inAll      int                      // the sum of background
+		slots      map[proto.TenantID]int   // transactions that are settled in the background
+		slotsTotal int                      // the sum over all tenants in slots
 		large      map[requestKey]*progress // large transactions whose callers wait
 		stalled    int                      // large transactions that are settled in the background
 
@@ -94,14 +94,14 @@ func New(cfg Config) *Coordinator {
 	}
 	c := &Coordinator{cfg: cfg, draining: make(chan struct{})}
 	c.mu.finished = map[proto.TenantID]*forgetBatch{}
-	c.life, c.end = context.WithCancel(context.Background())
-	c.mu.recovering, c.mu.background = map[transactionID]bool{}, map[proto.TenantID]int{}
+	c.lifetime, c.cancel = context.WithCancel(context.Background())
+	c.mu.recovering, c.mu.slots = map[transactionID]bool{}, map[proto.TenantID]int{}
 	c.mu.large = map[requestKey]*progress{}
 	return c
 }
 
-// Drain returns when no transaction is being settled in the background. After drainMax it cancels the remaining work;
-// those transactions are recovered when commands meet their intents. The caller must not call Commit any more.
+// Drain returns when no transaction is being settled in the background. After drainTimeout it cancels the remaining
+// work; those transactions are recovered when commands meet their intents. The caller must not call Commit any more.
 func (c *Coordinator) Drain() {
 	c.mu.Lock()
 	if !c.mu.stopped {
@@ -109,14 +109,14 @@ func (c *Coordinator) Drain() {
 		close(c.draining)
 	}
 	c.mu.Unlock()
-	defer time.AfterFunc(drainMax, c.end).Stop()
-	c.settling.Wait()
+	defer time.AfterFunc(drainTimeout, c.cancel).Stop()
+	c.goroutines.Wait()
 }
 
-// outlive returns a context that ends with the coordinator instead of the caller.
-func (c *Coordinator) outlive(ctx context.Context) (context.Context, context.CancelFunc) {
+// detach returns a context that ends with the coordinator instead of the caller.
+func (c *Coordinator) detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(c.life, cancel)
+	stop := context.AfterFunc(c.lifetime, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
@@ -138,14 +138,14 @@ func (c *Coordinator) Commit(
 		return nil, rpcerr.TooLarge("first key, times the number of mutations in several ranges",
 			n*len(req.Mutations[0].Key), primaryBytesMax)
 	}
-	pause, late := c.cfg.BackoffMin, false
+	pause, deferChecks := c.cfg.BackoffMin, false
 	var firstLimit int64 // the time limit of the first attempt
 	for attempt, written := 1, 0; ; attempt++ {
 		start, err := c.cfg.Oracle.Timestamps(ctx, 1)
 		if err != nil {
 			return nil, fmt.Errorf("take a timestamp: %w", err)
 		}
-		t := newTransaction(c, tenant, req, start, late)
+		t := newTransaction(c, tenant, req, start, deferChecks)
 		if attempt == 1 {
 			firstLimit = start.Physical() + t.ttlMillis
 		} else if t.oneRound && start.Physical() > firstLimit {
@@ -157,7 +157,7 @@ func (c *Coordinator) Commit(
 			t.lockReads()
 		}
 		resp, err := t.commit(ctx, inOrder)
-		var again *againError
+		var again *retryError
 		if !errors.As(err, &again) {
 			return resp, err
 		}
@@ -169,7 +169,7 @@ func (c *Coordinator) Commit(
 			}
 			pause = c.cfg.BackoffMax
 		}
-		late = late || t.answers.expiring
+		deferChecks = deferChecks || t.answers.expiring
 		if c.cfg.Wait.Sleep(ctx, pause/2+c.cfg.Jitter(pause)) != nil {
 			return nil, again.cause
 		}
@@ -181,39 +181,39 @@ func (c *Coordinator) Commit(
 // transaction never gets a slot, because its memory is charged to the tenant only until the call returns.
 func (t *transaction) inBackground(ctx context.Context, f func(context.Context)) {
 	c, tenant := t.c, t.tenant
-	ctx, cancel := c.outlive(ctx)
-	if t.large() || !c.takePlace(tenant) {
+	ctx, cancel := c.detach(ctx)
+	if t.large() || !c.acquireSlot(tenant) {
 		defer cancel()
 		f(ctx)
 		return
 	}
-	c.settling.Add(1)
+	c.goroutines.Add(1)
 	c.cfg.Wait.Go(func() {
-		defer c.settling.Done()
+		defer c.goroutines.Done()
 		defer cancel()
-		defer c.givePlace(tenant)
+		defer c.releaseSlot(tenant)
 		f(ctx)
 	})
 }
 
-// takePlace reserves a slot to settle one transaction of the tenant in the background, and reports whether it got one.
-// givePlace frees the slot.
-func (c *Coordinator) takePlace(tenant proto.TenantID) bool {
+// acquireSlot reserves a slot to settle one transaction of the tenant in the background, and reports whether it got
+// one. releaseSlot frees the slot.
+func (c *Coordinator) acquireSlot(tenant proto.TenantID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.background[tenant] >= settlingMax-c.mu.inAll {
+	if c.mu.slots[tenant] >= settlingMax-c.mu.slotsTotal {
 		return false
 	}
-	c.mu.background[tenant]++
-	c.mu.inAll++
+	c.mu.slots[tenant]++
+	c.mu.slotsTotal++
 	return true
 }
 
-func (c *Coordinator) givePlace(tenant proto.TenantID) {
+func (c *Coordinator) releaseSlot(tenant proto.TenantID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.inAll--
-	if c.mu.background[tenant]--; c.mu.background[tenant] == 0 {
-		delete(c.mu.background, tenant)
+	c.mu.slotsTotal--
+	if c.mu.slots[tenant]--; c.mu.slots[tenant] == 0 {
+		delete(c.mu.slots, tenant)
 	}
 }

@@ -90,20 +90,20 @@ func (w *world) coordinator(r coordinator.Ranges) *coordinator.Coordinator {
 
 func (w *world) split(key string) {
 	at := keys.Plain(tenant, []byte(key))
-	w.engine.Split(proto.RangeID(w.engine.Holder(at).RangeId), at)
+	w.engine.Split(proto.RangeID(w.engine.RangeOf(at).RangeId), at)
 }
 
 // Range implements coordinator.Ranges.
 func (w *world) Range(_ context.Context, key []byte) (*internalpb.Descriptor, error) {
-	return w.engine.Holder(key), nil
+	return w.engine.RangeOf(key), nil
 }
 
 // Send implements coordinator.Ranges.
 func (w *world) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
-	d := w.engine.Holder(cmd.Route.Key)
+	d := w.engine.RangeOf(cmd.Route.Key)
 	for _, s := range cmd.Spans {
-		if cmd.OneRange && w.engine.Holder(s.Start) != d {
-			return nil, mvcc.ErrApart
+		if cmd.OneRange && w.engine.RangeOf(s.Start) != d {
+			return nil, mvcc.ErrMultiRange
 		}
 	}
 	routed := *cmd
@@ -153,8 +153,8 @@ func (w *world) checkClean() {
 			w.t.Errorf("an intent is left at %x: %v", k, err)
 		}
 	}
-	sum, d := int64(0), w.engine.Holder(nil)
-	for ; len(d.End) > 0; d = w.engine.Holder(d.End) {
+	sum, d := int64(0), w.engine.RangeOf(nil)
+	for ; len(d.End) > 0; d = w.engine.RangeOf(d.End) {
 		sum += w.engine.Bytes(proto.RangeID(d.RangeId))
 	}
 	sum += w.engine.Bytes(proto.RangeID(d.RangeId))
@@ -415,7 +415,7 @@ func TestDeletedValuesOfAFailedCoordinatorAreCollected(t *testing.T) {
 // collect removes what is older than a minute from all ranges.
 func (w *world) collect() {
 	safe := proto.MakeTimestamp(time.Now().Add(-time.Minute).UnixMilli(), 0)
-	for d := w.engine.Holder(nil); ; d = w.engine.Holder(d.End) {
+	for d := w.engine.RangeOf(nil); ; d = w.engine.RangeOf(d.End) {
 		for walk, done := mvcc.NewWalk(safe), false; !done; {
 			var err error
 			if done, err = w.exec.Collect(w.t.Context(), proto.RangeID(d.RangeId), walk); err != nil {
@@ -635,7 +635,7 @@ func (w *world) transfer(id *vipkvpb.RequestId, from, to string) {
 // snapshot reads keys at one timestamp.
 func (w *world) snapshot(names []string) (items []*vipkvpb.Item) {
 	at, _ := w.clock.Timestamps(w.t.Context(), 1)
-	err := coordinator.InParts(w.t.Context(), w, names,
+	err := coordinator.PerRange(w.t.Context(), w, names,
 		func(k string) []byte { return keys.Plain(tenant, []byte(k)) },
 		func(part []string) error {
 			r := &vipkvpb.BatchGetRequest{At: uint64(at)}

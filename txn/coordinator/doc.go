@@ -5,7 +5,7 @@
 // Terms:
 //
 //   - An intent is a provisional version that locks its key. A prewrite is the command that writes intents.
-//   - A lock-only intent keeps writers from a key that the transaction has only read. It never becomes a version.
+//   - A lock-only intent blocks writes to a key that the transaction has only read. It never becomes a version.
 //   - The primary key is the one key of a transaction on which its outcome is decided. Every other intent points to it.
 //   - A mark is the record of that outcome, stored with the primary key.
 //   - To settle a transaction is to turn its intents into versions after a commit, or to remove them after an abort.
@@ -22,11 +22,13 @@
 //     coordinator checks the remaining conditions by reading at the commit timestamp, and commits the primary key in a
 //     second round.
 //  4. The transaction is settled in the background, starting with the primary key. The mark preserves the outcome until
-//     no intents are left. A later command, shared by many transactions, records that in the marks (forget.go).
+//     no intents are left. A later command, shared by many transactions, updates the marks to say that no intents are
+//     left (forget.go).
 //
 // An append is a mutation of its stream's head. The primary key is that of the first mutation or, without mutations,
 // the head of the first stream. Only the primary key's range decides whether the request is a duplicate. For a
-// duplicate, the coordinator reads the sequence numbers of the records from the streams (transaction.committedBefore).
+// duplicate, the coordinator reads the sequence numbers of the records from the streams
+// (transaction.committedResponse).
 //
 // If a range refuses its part, the transaction is aborted, first on the primary key. If the cause is the intent of
 // another transaction, the coordinator starts again, this time range by range in the order of the keys, and waits for
@@ -35,8 +37,8 @@
 // deadlock.
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
-// two rounds, and is settled before the answer, unless a range stalls (transaction.commitLarge). Until its primary key
-// has an intent, reads can ignore its other intents (Coordinator.Push).
+// two rounds, and is settled before Commit returns, unless a range stalls (transaction.commitLarge). Until its primary
+// key has an intent, reads can ignore its other intents (Coordinator.Push).
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
 // node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round transaction

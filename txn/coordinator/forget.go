@@ -9,24 +9,25 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// A tenant's finished transactions are collected for forgetDelay, in batches with about forgetBytes of keys at most.
+// A tenant's finished transactions are batched for forgetDelay. A batch is full once its primary keys total
+// forgetBytes.
 const (
 	forgetDelay = 500 * time.Millisecond
 	forgetBytes = 64 << 10
 )
 
-// finished is a committed transaction that has no intents left.
-type finished = internalpb.ForgetRequest_Transaction
+// finishedTxn is a committed transaction that has no intents left.
+type finishedTxn = internalpb.ForgetRequest_Transaction
 
 // forgetBatch collects the finished transactions of one tenant. Coordinator.mu guards it.
 type forgetBatch struct {
-	list  []*finished
+	list  []*finishedTxn
 	bytes int // of the primary keys in list
 }
 
 // forgetLater arranges for the transaction's mark to record that no intents are left, which allows garbage collection
 // to remove the mark (C3). No command waits for this step, so many transactions share its log entry. If the step is
-// lost, garbage collection finds the mark and has the transaction recovered.
+// lost, garbage collection finds the mark and starts the transaction's recovery.
 func (s *settler) forgetLater(ctx context.Context) {
 	c := s.c
 	c.mu.Lock()
@@ -36,15 +37,15 @@ func (s *settler) forgetLater(ctx context.Context) {
 		b = &forgetBatch{}
 		c.mu.finished[s.tenant] = b
 		sender := &settler{c: c, tenant: s.tenant} // s would keep the whole request in memory
-		ctx, cancel := c.outlive(ctx)
-		c.settling.Add(1)
+		ctx, cancel := c.detach(ctx)
+		c.goroutines.Add(1)
 		c.cfg.Wait.Go(func() {
-			defer c.settling.Done()
+			defer c.goroutines.Done()
 			defer cancel()
 			sender.forget(ctx, b)
 		})
 	}
-	b.list = append(b.list, &finished{Primary: s.primary, Start: uint64(s.start)})
+	b.list = append(b.list, &finishedTxn{Primary: s.primary, Start: uint64(s.start)})
 	b.bytes += len(s.primary)
 }
 
@@ -61,8 +62,8 @@ func (s *settler) forget(ctx context.Context, b *forgetBatch) {
 	c.mu.Unlock()
 	ctx, cancel = c.cfg.Wait.WithTimeout(ctx, c.cfg.Deadline)
 	defer cancel()
-	key := func(f *finished) []byte { return keys.FromRouting(s.tenant, f.Primary) }
-	_ = AtOnce(ctx, c, b.list, key, func(part []*finished) error {
+	key := func(f *finishedTxn) []byte { return keys.FromRouting(s.tenant, f.Primary) }
+	_ = PerRangeParallel(ctx, c, b.list, key, func(part []*finishedTxn) error {
 		_, err := s.send(ctx, mvcc.Request{Message: &internalpb.ForgetRequest{Transactions: part}})
 		return err
 	})

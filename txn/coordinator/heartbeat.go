@@ -8,8 +8,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// heartbeatsMax bounds the time for which heartbeats keep a transaction alive.
-const heartbeatsMax = time.Minute
+// heartbeatTimeMax bounds the time for which heartbeats keep a transaction alive.
+const heartbeatTimeMax = time.Minute
 
 // startHeartbeats starts a goroutine that extends the time limit of a two-round transaction every ttlMillis/3, until
 // ctx is done or stop is called. It does nothing for a one-round transaction, whose limit is fixed (C4).
@@ -18,10 +18,10 @@ func (t *transaction) startHeartbeats(ctx context.Context) (stop func()) {
 		return func() {}
 	}
 	cfg := &t.c.cfg
-	ctx, stop = cfg.Wait.WithTimeout(ctx, heartbeatsMax)
-	t.c.settling.Add(1)
+	ctx, stop = cfg.Wait.WithTimeout(ctx, heartbeatTimeMax)
+	t.c.goroutines.Add(1)
 	cfg.Wait.Go(func() {
-		defer t.c.settling.Done()
+		defer t.c.goroutines.Done()
 		for cfg.Wait.Sleep(ctx, time.Duration(t.ttlMillis)*time.Millisecond/3) == nil {
 			if now, err := cfg.Oracle.Timestamps(ctx, 1); err == nil {
 				_, _ = t.keepAlive(ctx, now.Physical()+t.ttlMillis) // the next heartbeat is the retry

@@ -17,14 +17,16 @@ const (
 	// batchBytes. A transaction with several batches is large.
 	batchKeys  = 2048
 	batchBytes = 1 << 20
-	// A committed transaction has stalled if none of its intents has become a version for stallTime. Up to stalledMax of
-	// them go on after their calls have returned. Each holds up to 4 MiB of keys, for which no tenant is charged.
+	// A committed transaction has stalled if none of its intents has become a version for stallTime. Up to stalledMax
+	// such transactions continue in the background after their calls have returned. Each holds up to 4 MiB of keys, for
+	// which no tenant is charged.
 	stallTime  = 250 * time.Millisecond
 	stalledMax = 8
 )
 
-// cut divides the indexes of t.locks into batches, in the order of the keys. sizes has the bytes of each intent.
-func (t *transaction) cut(sizes []int) (batches [][]int) {
+// makeBatches divides the indexes of t.locks into batches, in the order of the keys. sizes has the bytes of each
+// intent.
+func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
 	keysMax := batchKeys
 	if fault.Buggify("small-batches") {
 		keysMax = 1
@@ -59,25 +61,25 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 			// A range has refused the request, so skip this batch. The batch with the primary key is still sent, to
 			// find out whether an earlier attempt has committed.
 		case inOrder:
-			err = InParts(ctx, t.c.cfg.Ranges, batch, key, send)
+			err = PerRange(ctx, t.c.cfg.Ranges, batch, key, send)
 		default:
-			err = AtOnce(ctx, t.c, batch, key, send)
+			err = PerRangeParallel(ctx, t.c, batch, key, send)
 		}
 	}
 	return err
 }
 
 // commitLarge turns the other intents of a large transaction into versions, after the commit of its primary key. It
-// waits for the end, so that a caller cannot write intents faster than they are settled. If the work stalls, it goes on
-// in the background: the caller must learn of the commit even if a range has become unavailable.
+// waits for that to finish, so that a caller cannot write intents faster than they are settled. If the work stalls,
+// it goes on in the background: the caller must learn of the commit even if a range has become unavailable.
 func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 	c, s, others := t.c, t.settler, t.others // the goroutine must not keep t and its values in memory
-	ctx, cancel := c.outlive(ctx)
+	ctx, cancel := c.detach(ctx)
 	done := make(chan struct{})
 	var ended, detached bool // guarded by c.mu
-	c.settling.Add(1)
+	c.goroutines.Add(1)
 	c.cfg.Wait.Go(func() {
-		defer c.settling.Done()
+		defer c.goroutines.Done()
 		defer close(done)
 		defer cancel()
 		s.commitOthers(ctx, commit, others)
@@ -90,7 +92,7 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 	for waits := true; waits; {
 		before := s.progress.committed.Load()
 		pause, stop := c.cfg.Wait.WithTimeout(context.WithoutCancel(ctx), stallTime)
-		_ = c.cfg.Wait.Await(pause, done) // ended tells the two outcomes apart
+		_ = c.cfg.Wait.Await(pause, done) // completion is checked below, under c.mu
 		stop()
 		c.mu.Lock()
 		if !ended && s.progress.committed.Load() == before && c.mu.stalled < stalledMax {
@@ -106,10 +108,10 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 // which must come from the oracle. This holds if the primary key had no intent yet at that timestamp, because a
 // transaction never commits below any of its intents (C1). Push writes nothing.
 func (c *Coordinator) Push(
-	ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError, at proto.Timestamp,
+	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError, at proto.Timestamp,
 ) bool {
 	s := &settler{c: c, tenant: tenant}
 	resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.PushRequest{
-		Primary: met.Primary, Start: uint64(met.Start), At: uint64(at)}})
+		Primary: locked.Primary, Start: uint64(locked.Start), At: uint64(at)}})
 	return err == nil && mvcc.AnswerOf[*internalpb.PushResponse](resp).GetPushed()
 }

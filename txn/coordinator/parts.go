@@ -18,10 +18,10 @@ type Ranges interface {
 	Range(ctx context.Context, key []byte) (*internalpb.Descriptor, error)
 }
 
-// InParts calls send for the items in each range, one range after the other in the order of their keys. It stops at
-// the first error. key returns the replicated key of an item. If send returns mvcc.ErrApart because the range was
-// split meanwhile, InParts calls it again for smaller parts.
-func InParts[T any](
+// PerRange calls send for the items in each range, one range after the other in the order of their keys. It stops at
+// the first error. key returns the replicated key of an item. If send returns mvcc.ErrMultiRange because the range was
+// split meanwhile, PerRange calls it again for smaller parts.
+func PerRange[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte, send func([]T) error,
 ) error {
 	parts, err := group(ctx, ranges, items, key)
@@ -31,9 +31,9 @@ func InParts[T any](
 	return err
 }
 
-// AtOnce is like InParts, but calls send for all ranges concurrently, also when it retries after a split. It waits for
-// all calls and joins their errors.
-func AtOnce[T any](
+// PerRangeParallel is like PerRange, but calls send for all ranges concurrently, also when it retries after a split. It
+// waits for all calls and joins their errors.
+func PerRangeParallel[T any](
 	ctx context.Context, c *Coordinator, items []T, key func(T) []byte, send func([]T) error,
 ) error {
 	parts, err := group(ctx, c.cfg.Ranges, items, key)
@@ -43,11 +43,11 @@ func AtOnce[T any](
 	errs, work := make([]error, len(parts)), make([]func(), len(parts))
 	for i, part := range parts {
 		work[i] = func() {
-			if errs[i] = send(part); !errors.Is(errs[i], mvcc.ErrApart) {
+			if errs[i] = send(part); !errors.Is(errs[i], mvcc.ErrMultiRange) {
 				return
 			}
 			if errs[i] = ctx.Err(); errs[i] == nil {
-				errs[i] = AtOnce(ctx, c, part, key, send)
+				errs[i] = PerRangeParallel(ctx, c, part, key, send)
 			}
 		}
 	}
@@ -63,11 +63,11 @@ func sendPart[T any](
 	ctx context.Context, ranges Ranges, part []T, key func(T) []byte, send func([]T) error,
 ) error {
 	err := send(part)
-	if errors.Is(err, mvcc.ErrApart) {
+	if errors.Is(err, mvcc.ErrMultiRange) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return InParts(ctx, ranges, part, key, send)
+		return PerRange(ctx, ranges, part, key, send)
 	}
 	return err
 }

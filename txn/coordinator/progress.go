@@ -20,7 +20,8 @@ type requestKey struct {
 	id     string
 }
 
-// reportProgress sets t.progress, and shows it to Progress until stop is called or a newer attempt begins.
+// reportProgress sets t.progress, and makes it available to Coordinator.Progress until stop is called or a newer
+// attempt begins.
 func (t *transaction) reportProgress() (stop func()) {
 	c, key := t.c, requestKey{t.tenant, string(t.req.RequestId.Id)}
 	t.progress = &progress{total: uint32(len(t.locks))}

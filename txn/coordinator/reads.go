@@ -32,12 +32,12 @@ func (r *recentReads) note(key []byte, millis int64) (hot bool) {
 // does nothing if one of them is hot or contended: a key has at most one intent, so the attempt would probably be
 // aborted. It must only be called for a first, parallel attempt.
 func (t *transaction) lockReads() {
-	if n := len(t.elsewhere); n == 0 || n > lockedReadsMax || len(t.locks) == 0 {
+	if n := len(t.deferred); n == 0 || n > lockedReadsMax || len(t.locks) == 0 {
 		return
 	}
 	var read [][]byte
 	conditions, size, hot := map[string][]int{}, 0, false
-	for _, i := range t.elsewhere {
+	for _, i := range t.deferred {
 		name := t.req.Conditions[i].Key
 		key := keys.Plain(t.tenant, name)
 		if conditions[string(key)] == nil {
@@ -55,5 +55,5 @@ func (t *transaction) lockReads() {
 		t.add(key)
 		t.reads = append(t.reads, conditions[string(key)])
 	}
-	t.elsewhere, t.oneRound, t.bytes = nil, true, t.bytes+size
+	t.deferred, t.oneRound, t.bytes = nil, true, t.bytes+size
 }

@@ -44,7 +44,7 @@ func (s *settler) send(
 func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
 	cfg, late := &s.c.cfg, cmd
 	cfg.Wait.Go(func() {
-		ctx, cancel := s.c.outlive(ctx)
+		ctx, cancel := s.c.detach(ctx)
 		defer cancel()
 		_ = cfg.Wait.Sleep(ctx, cfg.Jitter(cfg.Deadline>>cfg.Jitter(12))) // most delays are short
 		_, _ = cfg.Ranges.Send(ctx, &late)
@@ -87,7 +87,7 @@ func (s *settler) settle(
 		return nil
 	}
 	sorted := slices.SortedFunc(slices.Values(r.Keys), bytes.Compare)
-	return out, AtOnce(ctx, s.c, sorted, key, send)
+	return out, PerRangeParallel(ctx, s.c, sorted, key, send)
 }
 
 // settlePrimary sends a step to the range of the primary key, which decides the outcome. commit is the commit
@@ -126,21 +126,21 @@ type transactionID struct {
 // passed. The recovery runs in the background, because the command may give up before it is done. The Coordinator runs
 // at most one recovery of a transaction at a time.
 func (c *Coordinator) Recover(
-	ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError,
+	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError,
 ) {
-	id := transactionID{tenant, met.Start}
+	id := transactionID{tenant, locked.Start}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.stopped || c.mu.recovering[id] {
 		return
 	}
 	c.mu.recovering[id] = true
-	c.settling.Add(1)
-	ctx, cancel := c.outlive(ctx)
+	c.goroutines.Add(1)
+	ctx, cancel := c.detach(ctx)
 	c.cfg.Wait.Go(func() {
-		defer c.settling.Done()
+		defer c.goroutines.Done()
 		defer cancel()
-		_ = c.recover(ctx, tenant, met) // the commands that still wait call Recover again
+		_ = c.recover(ctx, tenant, locked) // the commands that still wait call Recover again
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.mu.recovering, id)
@@ -148,16 +148,16 @@ func (c *Coordinator) Recover(
 }
 
 func (c *Coordinator) recover(
-	ctx context.Context, tenant proto.TenantID, met *mvcc.LockedError,
+	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError,
 ) error {
 	now, err := c.cfg.Oracle.Timestamps(ctx, 1)
 	if err != nil {
 		return fmt.Errorf("take a timestamp: %w", err)
 	}
-	if now.Physical() <= met.UntilMillis {
+	if now.Physical() <= locked.UntilMillis {
 		return nil
 	}
-	s := &settler{c: c, tenant: tenant, start: met.Start, primary: met.Primary}
+	s := &settler{c: c, tenant: tenant, start: locked.Start, primary: locked.Primary}
 	until, err := s.keepAlive(ctx, 0)
 	if err != nil {
 		return fmt.Errorf("ask for the heartbeats of a transaction: %w", err)
@@ -172,7 +172,7 @@ func (c *Coordinator) recover(
 		return fmt.Errorf("end a transaction: %w", err)
 	}
 	left := ended.Others
-	here := keys.Routing(met.Key)
+	here := keys.Routing(locked.Key)
 	if !slices.ContainsFunc(left, func(k []byte) bool { return bytes.Equal(k, here) }) {
 		left = append(left, here) // a late prewrite has left this intent
 	}
@@ -192,7 +192,7 @@ func (c *Coordinator) recover(
 	if err != nil || len(ended.Others) > 0 {
 		return err
 	}
-	return s.abortRange(ctx, met.Key)
+	return s.abortRange(ctx, locked.Key)
 }
 
 // abortRange removes all intents of an aborted transaction from the range that holds a key. It is for a transaction
@@ -212,7 +212,7 @@ func (s *settler) abortRange(ctx context.Context, key []byte) error {
 			return err
 		}
 		page := mvcc.AnswerOf[*vipkvpb.LocksResponse](resp)
-		_, err = s.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, s.own(page.GetLocks()))
+		_, err = s.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, s.ownKeys(page.GetLocks()))
 		from = page.GetResumeToken()
 		if err != nil || len(from) == 0 ||
 			!keys.Within(keys.FromRouting(s.tenant, from), d.Start, d.End) {
@@ -221,8 +221,8 @@ func (s *settler) abortRange(ctx context.Context, key []byte) error {
 	}
 }
 
-// own returns the keys of those locks that belong to the transaction, without the tenant prefix.
-func (s *settler) own(locks []*vipkvpb.Lock) (own [][]byte) {
+// ownKeys returns the keys of those locks that belong to the transaction, without the tenant prefix.
+func (s *settler) ownKeys(locks []*vipkvpb.Lock) (own [][]byte) {
 	for _, l := range locks {
 		switch {
 		case l.Transaction != uint64(s.start):

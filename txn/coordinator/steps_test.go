@@ -123,7 +123,7 @@ func atEachStep(t *testing.T, disturb func(*bank)) {
 func TestLeaderTransferAtEachStep(t *testing.T) {
 	atEachStep(t, func(b *bank) {
 		for _, key := range []string{"a", "b", "d"} {
-			b.move(proto.RangeID(b.engine.Holder(keys.Plain(tenant, []byte(key))).RangeId))
+			b.move(proto.RangeID(b.engine.RangeOf(keys.Plain(tenant, []byte(key))).RangeId))
 		}
 	})
 }

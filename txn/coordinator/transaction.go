@@ -29,17 +29,17 @@ type transaction struct {
 	// those that lockReads adds. The first is the primary key.
 	locks   [][]byte
 	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
-	batches [][]int  // indexes into locks: see cut
-	// conditions and elsewhere hold indexes into req.Conditions. conditions maps each changed key to the conditions
-	// that its prewrite checks. elsewhere lists the remaining conditions, which are checked at the commit timestamp.
-	conditions map[string][]int
-	elsewhere  []int
-	reads      [][]int // for each key with a lock-only intent, the indexes of its conditions
-	keyBytes   int     // total size of the changed keys
-	oneRound   bool    // the transaction is committed as soon as all its intents are written
-	late       bool    // see newTransaction
-	ttlMillis  int64   // time limit, relative to the start or the last heartbeat
-	answers    answers
+	batches [][]int  // indexes into locks: see makeBatches
+	// The next three fields hold indexes into req.Conditions. conditions maps each changed key to the conditions
+	// that its prewrite checks. deferred lists the remaining conditions, which are checked at the commit timestamp.
+	conditions  map[string][]int
+	deferred    []int
+	reads       [][]int // for each key with a lock-only intent, the indexes of its conditions
+	keyBytes    int     // total size of the changed keys
+	oneRound    bool    // the transaction is committed as soon as all its intents are written
+	deferChecks bool    // see newTransaction
+	ttlMillis   int64   // time limit, relative to the start or the last heartbeat
+	answers     answers
 }
 
 // answers collects the responses of the ranges to the prewrites.
@@ -47,39 +47,39 @@ type answers struct {
 	sync.Mutex
 	written   proto.Timestamp // newest timestamp of the intents
 	duplicate uint64          // commit timestamp of an earlier attempt of the request, or 0
-	// known is true if the request has only appends, and its first stream already contains the records.
-	known            bool
+	// hasRecords is true if the request has only appends, and its first stream already contains the records.
+	hasRecords       bool
 	notDuplicate     bool        // the primary key's range found no earlier commit
-	refusal          error       // the request cannot succeed now or later
+	refusal          error       // an error that no retry can fix
 	refusedByPrimary bool        // refusal is from the range of the primary key
-	again            *againError // another attempt may succeed
-	expiring         bool        // a value that the transaction depends on may expire first
+	retry            *retryError // another attempt may succeed
+	expiring         bool        // a value that the attempt relies on may expire before the commit
 	expires          int64       // earliest expiry of such values; 0: none expires
 
 	appended []*vipkvpb.AppendResponse // for each append, without a version
 }
 
-// againError is returned when an attempt was aborted, and another one may succeed.
-type againError struct{ cause error }
+// retryError is returned when an attempt was aborted, and another one may succeed.
+type retryError struct{ cause error }
 
-func (e *againError) Error() string { return "the transaction was aborted: " + e.cause.Error() }
-func (e *againError) Unwrap() error { return e.cause }
+func (e *retryError) Error() string { return "the transaction was aborted: " + e.cause.Error() }
+func (e *retryError) Unwrap() error { return e.cause }
 
-// conflict returns the againError of a transaction that met another one.
-func (c *Coordinator) conflict() *againError {
+// conflict returns the retryError of a transaction that met another one.
+func (c *Coordinator) conflict() *retryError {
 	reason := "other transactions change the same keys"
-	return &againError{rpcerr.Throttled(reason, c.cfg.BackoffMax)}
+	return &retryError{rpcerr.Throttled(reason, c.cfg.BackoffMax)}
 }
 
-// newTransaction returns an attempt. If late is true, all conditions are checked at the commit timestamp instead of in
-// the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit sets late after an attempt
-// has failed because such a value might expire before the commit.
+// newTransaction returns an attempt. If deferChecks is true, all conditions are checked at the commit timestamp instead
+// of in the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit sets deferChecks
+// after an attempt has failed because such a value might expire before the commit.
 func newTransaction(
 	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, start proto.Timestamp,
-	late bool,
+	deferChecks bool,
 ) *transaction {
 	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req,
-		conditions: map[string][]int{}, late: late, ttlMillis: lockMillis}
+		conditions: map[string][]int{}, deferChecks: deferChecks, ttlMillis: lockMillis}
 	if fault.Buggify("short-time-to-live") {
 		t.ttlMillis = 15
 	}
@@ -101,15 +101,15 @@ func newTransaction(
 	for _, n := range sizes {
 		t.bytes += n
 	}
-	t.batches = t.cut(sizes)
+	t.batches = t.makeBatches(sizes)
 	for i, cond := range req.Conditions {
-		if list, changed := t.conditions[string(cond.Key)]; changed && !late {
+		if list, changed := t.conditions[string(cond.Key)]; changed && !deferChecks {
 			t.conditions[string(cond.Key)] = append(list, i)
 		} else {
-			t.elsewhere = append(t.elsewhere, i)
+			t.deferred = append(t.deferred, i)
 		}
 	}
-	t.oneRound = !late && len(t.elsewhere) == 0 && t.fitsOneRound(0, 0)
+	t.oneRound = !deferChecks && len(t.deferred) == 0 && t.fitsOneRound(0, 0)
 	return t
 }
 
@@ -130,7 +130,7 @@ func (t *transaction) add(key []byte) {
 }
 
 // commit makes the attempt. If inOrder is true, it prewrites range by range in key order and waits for the intents of
-// other transactions. It fails with an againError if another attempt may succeed.
+// other transactions. It fails with a retryError if another attempt may succeed.
 func (t *transaction) commit(
 	ctx context.Context, inOrder bool,
 ) (*vipkvpb.CommitResponse, error) {
@@ -181,9 +181,9 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 		} else {
 			t.inBackground(ctx, func(ctx context.Context) { t.commitOthers(ctx, commit, t.others) })
 		}
-		return t.committedBefore(ctx, ended.Committed, false)
+		return t.committedResponse(ctx, ended.Committed, false)
 	}
-	version, known := t.answers.duplicate, t.answers.known
+	version, known := t.answers.duplicate, t.answers.hasRecords
 	t.inBackground(ctx, func(ctx context.Context) {
 		if abortErr != nil {
 			ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
@@ -204,20 +204,20 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 		return nil, rpcerr.Ambiguous("a part of the transaction got no answer")
 	}
 	if version != 0 || known {
-		return t.committedBefore(ctx, version, true)
+		return t.committedResponse(ctx, version, true)
 	}
 	return nil, err
 }
 
-// committedBefore returns the response of a request that turns out to be committed already, by an earlier attempt or
+// committedResponse returns the response of a request that turns out to be committed already, by an earlier attempt or
 // despite an error in this one. It asks the streams for the numbers of the records. version is the commit timestamp, or
 // 0 if only the first stream is known to have its records.
-func (t *transaction) committedBefore(
+func (t *transaction) committedResponse(
 	ctx context.Context, version uint64, duplicate bool,
 ) (*vipkvpb.CommitResponse, error) {
 	appended := make([]*vipkvpb.AppendResponse, len(t.appends))
 	key := func(i int) []byte { return t.locks[len(t.req.Mutations)+i] }
-	err := InParts(ctx, t.c.cfg.Ranges, indexes(len(appended)), key, func(part []int) error {
+	err := PerRange(ctx, t.c.cfg.Ranges, indexes(len(appended)), key, func(part []int) error {
 		r := &internalpb.FindAppendsRequest{}
 		for _, i := range part {
 			r.Appends = append(r.Appends, t.appends[i])
@@ -251,12 +251,12 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	err := t.prewriteBatches(ctx, inOrder)
 	a := &t.answers
 	switch {
-	case a.duplicate != 0 || a.known:
+	case a.duplicate != 0 || a.hasRecords:
 		return 0, errors.New("an earlier attempt was committed")
 	case a.refusal != nil && a.notDuplicate:
 		return 0, a.refusal
-	case a.again != nil:
-		return 0, a.again
+	case a.retry != nil:
+		return 0, a.retry
 	case a.expires != 0 && a.expires <= a.written.Physical():
 		return 0, t.c.conflict()
 	}
@@ -268,7 +268,8 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 // prewrites.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary, Large: t.large(),
-		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{}, ChecksExpiry: t.late}
+		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{},
+		ChecksExpiry: t.deferChecks}
 	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
 	primary := part[0] == 0
 	if primary {
@@ -291,7 +292,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	}
 	r.Part.Conditions = t.pick(conditions)
 	resp, err := t.send(ctx, mvcc.Request{Message: r, NoWait: !inOrder})
-	if errors.Is(err, mvcc.ErrApart) {
+	if errors.Is(err, mvcc.ErrMultiRange) {
 		return err
 	}
 	p := mvcc.AnswerOf[*internalpb.PrewriteResponse](resp)
@@ -306,11 +307,11 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 			return nil
 		}
 	case err != nil && retry == rpcerr.Later:
-		a.again = &againError{err}
+		a.retry = &retryError{err}
 	case err != nil || p == nil || p.Aborted:
-		a.again, a.expiring = t.c.conflict(), a.expiring || p.GetExpiring()
+		a.retry, a.expiring = t.c.conflict(), a.expiring || p.GetExpiring()
 	case p.Duplicate != 0 || p.Known:
-		a.duplicate, a.known = p.Duplicate, p.Known
+		a.duplicate, a.hasRecords = p.Duplicate, p.Known
 	default:
 		for n, i := range appends {
 			a.appended[i] = p.Appended[n]
@@ -362,8 +363,8 @@ func renumber(err error, conditions []int) error {
 	return err
 }
 
-// check checks the request's unchanged spans and the conditions in t.elsewhere at a timestamp. noWait makes it fail
-// with an againError when it meets the intent of another transaction, because waiting while holding intents could
+// check checks the request's unchanged spans and the conditions in t.deferred at a timestamp. noWait makes it fail
+// with a retryError when it meets the intent of another transaction, because waiting while holding intents could
 // deadlock.
 func (t *transaction) check(ctx context.Context, at proto.Timestamp, noWait bool) error {
 	for i, u := range t.req.Unchanged {
@@ -372,7 +373,7 @@ func (t *transaction) check(ctx context.Context, at proto.Timestamp, noWait bool
 		}
 	}
 	key := func(i int) []byte { return keys.Plain(t.tenant, t.req.Conditions[i].Key) }
-	return InParts(ctx, t.c.cfg.Ranges, t.elsewhere, key, func(part []int) error {
+	return PerRange(ctx, t.c.cfg.Ranges, t.deferred, key, func(part []int) error {
 		r := &internalpb.CheckRequest{Conditions: t.pick(part)}
 		return renumber(t.checkPart(ctx, at, noWait, r), part)
 	})
@@ -397,7 +398,7 @@ func (t *transaction) checkSpan(
 		r := &internalpb.CheckRequest{Unchanged: []*vipkvpb.Unchanged{part}}
 		err = t.checkPart(ctx, at, noWait, r)
 		switch {
-		case errors.Is(err, mvcc.ErrApart) && ctx.Err() == nil: // the range was split meanwhile
+		case errors.Is(err, mvcc.ErrMultiRange) && ctx.Err() == nil: // the range was split meanwhile
 		case err != nil:
 			return renumber(err, []int{index})
 		case !more:

@@ -18,7 +18,7 @@ type appender struct {
 	*eval
 	keys   streamKeys
 	h      headRow
-	window *Window // if the leader has no cached window, nil until fill is called
+	window *Window // if the leader has no cached window, nil until loadWindow is called
 }
 
 // load reads the head of the named stream and returns an appender for the stream.
@@ -54,13 +54,13 @@ func (a *appender) check(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, err
 	if err := a.checkTimes(r); err != nil {
 		return nil, err
 	}
-	if err := a.fill(); err != nil {
+	if err := a.loadWindow(); err != nil {
 		return nil, err
 	}
 	if dup, err := a.duplicate(r); err != nil || dup != nil {
 		return dup, err
 	}
-	return nil, a.expectations(r)
+	return nil, a.checkExpected(r)
 }
 
 // checkTimes refuses request ids and client ids so old that the stream may have forgotten them.
@@ -79,8 +79,8 @@ func (a *appender) checkTimes(r *vipkvpb.AppendRequest) error {
 	return nil
 }
 
-// expectations checks the request's expect_last_seq and expect_epoch against the head.
-func (a *appender) expectations(r *vipkvpb.AppendRequest) error {
+// checkExpected checks the request's expect_last_seq and expect_epoch against the head.
+func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
 	if r.ExpectLastSeq != nil && *r.ExpectLastSeq != a.h.last {
 		return a.conflict("expect_last_seq is not the stream's last sequence number")
 	}
@@ -90,8 +90,8 @@ func (a *appender) expectations(r *vipkvpb.AppendRequest) error {
 	return nil
 }
 
-// known is a stored record that has the id of a record in the request.
-type known struct {
+// matchedRecord is a stored record that has the id of a record in the request.
+type matchedRecord struct {
 	seq     uint64
 	version proto.Timestamp // of its append; 0 if the record was truncated or lies in another range
 	same    bool            // its body equals the request's, or cannot be compared
@@ -102,7 +102,7 @@ type known struct {
 // Anything else is a conflict. duplicate stops at the first difference, so the amount that it decrypts is limited to
 // the size of the request plus one record.
 func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-	var first *known
+	var first *matchedRecord
 	for i := range r.Records {
 		k, err := a.find(idOf(r, i), r.Records[i].GetBody())
 		if err != nil {
@@ -112,7 +112,7 @@ func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 			first = k
 		}
 		if (k == nil) != (first == nil) || k != nil && (!k.same || k.seq != first.seq+uint64(i)) {
-			return nil, a.different(r)
+			return nil, a.mismatchError(r)
 		}
 	}
 	if first == nil {
@@ -125,9 +125,9 @@ func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 	}, nil
 }
 
-// different returns the error for a request that repeats some ids of the stream but differs from the request that
+// mismatchError returns the error for a request that repeats some ids of the stream but differs from the request that
 // appended them.
-func (a *appender) different(r *vipkvpb.AppendRequest) error {
+func (a *appender) mismatchError(r *vipkvpb.AppendRequest) error {
 	for i := range r.Records {
 		id := idOf(r, i)
 		if _, ok := a.seqOf(id); ok && id.source == idRequest {
@@ -145,7 +145,7 @@ func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
 }
 
 // find returns the record with an id, or nil if the stream has none or has forgotten it.
-func (a *appender) find(id recordID, body []byte) (*known, error) {
+func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 	seq, ok := a.seqOf(id)
 	if !ok {
 		return nil, nil
@@ -153,7 +153,7 @@ func (a *appender) find(id recordID, body []byte) (*known, error) {
 	key := a.keys.record(seq)
 	if seq < a.h.floor || !keys.Within(key, a.Start, a.End) {
 		fault.Reached("record-known-by-hash")
-		return &known{seq: seq, same: true}, nil
+		return &matchedRecord{seq: seq, same: true}, nil
 	}
 	f, err := a.lookup(key, 0)
 	if err != nil {
@@ -169,7 +169,7 @@ func (a *appender) find(id recordID, body []byte) (*known, error) {
 	if rec.id.source != id.source || !bytes.Equal(rec.id.id, id.id) {
 		return nil, nil // another id with the same hash
 	}
-	k := &known{seq: seq, version: rec.appended, same: true}
+	k := &matchedRecord{seq: seq, version: rec.appended, same: true}
 	if rec.state == recordAppended {
 		_, old, err := a.open(&f.header, key, rec.envelope)
 		if err != nil {
@@ -193,11 +193,13 @@ func (a *appender) write(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, err
 
 // prepare numbers and seals the records of a request. It writes nothing. start is the start timestamp of their
 // transaction.
-func (a *appender) prepare(r *vipkvpb.AppendRequest, start proto.Timestamp) (p pending, err error) {
+func (a *appender) prepare(
+	r *vipkvpb.AppendRequest, start proto.Timestamp,
+) (p pendingAppend, err error) {
 	if a.h.version == 0 {
 		a.Draw(a.h.epoch[:])
 	}
-	p = pending{first: a.h.last + 1, epoch: a.h.epoch, records: make([][]byte, len(r.Records))}
+	p = pendingAppend{first: a.h.last + 1, epoch: a.h.epoch, records: make([][]byte, len(r.Records))}
 	if !keys.Within(a.keys.record(p.first), a.Start, a.End) {
 		return p, fmt.Errorf("next record %d is in another range than the stream's tail", p.first)
 	}
@@ -213,7 +215,7 @@ func (a *appender) prepare(r *vipkvpb.AppendRequest, start proto.Timestamp) (p p
 }
 
 // publish writes prepared records with a commit timestamp, and replaces the head.
-func (a *appender) publish(p *pending, commit proto.Timestamp) error {
+func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 	if a.h.version == 0 {
 		a.h.floor, a.h.epoch = 1, p.epoch
 	}
@@ -224,23 +226,24 @@ func (a *appender) publish(p *pending, commit proto.Timestamp) error {
 		if err != nil {
 			return err
 		}
-		a.h.unsaved += uint64(a.set(key, stored))
+		a.h.openBytes += uint64(a.set(key, stored))
 		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical()}
 	}
 	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit
 	return a.finish(added, false)
 }
 
-// finish writes the head. Before that it saves the ids of the open records in an id block if there are enough of them
-// or saveAll is set, and deletes expired id blocks. It changes the window last, when no step can fail any more.
+// finish writes the head. Before that it saves the ids of the open records (those in no id block yet) in an id block if
+// there are enough of them or saveAll is set, and deletes expired id blocks. It changes the window last, when no step
+// can fail any more.
 func (a *appender) finish(added []windowID, saveAll bool) error {
 	w := a.window
-	open := len(w.from(a.h.saved+1)) + len(added)
+	open := len(w.from(a.h.savedSeq+1)) + len(added)
 	var block *idBlock
 	blocks := w.blocks
-	if open >= idBlockRecords || a.h.unsaved >= idBlockBytes || saveAll {
+	if open >= idBlockRecords || a.h.openBytes >= idBlockBytes || saveAll {
 		block, blocks = a.saveIDs(added)
-		a.h.saved, a.h.unsaved = a.h.last, 0
+		a.h.savedSeq, a.h.openBytes = a.h.last, 0
 	}
 	need := int64(0)
 	var key, value []byte
@@ -251,11 +254,11 @@ func (a *appender) finish(added []windowID, saveAll bool) error {
 		need = int64(len(key) + len(value))
 	}
 	blocks = a.evict(blocks, need)
-	if a.h.blocks+need > TailBytesMax {
-		return a.full(blocks)
+	if a.h.blockBytes+need > TailBytesMax {
+		return a.tailFullError(blocks)
 	}
 	if need > 0 {
-		a.h.blocks += a.set(key, value)
+		a.h.blockBytes += a.set(key, value)
 		blocks = append(blocks[:len(blocks):len(blocks)], *block)
 	}
 	if err := a.writeHead(a.keys, &a.h); err != nil {
@@ -266,7 +269,7 @@ func (a *appender) finish(added []windowID, saveAll bool) error {
 	}
 	w.expire(a.Now)
 	if block != nil || len(blocks) != len(w.blocks) {
-		w.blocks, w.steps = blocks, nil
+		w.blocks, w.checkpoints = blocks, nil
 	}
 	w.setVersion(a.Now, a.h.last)
 	return nil
@@ -276,9 +279,9 @@ func (a *appender) finish(added []windowID, saveAll bool) error {
 // merges it into the new one, since each block repeats the stream's name. It returns the new block and the remaining
 // ones.
 func (a *appender) saveIDs(added []windowID) (b *idBlock, others []idBlock) {
-	first, others := a.h.saved+1, a.window.blocks
+	first, others := a.h.savedSeq+1, a.window.blocks
 	if n := len(others); n > 0 && others[n-1].count < idBlockRecords &&
-		others[n-1].last() == a.h.saved {
+		others[n-1].last() == a.h.savedSeq {
 		first = others[n-1].first
 		a.deleteIDs(&others[n-1])
 		others = others[:n-1]
@@ -295,14 +298,14 @@ func (a *appender) saveIDs(added []windowID) (b *idBlock, others []idBlock) {
 }
 
 func (a *appender) deleteIDs(b *idBlock) {
-	a.h.blocks -= a.drop(keys.Version(a.keys.ids(b.first), b.version), headerBytes+b.size)
+	a.h.blockBytes -= a.drop(keys.Version(a.keys.ids(b.first), b.version), headerBytes+b.size)
 }
 
 // evict deletes expired id blocks and returns the remaining blocks. It stops after evictBlocks deletions, unless more
 // are required to make room for a new block, whose size is given by need.
 func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
 	for n := 0; len(blocks) > 0 && !remembered(blocks[0].newest, a.Now); n++ {
-		if n >= evictBlocks && a.h.blocks+need <= TailBytesMax {
+		if n >= evictBlocks && a.h.blockBytes+need <= TailBytesMax {
 			break
 		}
 		a.deleteIDs(&blocks[0])
@@ -311,15 +314,15 @@ func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
 	return blocks
 }
 
-// full returns the error for a command with an id block that does not fit into the tail block. It says when the oldest
-// ids expire.
-func (a *appender) full(blocks []idBlock) error {
+// tailFullError returns the error for a command with an id block that does not fit into the tail block. It says when
+// the oldest ids expire.
+func (a *appender) tailFullError(blocks []idBlock) error {
 	wait := int64(1)
 	if len(blocks) > 0 {
 		wait = max(wait, blocks[0].newest+rememberMillis+1-a.Now.Physical())
 	}
 	return &rpcerr.TailFullError{TailFull: &vipkvpb.TailFull{
-		Bytes: uint64(a.h.blocks), Limit: TailBytesMax, RetryAfterMs: wait,
+		Bytes: uint64(a.h.blockBytes), Limit: TailBytesMax, RetryAfterMs: wait,
 	}}
 }
 
@@ -340,10 +343,10 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	if r.RequestId != nil {
 		issued = reqid.ID(r.RequestId.Id).Millis()
 	}
-	if issued < a.h.keepSet { // a newer request came first
+	if issued < a.h.keepIssuedMs { // a newer request came first
 		return &vipkvpb.RetainResponse{}, nil
 	}
-	a.h.keep, a.h.keepSet = r.KeepMs, issued
+	a.h.keepMs, a.h.keepIssuedMs = r.KeepMs, issued
 	return &vipkvpb.RetainResponse{}, a.replaceHead()
 }
 

@@ -44,8 +44,8 @@ func (e *eval) batchAppend(r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendR
 			resp.Outcomes[i] = &vipkvpb.AppendOutcome{Appended: appended}
 			continue
 		}
-		var met *LockedError
-		if errors.As(err, &met) && len(r.Appends) > 1 {
+		var locked *LockedError
+		if errors.As(err, &locked) && len(r.Appends) > 1 {
 			err = rpcerr.Throttled("a transaction has locked the stream", 0)
 		}
 		var refusal rpcerr.Error
@@ -89,9 +89,9 @@ func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendRespons
 	return resp, err
 }
 
-// AfterUnknown returns the response for the caller if an earlier attempt of the command got no answer. That attempt may
-// still take effect, so the refusals in the response to a BatchAppend become Ambiguous, unless they are permanent.
-func (c *Command) AfterUnknown(resp *Response) *Response {
+// AfterAmbiguous returns the response for the caller if an earlier attempt of the command got no answer. That attempt
+// may still take effect, so the refusals in the response to a BatchAppend become Ambiguous, unless they are permanent.
+func (c *Command) AfterAmbiguous(resp *Response) *Response {
 	r, ok := c.Message.(*vipkvpb.BatchAppendRequest)
 	if !ok {
 		return resp

@@ -14,32 +14,32 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// pending is an append whose records have their numbers and are sealed, but are not in the stream yet. A transaction
-// keeps it in its intent on the stream's head (I9).
-type pending struct {
+// pendingAppend is an append whose records have their numbers and are sealed, but are not in the stream yet. A
+// transaction keeps it in its intent on the stream's head (I9).
+type pendingAppend struct {
 	first   uint64 // sequence number of the first record
 	epoch   [epochBytes]byte
 	records [][]byte // stored versions
 }
 
-func (p *pending) append(b []byte) []byte {
+func (p *pendingAppend) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, p.first)
 	return appendKeys(append(b, p.epoch[:]...), p.records)
 }
 
-// parsePending is the inverse of pending.append. The result aliases b.
-func parsePending(b []byte) (pending, error) {
+// parsePending is the inverse of pendingAppend.append. The result aliases b.
+func parsePending(b []byte) (pendingAppend, error) {
 	if len(b) < seqBytes+epochBytes {
-		return pending{}, badRow("pending append", b)
+		return pendingAppend{}, badRow("pending append", b)
 	}
 	records, rest, ok := parseKeys(b[seqBytes+epochBytes:])
 	if !ok || len(rest) > 0 || len(records) == 0 {
-		return pending{}, badRow("pending append", b)
+		return pendingAppend{}, badRow("pending append", b)
 	}
-	return pending{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records}, nil
+	return pendingAppend{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records}, nil
 }
 
-func (p *pending) answer(commit proto.Timestamp) *vipkvpb.AppendResponse {
+func (p *pendingAppend) answer(commit proto.Timestamp) *vipkvpb.AppendResponse {
 	return &vipkvpb.AppendResponse{
 		FirstSeq: p.first, LastSeq: p.first + uint64(len(p.records)) - 1,
 		Epoch: bytes.Clone(p.epoch[:]), Version: uint64(commit),
@@ -64,7 +64,7 @@ func (e *eval) loadOneOf(name []byte) (*appender, error) {
 		return nil, err
 	}
 	a.window = e.Streams[string(a.keys.prefix)]
-	return a, a.fill()
+	return a, a.loadWindow()
 }
 
 // commitAppends carries out a Commit with appends whose keys and streams all lie in this range.
@@ -212,7 +212,7 @@ func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
 	if err := a.checkRoom(len(r.Records)); err != nil {
 		return nil, err
 	}
-	p, err := a.prepare(r, e.own)
+	p, err := a.prepare(r, e.txnStart)
 	return p.append(nil), err
 }
 
@@ -220,10 +220,11 @@ func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
 // That block also has the ids of the open records and of a small block before them (saveIDs).
 func (a *appender) checkRoom(count int) error {
 	const idBytesMax = 8 + binary.MaxVarintLen64
-	size := a.h.blocks + int64(len(a.keys.prefix)+versionOverhead+(2*idBlockRecords+count)*idBytesMax)
+	size := a.h.blockBytes +
+		int64(len(a.keys.prefix)+versionOverhead+(2*idBlockRecords+count)*idBytesMax)
 	for blocks := a.window.blocks; size > TailBytesMax; blocks = blocks[1:] {
 		if len(blocks) == 0 || remembered(blocks[0].newest, a.Now) {
-			return a.full(blocks)
+			return a.tailFullError(blocks)
 		}
 		size -= int64(blocks[0].size)
 	}
@@ -231,8 +232,8 @@ func (a *appender) checkRoom(count int) error {
 }
 
 // commitStream appends the records in the intent on a stream's head. The records get the commit timestamp. The rows of
-// the tail block get Env.Now instead. A Window is validated by the version of the head, so two evaluations must never
-// produce the same version.
+// the tail block get Env.Now instead. A cached Window is matched to the stream by the head's version, so that version
+// must be unique to this evaluation. The commit timestamp is not: a retry uses it again.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
 	a, err := e.loadOneOf(streamName(prefix))
 	if err != nil || a.h.lastVersion >= commit { // see commitIntent

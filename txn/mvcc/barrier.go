@@ -23,8 +23,8 @@ const (
 	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // from a barrier's timestamp to its expiry
 	barrierGapMillis  = 250                  // minimum time between changes to a tenant's barriers
 	barrierRetryNanos = barrierGapMillis * 1e6
-	// maxReleased bounds the released barriers that a record remembers. At one write in barrierGapMillis, they cover
-	// more than the minute for which a node works on a call.
+	// maxReleased bounds the released barriers that a record remembers. With at most one release per barrierGapMillis,
+	// each is remembered for over a minute. That is longer than a delayed SetBarrier call can stay in flight.
 	maxReleased = 256
 )
 
@@ -54,7 +54,7 @@ func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 		return rpcerr.Invalid("ttl_ms", "must be positive")
 	}
 	key := keys.Plain(c.Tenant, fmt.Appendf(nil, "%s%010d", BarriersPrefix, r.Tenant))
-	c.writes(nil, nil, key)
+	c.initWrite(nil, nil, key)
 	if r.Set != nil {
 		c.Written = r.Set
 	} else if r.Release != nil {
@@ -144,7 +144,9 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 
 // writeBarriers stores record as the new version of key; last is the current version. The record expires together with
 // its last barrier, so a deleted tenant leaves nothing behind.
-func (e *eval) writeBarriers(key []byte, last *found, record *internalpb.BarriersRecord) error {
+func (e *eval) writeBarriers(
+	key []byte, last *foundVersion, record *internalpb.BarriersRecord,
+) error {
 	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
 		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
 	}

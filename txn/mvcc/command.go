@@ -11,7 +11,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Request is a command for one range that is not checked yet.
+// Request is an unvalidated command for one range.
 type Request struct {
 	// Message is what the client has sent, such as a *vipkvpb.PutRequest, or an internal message. Its keys have no tenant
 	// prefix.
@@ -68,16 +68,16 @@ type Command struct {
 	// OwnEntry is true if no other write to the same keys may be in the same log entry. The command deletes spans of keys,
 	// and a storage.Overlay cannot show such a deletion to the other write.
 	OwnEntry bool
-	// Keyless is true if the command neither encrypts nor decrypts values. It also works after the tenant's encryption
-	// keys were destroyed.
-	Keyless bool
+	// NeedsNoSealer is true if the command neither encrypts nor decrypts values. It also works after the tenant's
+	// encryption keys were destroyed.
+	NeedsNoSealer bool
 	// HasTimestamp is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one
 	// from the oracle.
 	HasTimestamp bool
 	// Settles is true if the command removes the intents of a transaction.
 	Settles bool
-	// Step is true for the writes that a transaction's coordinator sends: prewrite, settle and forget.
-	Step bool
+	// TxnStep is true for the writes that a transaction's coordinator sends: prewrite, settle and forget.
+	TxnStep bool
 	// PointRead is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
 	PointRead bool
 	// Spans are the spans that the command latches: the written spans in key order, then the read spans in key order.
@@ -94,9 +94,9 @@ type Command struct {
 	Oversized bool
 	// Newest is the replicated key of a Get that reads the newest version. It is nil for all other commands.
 	Newest []byte
-	// Window is the name of the Window that an evaluation uses: the prefix of a stream, or the plain key that holds the
-	// request id in its version. It is nil if the command uses none. That includes a continued Truncate, which runs in
-	// ranges without the stream's tail.
+	// Window is the name of the Window that an evaluation uses: the prefix of a stream, or the plain key whose new
+	// version will store the request id. It is nil if the command uses none. That includes a continued Truncate, which
+	// runs in ranges without the stream's tail.
 	Window []byte
 	// Streams are the prefixes of the streams that a transaction or a batch appends to. It uses the Window of each.
 	Streams []string
@@ -156,7 +156,7 @@ func (s Span) Compare(o Span) int {
 // Parse checks everything in a request that can be checked without stored state.
 func Parse(r Request) (*Command, error) {
 	c := &Command{Request: r, Price: versionOverhead}
-	if err := c.ofKV(); err != nil {
+	if err := c.parseKV(); err != nil {
 		return nil, err
 	}
 	if len(c.Spans) > 0 && c.Route.Key == nil {
@@ -166,14 +166,14 @@ func Parse(r Request) (*Command, error) {
 	return c, nil
 }
 
-// reads makes the command a read of one replicated key.
-func (c *Command) reads(kind Kind, key []byte) {
+// initRead makes the command a read of one replicated key.
+func (c *Command) initRead(kind Kind, key []byte) {
 	c.Kind, c.Spans = kind, []Span{pointSpan(key, false)}
 }
 
-// writes makes the command a write of r for a client, to one plain key or to the tail of a stream. id is nil if r can
-// have no request id.
-func (c *Command) writes(r gproto.Message, id **vipkvpb.RequestId, key []byte) {
+// initWrite makes the command a write of r for a client, to one plain key or to the tail of a stream. id is nil if r
+// can have no request id.
+func (c *Command) initWrite(r gproto.Message, id **vipkvpb.RequestId, key []byte) {
 	c.Kind, c.Spans = KindWrite, []Span{pointSpan(key, true)}
 	c.Written, c.RequestID = r, id
 }
@@ -184,5 +184,5 @@ func pointSpan(key []byte, write bool) Span {
 	return Span{Start: key, End: end, Write: write}
 }
 
-// tail returns the key that the commands on a stream latch.
-func (c *Command) tail(name []byte) []byte { return keys.StreamHead(c.Tenant, name) }
+// headKey returns the key that the commands on a stream latch.
+func (c *Command) headKey(name []byte) []byte { return keys.StreamHead(c.Tenant, name) }

@@ -9,8 +9,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ofKV parses a request of the KV service. It passes other requests to ofStreams.
-func (c *Command) ofKV() error {
+// parseKV parses a request of the KV service. It passes other requests to parseStreams.
+func (c *Command) parseKV() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.GetRequest:
 		return c.get(r)
@@ -37,14 +37,14 @@ func (c *Command) ofKV() error {
 	case *vipkvpb.LocksRequest:
 		return c.locks(r)
 	}
-	return c.ofStreams()
+	return c.parseStreams()
 }
 
 func (c *Command) get(r *vipkvpb.GetRequest) error {
 	if err := validKey("key", r.Key); err != nil {
 		return err
 	}
-	c.reads(KindLatest, keys.Plain(c.Tenant, r.Key))
+	c.initRead(KindLatest, keys.Plain(c.Tenant, r.Key))
 	c.PointRead, c.Newest = true, c.Spans[0].Start
 	if r.At != 0 || r.Follower != nil {
 		c.Kind, c.ReadAt, c.Follower, c.Newest = KindSnapshot, r.At, r.Follower, nil
@@ -80,7 +80,7 @@ func (c *Command) put(r *vipkvpb.PutRequest) error {
 	if err := validPut(r); err != nil {
 		return err
 	}
-	c.writes(r, &r.RequestId, keys.Plain(c.Tenant, r.Key))
+	c.initWrite(r, &r.RequestId, keys.Plain(c.Tenant, r.Key))
 	c.AddsData, c.Window = true, c.Spans[0].Start
 	c.Price = len(r.Key) + len(r.Value) + versionOverhead
 	c.run = func(e *eval) (gproto.Message, error) {
@@ -102,7 +102,7 @@ func (c *Command) delete(r *vipkvpb.DeleteRequest) error {
 	if err := validRequestID(r.RequestId); err != nil {
 		return err
 	}
-	c.writes(r, &r.RequestId, keys.Plain(c.Tenant, r.Key))
+	c.initWrite(r, &r.RequestId, keys.Plain(c.Tenant, r.Key))
 	c.Window, c.Price = c.Spans[0].Start, len(r.Key)+versionOverhead
 	c.run = func(e *eval) (gproto.Message, error) {
 		w := change{id: r.RequestId, op: 'd'}
@@ -128,7 +128,7 @@ func (c *Command) lock(r *vipkvpb.LockRequest) error {
 			return err
 		}
 	}
-	c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
+	c.initRead(KindLock, keys.Plain(c.Tenant, r.Key))
 	return validKey("key", r.Key)
 }
 
@@ -139,7 +139,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	if err := validWithoutIDs(r.Appends); err != nil {
 		return err
 	}
-	c.changes(r)
+	c.initCommit(r)
 	c.Written, c.RequestID, c.Oversized = r, &r.RequestId, !fitsOneEntry(r)
 	c.run = func(e *eval) (gproto.Message, error) {
 		if len(r.Appends) > 0 {
@@ -152,8 +152,8 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	return nil
 }
 
-// changes sets the spans and the price of a command that makes the mutations and appends of r under its conditions.
-func (c *Command) changes(r *vipkvpb.CommitRequest) {
+// initCommit sets the spans and the price of a command that makes the mutations and appends of r under its conditions.
+func (c *Command) initCommit(r *vipkvpb.CommitRequest) {
 	c.Kind, c.OneRange, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
 	c.Spans = make([]Span, 0, len(r.Mutations)+len(r.Conditions)+len(r.Unchanged))
 	for _, m := range r.Mutations {

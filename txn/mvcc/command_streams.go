@@ -7,8 +7,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ofStreams parses a request of the Streams service. It passes other requests to ofTransactions.
-func (c *Command) ofStreams() error {
+// parseStreams parses a request of the Streams service. It passes other requests to parseTxn.
+func (c *Command) parseStreams() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.AppendRequest:
 		return c.append(r)
@@ -31,14 +31,14 @@ func (c *Command) ofStreams() error {
 	case *vipkvpb.RedactRequest:
 		return c.redact(r)
 	}
-	return c.ofTransactions()
+	return c.parseTxn()
 }
 
 func (c *Command) append(r *vipkvpb.AppendRequest) error {
 	if err := validAppend(r); err != nil {
 		return err
 	}
-	c.writes(r, &r.RequestId, c.tail(r.Stream))
+	c.initWrite(r, &r.RequestId, c.headKey(r.Stream))
 	c.AddsData, c.Window, c.Price = true, keys.StreamPrefix(c.Tenant, r.Stream), priceAppend(r)
 	c.run = func(e *eval) (gproto.Message, error) { return e.append(r) }
 	return nil
@@ -47,7 +47,7 @@ func (c *Command) append(r *vipkvpb.AppendRequest) error {
 // appendsTo adds the streams of several appends to the command.
 func (c *Command) appendsTo(appends []*vipkvpb.AppendRequest) {
 	for _, r := range appends {
-		c.Spans = append(c.Spans, pointSpan(c.tail(r.Stream), true))
+		c.Spans = append(c.Spans, pointSpan(c.headKey(r.Stream), true))
 		c.Streams = append(c.Streams, string(keys.StreamPrefix(c.Tenant, r.Stream)))
 		c.AddsData = true
 	}
@@ -57,7 +57,7 @@ func (c *Command) read(r *vipkvpb.ReadRequest) error {
 	if err := validRead(r); err != nil {
 		return err
 	}
-	c.reads(KindLatest, c.tail(r.Stream))
+	c.initRead(KindLatest, c.headKey(r.Stream))
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.read(r, c.Continued)
 		return a, err
@@ -69,7 +69,7 @@ func (c *Command) truncate(r *vipkvpb.TruncateRequest) error {
 	if err := validTruncate(r); err != nil {
 		return err
 	}
-	c.writes(r, nil, c.tail(r.Stream))
+	c.initWrite(r, nil, c.headKey(r.Stream))
 	c.OwnEntry = true
 	if !c.Continued {
 		c.Window = keys.StreamPrefix(c.Tenant, r.Stream)
@@ -85,7 +85,7 @@ func (c *Command) head(r *vipkvpb.HeadRequest) error {
 	if err := validStream(r.Stream); err != nil {
 		return err
 	}
-	c.reads(KindLatest, c.tail(r.Stream))
+	c.initRead(KindLatest, c.headKey(r.Stream))
 	c.PointRead = true
 	c.run = func(e *eval) (gproto.Message, error) { return e.head(r) }
 	return nil
@@ -97,7 +97,7 @@ func (c *Command) batchHead(r *vipkvpb.BatchHeadRequest) error {
 	}
 	c.OneRange = true
 	for _, name := range r.Streams {
-		c.Spans = append(c.Spans, pointSpan(c.tail(name), false))
+		c.Spans = append(c.Spans, pointSpan(c.headKey(name), false))
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.batchHead(r) }
 	return nil
@@ -120,7 +120,7 @@ func (c *Command) retain(r *vipkvpb.RetainRequest) error {
 	if err := validRetain(r); err != nil {
 		return err
 	}
-	c.writes(r, &r.RequestId, c.tail(r.Stream))
+	c.initWrite(r, &r.RequestId, c.headKey(r.Stream))
 	c.Window = keys.StreamPrefix(c.Tenant, r.Stream)
 	c.run = func(e *eval) (gproto.Message, error) { return e.retain(r) }
 	return nil
@@ -130,7 +130,7 @@ func (c *Command) replace(r *vipkvpb.ReplaceRequest) error {
 	if err := validReplace(r); err != nil {
 		return err
 	}
-	c.writes(r, &r.RequestId, c.tail(r.Stream))
+	c.initWrite(r, &r.RequestId, c.headKey(r.Stream))
 	c.AddsData, c.Price = true, len(r.Stream)+len(r.Body)+versionOverhead
 	c.Route.Key = keys.StreamRecord(c.Tenant, r.Stream, r.Seq)
 	c.run = func(e *eval) (gproto.Message, error) { return e.replace(r) }
@@ -141,7 +141,7 @@ func (c *Command) redact(r *vipkvpb.RedactRequest) error {
 	if err := validRecord(r.Stream, r.Seq); err != nil {
 		return err
 	}
-	c.writes(r, nil, c.tail(r.Stream))
+	c.initWrite(r, nil, c.headKey(r.Stream))
 	c.Route.Key = keys.StreamRecord(c.Tenant, r.Stream, r.Seq)
 	c.run = func(e *eval) (gproto.Message, error) { return e.redact(r) }
 	return nil

@@ -12,12 +12,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// alonePrice is the price of a command whose cost is not known. It is high enough that the command gets a log entry of
-// its own.
-const alonePrice = 1 << 20
+// ownEntryPrice is the price of a command whose cost is not known. It is high enough that the command gets a log entry
+// of its own.
+const ownEntryPrice = 1 << 20
 
-// ofTransactions parses an internal request of the transaction protocol. It passes other requests to ofPast.
-func (c *Command) ofTransactions() error {
+// parseTxn parses an internal request of the transaction protocol. It passes other requests to parseHistory.
+func (c *Command) parseTxn() error {
 	switch r := c.Message.(type) {
 	case *internalpb.PrewriteRequest:
 		return c.prewrite(r)
@@ -32,13 +32,13 @@ func (c *Command) ofTransactions() error {
 	case *internalpb.PushRequest:
 		return c.push(r)
 	case *internalpb.KeepAliveRequest:
-		c.reads(KindLock, keys.FromRouting(c.Tenant, r.Primary))
+		c.initRead(KindLock, keys.FromRouting(c.Tenant, r.Primary))
 		return nil
 	case *internalpb.LockOwnerRequest:
-		c.reads(KindLock, keys.Plain(c.Tenant, r.Key))
+		c.initRead(KindLock, keys.Plain(c.Tenant, r.Key))
 		return nil
 	}
-	return c.ofPast()
+	return c.parseHistory()
 }
 
 func commitOf(r *vipkvpb.CommitRequest) change {
@@ -63,8 +63,8 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 	if err := validCommit(r.Part); err != nil {
 		return err
 	}
-	c.changes(r.Part)
-	c.Step = true
+	c.initCommit(r.Part)
+	c.TxnStep = true
 	read := c.latchReads()
 	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(read)
 	c.Price += len(r.Primary) * intents // each intent has the primary key
@@ -90,10 +90,10 @@ func (c *Command) check(r *internalpb.CheckRequest) error {
 	if err := validCommit(part); err != nil {
 		return err
 	}
-	c.changes(part)
+	c.initCommit(part)
 	c.Kind, c.ReadAt, c.HasTimestamp = KindSnapshot, r.At, true
 	c.run = func(e *eval) (gproto.Message, error) {
-		e.own = proto.Timestamp(r.Start)
+		e.txnStart = proto.Timestamp(r.Start)
 		w := commitOf(part)
 		return &internalpb.CheckResponse{}, e.checkConditions(&w)
 	}
@@ -105,10 +105,10 @@ func (c *Command) push(r *internalpb.PushRequest) error {
 		return rpcerr.Invalid("push", "needs a start, a timestamp and a primary key")
 	}
 	primary := keys.FromRouting(c.Tenant, r.Primary)
-	c.reads(KindSnapshot, primary)
+	c.initRead(KindSnapshot, primary)
 	c.ReadAt, c.HasTimestamp = r.At, true
 	c.run = func(e *eval) (gproto.Message, error) {
-		e.own = proto.Timestamp(r.Start)
+		e.txnStart = proto.Timestamp(r.Start)
 		pushed, err := e.push(primary)
 		return &internalpb.PushResponse{Pushed: pushed}, err
 	}
@@ -123,11 +123,11 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	if commits != (r.Version != 0) {
 		return rpcerr.Invalid("settle.version", "must be set for a commit, and only then")
 	}
-	c.Kind, c.HasTimestamp, c.OneRange, c.Step = KindWrite, true, true, true
+	c.Kind, c.HasTimestamp, c.OneRange, c.TxnStep = KindWrite, true, true, true
 	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)
 	c.Settles = commits || r.Step == internalpb.SettleRequest_STEP_ABORT
 	if commits && r.Bytes == 0 {
-		c.Price = alonePrice
+		c.Price = ownEntryPrice
 	}
 	for _, k := range r.Keys {
 		key := keys.FromRouting(c.Tenant, k)
@@ -144,7 +144,7 @@ func (c *Command) forget(r *internalpb.ForgetRequest) error {
 	if len(r.Transactions) == 0 {
 		return rpcerr.Invalid("forget", "needs transactions")
 	}
-	c.Kind, c.HasTimestamp, c.OneRange, c.Step = KindWrite, true, true, true
+	c.Kind, c.HasTimestamp, c.OneRange, c.TxnStep = KindWrite, true, true, true
 	latched := map[string]bool{}
 	for _, t := range r.Transactions {
 		c.Price += versionOverhead + 2*len(t.Primary)
@@ -171,7 +171,7 @@ func (c *Command) findAppends(r *internalpb.FindAppendsRequest) error {
 	if err := validCommit(part); err != nil {
 		return err
 	}
-	c.changes(part)
+	c.initCommit(part)
 	c.AddsData = false
 	c.run = func(e *eval) (gproto.Message, error) {
 		appended, err := e.findAppends(r.Appends)

@@ -19,7 +19,7 @@ const maxLocksBytes = 256 << 10
 
 func (c *Command) versions(r *vipkvpb.VersionsRequest) error {
 	key := keys.Plain(c.Tenant, r.Key)
-	c.reads(KindLatest, key)
+	c.initRead(KindLatest, key)
 	c.run = func(e *eval) (gproto.Message, error) {
 		// If Before is 0, the subtraction wraps around and the page starts at the newest version.
 		return e.versions(key, min(proto.Timestamp(r.Before-1), keys.NewestVersion))
@@ -34,8 +34,9 @@ func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsRe
 	}
 	resp := &vipkvpb.VersionsResponse{}
 	_, err := e.lookup(key, 0)
-	if met, ok := errors.AsType[*LockedError](err); ok {
-		resp.Lock, e.own, err = e.describe(met), met.Start, nil // the next lookup ignores the intent
+	if locked, ok := errors.AsType[*LockedError](err); ok {
+		// Setting txnStart makes the next lookup ignore the intent.
+		resp.Lock, e.txnStart, err = e.describe(locked), locked.Start, nil
 	}
 	if err != nil || newest == 0 {
 		return resp, err
@@ -50,7 +51,7 @@ func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsRe
 		if f.start != f.ts {
 			v.Transaction = uint64(f.start)
 		}
-		if f.request {
+		if f.hasID {
 			v.RequestId = bytes.Clone(f.id[:])
 		}
 		resp.Versions, read = append(resp.Versions, v), read+f.size
@@ -58,15 +59,15 @@ func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsRe
 	return resp, err
 }
 
-func (e *eval) describe(met *LockedError) *vipkvpb.Lock {
+func (e *eval) describe(locked *LockedError) *vipkvpb.Lock {
 	lockable := func(key []byte) *vipkvpb.Lockable {
 		if prefix, _, ok := streamPart(key); ok {
 			return &vipkvpb.Lockable{Name: streamName(prefix), Stream: true}
 		}
 		return &vipkvpb.Lockable{Name: key[keys.TenantLength+1:]}
 	}
-	return &vipkvpb.Lock{Transaction: uint64(met.Start), UntilMs: met.UntilMillis,
-		On: lockable(met.Key), Primary: lockable(keys.FromRouting(e.Tenant, met.Primary))}
+	return &vipkvpb.Lock{Transaction: uint64(locked.Start), UntilMs: locked.UntilMillis,
+		On: lockable(locked.Key), Primary: lockable(keys.FromRouting(e.Tenant, locked.Primary))}
 }
 
 // locks parses a request whose resume token is a key in routing form.
@@ -84,8 +85,8 @@ func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	return nil
 }
 
-// locks returns the first intents of a span. It restricts the iterator to a timestamp that no version has, so the
-// engine skips all blocks without intents.
+// locks returns the first intents of a span. The iterator's timestamp filter matches no version but never excludes
+// intents, so the engine skips all blocks without intents.
 func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
 	if err := e.checkHolds(s.lo); err != nil {
 		return nil, err
@@ -117,7 +118,7 @@ func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
 		if err != nil {
 			return nil, err
 		}
-		lock := e.describe(in.met(key))
+		lock := e.describe(in.lockedError(key))
 		resp.Locks, size = append(resp.Locks, lock), size+gproto.Size(lock)
 	}
 	if bytes.Compare(next, s.hi) < 0 {

@@ -16,7 +16,7 @@ import (
 // maxDeleteVisits keys, writing maxDeleteBytes of tombstones, or reading maxScanBytes.
 const (
 	maxDeleteVisits = 10_000
-	maxDeleteBytes  = alonePrice
+	maxDeleteBytes  = ownEntryPrice
 )
 
 func (c *Command) deleteRange(r *vipkvpb.DeleteRangeRequest) error {

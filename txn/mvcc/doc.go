@@ -1,5 +1,5 @@
 // Package mvcc evaluates one command on one range: it reads a storage.Reader and returns the response and a
-// storage.Batch with the writes. It is PURE: it has no clock, goroutines or I/O of its own.
+// storage.Batch with the writes. It is pure: it has no clock, goroutines or I/O of its own.
 //
 // Package txn calls it: that package orders the commands, takes latches and timestamps, and has the results replicated.
 // Env.Sealer encrypts the values.
@@ -19,7 +19,7 @@
 //   - A plan turns a request that spans several ranges into a sequence of commands.
 //
 // The life of a command: Parse checks its limits, and says whether it needs a timestamp and which keys to latch.
-// Evaluate carries it out, by get, batchGet (read.go), scan (scan.go), change (Put, Delete and Commit: write.go),
+// Evaluate carries it out, by get, batchGet (read.go), scan (scan.go), commit (Put, Delete and Commit: write.go),
 // append, retain (append.go), read, truncate (stream_read.go), head, batchHead, list (rows.go), replace, redact
 // (record.go), batchAppend (append_batch.go), deleteRange (delete_range.go) and erase (erase.go). They add their writes
 // to eval.batch, and the change of the stored bytes to eval.delta.
@@ -75,8 +75,8 @@
 //	8     floor: sequence number of the first readable record
 //	16    epoch
 //	8     version of the newest append
-//	8     saved: the ids of all records up to this sequence number are in id blocks or have expired
-//	8     bytes of the open records, which follow saved
+//	8     savedSeq: the ids of all records up to this sequence number are in id blocks or have expired
+//	8     bytes of the open records, which come after savedSeq
 //	8     bytes of all id blocks, engine keys and values
 //	8     milliseconds for which records are kept
 //	8     time of issue of the request that set this retention time
@@ -124,7 +124,7 @@
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
 // and before all versions. It is stored like a version. The mark of a committed transaction continues with the
 // commit timestamp (8) and, while intents may be left, its other keys, as in an intent. Garbage collection removes
-// neither intents nor marks that still list keys. It reports their transactions for recovery (Walk.Open).
+// neither intents nor marks that still list keys. It reports their transactions for recovery (Walk.UnsettledTxns).
 //
 // # Streams over several ranges
 //

@@ -23,8 +23,8 @@ const (
 // delete only spans that end at a key of its tenant.
 func tenantLimit(tenant proto.TenantID) []byte { return append(keys.TenantPrefix(tenant), 0xFF) }
 
-// ofErasure parses an internal request that deletes data.
-func (c *Command) ofErasure() error {
+// parseErasure parses an internal request that deletes data.
+func (c *Command) parseErasure() error {
 	switch r := c.Message.(type) {
 	case *internalpb.EraseTenantRequest:
 		return c.eraseTenant(r)
@@ -38,7 +38,7 @@ func (c *Command) eraseTenant(r *internalpb.EraseTenantRequest) error {
 	if c.Tenant == proto.SystemTenant || !bytes.HasPrefix(r.From, keys.TenantPrefix(c.Tenant)) {
 		return rpcerr.Invalid("erase_tenant", "must begin at a key of its tenant, not of tenant 0")
 	}
-	c.Kind, c.OwnEntry, c.Keyless = KindWrite, true, true
+	c.Kind, c.OwnEntry, c.NeedsNoSealer = KindWrite, true, true
 	c.Spans = []Span{{Start: r.From, End: tenantLimit(c.Tenant), Write: true}}
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.eraseTenant(r)
@@ -54,8 +54,8 @@ func (c *Command) eraseHistory(r *internalpb.EraseHistoryRequest) error {
 	if err := validKey("erase_history.key", r.Key); err != nil {
 		return err
 	}
-	c.writes(nil, nil, keys.Plain(c.Tenant, r.Key))
-	c.OwnEntry, c.Keyless = true, true
+	c.initWrite(nil, nil, keys.Plain(c.Tenant, r.Key))
+	c.OwnEntry, c.NeedsNoSealer = true, true
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.eraseHistory(r)
 		return a, err
@@ -116,7 +116,7 @@ func (e *eval) eraseSpan(lower, upper []byte, skip int) (stopped []byte, size ui
 	if err != nil {
 		return nil, 0, fmt.Errorf("read the keys to erase: %w", err)
 	}
-	var few [][]byte // the first keys; deleted one by one if there are fewer than rangeDeleteFrom
+	var few [][]byte // the first keys; deleted one by one if there are fewer than rangeDeleteMin
 	var first []byte
 	count := 0
 	for ok := it.SeekGE(lower); ok; ok = it.Next() {
@@ -132,7 +132,7 @@ func (e *eval) eraseSpan(lower, upper []byte, skip int) (stopped []byte, size ui
 		if count == 0 {
 			first = bytes.Clone(k)
 		}
-		if count < rangeDeleteFrom {
+		if count < rangeDeleteMin {
 			few = append(few, bytes.Clone(k))
 		}
 		count++
@@ -142,7 +142,7 @@ func (e *eval) eraseSpan(lower, upper []byte, skip int) (stopped []byte, size ui
 		return nil, 0, fmt.Errorf("read the keys to erase: %w", err)
 	}
 	e.delta -= int64(size)
-	if count < rangeDeleteFrom {
+	if count < rangeDeleteMin {
 		for _, k := range few {
 			e.batch.Delete(k)
 		}

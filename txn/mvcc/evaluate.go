@@ -65,11 +65,11 @@ type Env struct {
 	Streams map[string]*Window
 	// Queues, if not nil, is asked before a prewrite writes an intent.
 	Queues Queues
-	// Began, if not 0, is a timestamp that was taken while the read was in progress. The read ignores intents written
-	// after Began, and is thus ordered before their transactions.
-	Began proto.Timestamp
-	// Pushed lists, by start timestamp, transactions that can only commit after the read timestamp (or after Began, if
-	// that is set). The read ignores their intents.
+	// IntentCutoff, if not 0, is a timestamp that was taken while the read was in progress. The read ignores intents
+	// written after this timestamp, and is thus ordered before their transactions.
+	IntentCutoff proto.Timestamp
+	// Pushed lists, by start timestamp, transactions that can only commit after the read timestamp (or after
+	// IntentCutoff, if that is set). The read ignores their intents.
 	Pushed []proto.Timestamp
 	// Newest is the newest version of Command.Newest if it is known. Then Reader is not used and may be nil.
 	Newest Version
@@ -100,7 +100,7 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 		return nil, ErrNeedTimestamp
 	}
 	if c.Kind == KindSnapshot {
-		if err := env.checkPast(c); err != nil {
+		if err := env.checkReadTS(c); err != nil {
 			return nil, err
 		}
 	}
@@ -121,7 +121,7 @@ type eval struct {
 	*Env
 	batch        storage.Batch       // Result.Batch
 	delta        int64               // Result.DeltaBytes
-	own          proto.Timestamp     // start timestamp of the command's transaction; 0: none
+	txnStart     proto.Timestamp     // start timestamp of the command's transaction; 0: none
 	expires      int64               // earliest expiry of the values that the command needs; 0: none
 	block        []byte              // memory for alloc; its length is the part that is in use
 	dropped      map[string]struct{} // engine keys that the batch deletes

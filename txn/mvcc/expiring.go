@@ -19,8 +19,8 @@ const (
 	expiredWaitMillis = 24 * 3600 * 1000
 )
 
-// worthAWalk reports whether enough of a range of size bytes has expired by now to scan all of it.
-func (x expiring) worthAWalk(now int64, size uint64) bool {
+// needsFullScan reports whether enough of a range of size bytes has expired by now to scan all of it.
+func (x expiring) needsFullScan(now int64, size uint64) bool {
 	gone := uint64(0)
 	for _, e := range x {
 		if int64(e.UntilMs) <= now {

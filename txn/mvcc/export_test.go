@@ -19,7 +19,7 @@ func HeadBlocks(value []byte) int64 {
 	if err := h.parse(payload); err != nil {
 		panic(err)
 	}
-	return h.blocks
+	return h.blockBytes
 }
 
 // WithHeadBlocks returns a stored head row with another number of bytes of id blocks; false when it is no head row.
@@ -35,12 +35,12 @@ func WithHeadBlocks(key, value []byte, blocks int64) ([]byte, bool) {
 	if err := h.parse(payload); err != nil {
 		panic(err)
 	}
-	h.blocks = blocks
+	h.blockBytes = blocks
 	return h.append(v.append(nil)), true
 }
 
 // LimitStep lowers the number of versions that a step of the walk visits.
-func (w *Walk) LimitStep(versions int) { w.versions = versions }
+func (w *Walk) LimitStep(versions int) { w.stepLimit = versions }
 
 // AddExpiring is expiring.add.
 func AddExpiring(x []*internalpb.Expiring, at, now int64, size uint64) []*internalpb.Expiring {
@@ -70,7 +70,7 @@ func Reencode(b []byte) error {
 	if err := ids.parse(b); err == nil && !bytes.Equal(ids.append(nil), b) {
 		return fmt.Errorf("id block %x: %+v", b, ids)
 	}
-	f := found{header: header{kind: kindRecord}, rest: b}
+	f := foundVersion{header: header{kind: kindRecord}, rest: b}
 	if rec, err := recordOf(&f); err == nil && !bytes.Equal(append(rec.append(nil), rec.envelope...), b) {
 		return fmt.Errorf("record %x: %+v", b, rec)
 	}

@@ -21,13 +21,13 @@ const (
 	stepVersions   = 10_000
 	stepReadBytes  = 4 << 20
 	stepWriteBytes = 512 << 10
-	// recordFrom applies to walks that find no garbage. Such a walk records its progress in the range's state only if
-	// it has visited at least this many versions. Below that, rescanning is cheaper than a log entry.
-	recordFrom = 1000
+	// progressVersionsMin applies to walks that find no garbage. Such a walk records its progress in the range's state
+	// only if it has visited at least this many versions. Below that, rescanning is cheaper than a log entry.
+	progressVersionsMin = 1000
 )
 
-// checkPast refuses a read below the safe point, where versions may have been removed, or below the caller's minimum.
-func (e *Env) checkPast(c *Command) error {
+// checkReadTS refuses a read below the safe point, where versions may have been removed, or below the caller's minimum.
+func (e *Env) checkReadTS(c *Command) error {
 	at := cmp.Or(proto.Timestamp(c.ReadAt), e.Now)
 	if c.Follower != nil && uint64(at) < c.Follower.MinAt {
 		return rpcerr.Invalid("follower.min_at", "lies in the future, or above the read's timestamp")
@@ -51,32 +51,33 @@ func belowSafePoint(at, safe proto.Timestamp) error {
 // A Walk takes no latches. No other command's outcome depends on the versions that it removes. If two commands that
 // remove versions are evaluated on the same state, the second is refused when it is applied (Past.removals).
 type Walk struct {
-	safe     proto.Timestamp // the new safe point
-	versions int             // limit of keys and versions in one step
+	safe      proto.Timestamp // the new safe point
+	stepLimit int             // limit of keys and versions in one step
 
-	begun    bool
-	since    proto.Timestamp // the previous walk left no garbage up to this timestamp
-	next     []byte          // replicated key where the next step begins
-	expiring expiring        // see Past.expiring
-	looked   int             // versions visited, in all steps
-	removed  int64           // bytes removed, in all steps
-	changed  bool            // Past must be written at the end even if no more versions are removed
-	open     []*LockedError  // see Open
-	streams  []*TruncatePlan // see Truncations
-	// whole is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
+	begun        bool
+	since        proto.Timestamp // the previous walk left no garbage up to this timestamp
+	next         []byte          // replicated key where the next step begins
+	expiring     expiring        // see Past.expiring
+	versionsSeen int             // versions visited, in all steps
+	removed      int64           // bytes removed, in all steps
+	changed      bool            // Past must be written at the end even if nothing more is removed
+	unsettled    []*LockedError  // see UnsettledTxns
+	streams      []*TruncatePlan // see Truncations
+	// cleanUpTo is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
 	// unfinished transaction, which may still write versions below the safe point.
-	whole proto.Timestamp
+	cleanUpTo proto.Timestamp
 }
 
 // NewWalk returns a walk that removes garbage below a safe point from one range.
-func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, versions: stepVersions} }
+func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, stepLimit: stepVersions} }
 
 // Removed returns the total length of the engine keys and values that the steps have removed so far.
 func (w *Walk) Removed() int64 { return w.removed }
 
-// Open returns the unfinished transactions that the last step found at or below the safe point. Their coordinators have
-// presumably failed. The caller must start their recovery, or their intents and marks could remain forever.
-func (w *Walk) Open() []*LockedError { return w.open }
+// UnsettledTxns returns the unfinished transactions that the last step found at or below the safe point. Their
+// coordinators have presumably failed. The caller must start their recovery, or their intents and marks could remain
+// forever.
+func (w *Walk) UnsettledTxns() []*LockedError { return w.unsettled }
 
 // Step scans the next part of the range. r must show the range as state describes it. The caller proposes cmd before
 // the next step; nil means that there is nothing to propose. If cmd does not take effect, the caller must give up the
@@ -84,7 +85,7 @@ func (w *Walk) Open() []*LockedError { return w.open }
 func (w *Walk) Step(
 	r storage.Reader, state *internalpb.RangeState,
 ) (cmd *internalpb.CollectCommand, done bool, err error) {
-	w.open, w.streams = nil, nil
+	w.unsettled, w.streams = nil, nil
 	if !w.begun {
 		if uint64(w.safe) <= state.Past.GetSafePoint() {
 			return nil, true, nil
@@ -112,19 +113,19 @@ func (w *Walk) Step(
 }
 
 func (w *Walk) begin(state *internalpb.RangeState) {
-	w.begun, w.next, w.whole = true, state.Desc.Start, w.safe
+	w.begun, w.next, w.cleanUpTo = true, state.Desc.Start, w.safe
 	w.since = proto.Timestamp(state.Past.GetCollected())
 	for _, e := range state.Past.GetExpiring() {
 		w.expiring = append(w.expiring, &internalpb.Expiring{UntilMs: e.UntilMs, Bytes: e.Bytes})
 	}
-	if w.expiring.worthAWalk(w.safe.Physical(), uint64(max(0, state.Bytes))) {
+	if w.expiring.needsFullScan(w.safe.Physical(), uint64(max(0, state.Bytes))) {
 		w.since, w.expiring, w.changed = 0, nil, true
 	}
 }
 
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
 func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCommand {
-	if s.batch.Len() == 0 && !(done && (s.changed || s.looked >= recordFrom)) {
+	if s.batch.Len() == 0 && !(done && (s.changed || s.versionsSeen >= progressVersionsMin)) {
 		return nil
 	}
 	s.changed = true
@@ -133,7 +134,7 @@ func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCom
 		Removals: past.GetRemovals() + 1,
 	}
 	if done {
-		after.Collected, after.Expiring = uint64(s.whole), s.expiring
+		after.Collected, after.Expiring = uint64(s.cleanUpTo), s.expiring
 	}
 	return &internalpb.CollectCommand{Batch: s.batch.Bytes(), DeltaBytes: s.delta, Past: after}
 }
@@ -151,9 +152,9 @@ type sweep struct {
 	visited, count, read int
 }
 
-// spent reports whether the step has reached one of its limits.
-func (s *sweep) spent() bool {
-	return s.visited+s.count >= s.versions || s.read >= stepReadBytes ||
+// limitReached reports whether the step has reached one of its limits.
+func (s *sweep) limitReached() bool {
+	return s.visited+s.count >= s.stepLimit || s.read >= stepReadBytes ||
 		s.batch.Len() >= stepWriteBytes
 }
 
@@ -166,11 +167,11 @@ func (s *sweep) run() (done bool, err error) {
 		}
 		first := s.count == 0
 		s.visited++
-		p, whole, err := s.gather(key)
+		p, complete, err := s.gather(key)
 		if err != nil {
 			return false, err
 		}
-		if !whole {
+		if !complete {
 			if first {
 				s.removeOldest(&p)
 			}
@@ -184,7 +185,7 @@ func (s *sweep) run() (done bool, err error) {
 			}
 		}
 		s.next = append(key, 0)
-		if s.spent() {
+		if s.limitReached() {
 			return false, nil
 		}
 	}
@@ -228,26 +229,26 @@ func nextPlainSpace(key []byte) (start []byte, more bool) {
 	return keys.Plain(tenant+1, nil), tenant != math.MaxUint32
 }
 
-// stored is a version that may be removed.
-type stored struct {
+// versionRef is a version that may be removed.
+type versionRef struct {
 	key  []byte // engine key
 	size int64  // of key and value
 }
 
-// pile holds the versions of one key at or below the safe point.
-type pile struct {
-	key     []byte   // replicated
-	newest  bool     // no version lies above the safe point
-	marks   []stored // marks of transactions that have ended
-	visible stored   // the version that a read at the safe point finds, if any
-	dead    bool     // visible is a tombstone or has expired: for reads, the key does not exist
-	expiry  int64    // of visible
-	older   []stored
+// keyHistory holds the versions of one key at or below the safe point.
+type keyHistory struct {
+	key     []byte       // replicated
+	newest  bool         // no version lies above the safe point
+	marks   []versionRef // marks of transactions that have ended
+	visible versionRef   // the version that a read at the safe point finds, if any
+	dead    bool         // visible is a tombstone or has expired: for reads, the key does not exist
+	expiry  int64        // of visible
+	older   []versionRef
 }
 
-// gather collects the versions of a key. whole is false if the step reached a limit before the last version.
-func (s *sweep) gather(key []byte) (p pile, whole bool, err error) {
-	p = pile{key: key, newest: true}
+// gather collects the versions of a key. complete is false if the step reached a limit before the last version.
+func (s *sweep) gather(key []byte) (p keyHistory, complete bool, err error) {
+	p = keyHistory{key: key, newest: true}
 	prefix := keys.Data(key)
 	for ok := s.all.SeekGE(prefix); ok; {
 		k, v := s.all.Item()
@@ -266,8 +267,8 @@ func (s *sweep) gather(key []byte) (p pile, whole bool, err error) {
 		if err != nil {
 			return p, false, err
 		}
-		if f.kind == kindOutcome {
-			if s.spent() && len(p.marks) > 0 {
+		if f.kind == kindMark {
+			if s.limitReached() && len(p.marks) > 0 {
 				return p, false, nil
 			}
 			ok = s.mark(&p, k, &f)
@@ -281,46 +282,46 @@ func (s *sweep) gather(key []byte) (p pile, whole bool, err error) {
 		if p.visible.key == nil && f.ts <= s.since {
 			break // unchanged since the previous walk
 		}
-		if p.visible.key != nil && s.spent() {
+		if p.visible.key != nil && s.limitReached() {
 			return p, false, nil
 		}
 		s.count++
-		s.looked++
+		s.versionsSeen++
 		s.read += len(k) + len(v)
-		p.add(stored{bytes.Clone(k), int64(len(k) + len(v))}, &f, s.safe.Physical())
+		p.add(versionRef{bytes.Clone(k), int64(len(k) + len(v))}, &f, s.safe.Physical())
 		ok = s.all.Next()
 	}
 	return p, true, nil
 }
 
-// intent adds the transaction of an intent to s.open if it started at or below the safe point.
+// intent adds the transaction of an intent to s.unsettled if it started at or below the safe point.
 func (s *sweep) intent(key, stored []byte) error {
 	in, err := parseIntent(stored)
 	if err == nil && in.start <= s.safe {
-		s.open, s.whole = append(s.open, in.met(key)), min(s.whole, in.start)
+		s.unsettled, s.cleanUpTo = append(s.unsettled, in.lockedError(key)), min(s.cleanUpTo, in.start)
 	}
 	return err
 }
 
 // mark handles the mark under the iterator and advances the iterator. Marks above the safe point are skipped. If the
-// transaction may have intents left, it is added to s.open. Otherwise the mark is added to p for removal.
-func (s *sweep) mark(p *pile, k []byte, f *found) (ok bool) {
+// transaction may have intents left, it is added to s.unsettled. Otherwise the mark is added to p for removal.
+func (s *sweep) mark(p *keyHistory, k []byte, f *foundVersion) (ok bool) {
 	if keys.TimeOf(f.ts) > s.safe {
 		return s.all.SeekGE(keys.Mark(p.key, s.safe))
 	}
-	if f.open() {
+	if f.mayHaveIntents() {
 		primary := intent{start: keys.TimeOf(f.ts), primary: true}
-		s.open = append(s.open, primary.met(p.key))
+		s.unsettled = append(s.unsettled, primary.lockedError(p.key))
 	} else {
 		s.count++
-		s.looked++
-		p.marks = append(p.marks, stored{bytes.Clone(k), int64(len(k) + f.size)})
+		s.versionsSeen++
+		p.marks = append(p.marks, versionRef{bytes.Clone(k), int64(len(k) + f.size)})
 	}
 	return s.all.Next()
 }
 
 // add adds the next older version.
-func (p *pile) add(one stored, f *found, safeMillis int64) {
+func (p *keyHistory) add(one versionRef, f *foundVersion, safeMillis int64) {
 	if p.visible.key != nil {
 		p.older = append(p.older, one)
 		return
@@ -328,24 +329,24 @@ func (p *pile) add(one stored, f *found, safeMillis int64) {
 	p.visible, p.dead, p.expiry = one, !f.exists(safeMillis), f.expiry
 }
 
-// end returns the first engine key after all versions of the pile's key.
-func (p *pile) end() []byte { return keys.Data(append(bytes.Clone(p.key), 0)) }
+// end returns the first engine key after all versions of p.key.
+func (p *keyHistory) end() []byte { return keys.Data(append(bytes.Clone(p.key), 0)) }
 
-// remove deletes a whole pile except for the version that a read at the safe point returns. A tombstone or expired
+// remove deletes all versions in p except for the one that a read at the safe point returns. A tombstone or expired
 // value is deleted only together with all older versions, which would become visible again otherwise.
-func (s *sweep) remove(p *pile) {
+func (s *sweep) remove(p *keyHistory) {
 	s.drop(p.marks)
 	if p.visible.key == nil {
 		return
 	}
 	doomed := p.older
 	if p.dead {
-		doomed = append([]stored{p.visible}, p.older...)
+		doomed = append([]versionRef{p.visible}, p.older...)
 	} else if p.newest && p.expiry != 0 {
 		s.expiring = s.expiring.add(p.expiry, s.safe.Physical(), uint64(p.visible.size))
 		s.changed = true
 	}
-	if len(doomed) < rangeDeleteFrom {
+	if len(doomed) < rangeDeleteMin {
 		s.drop(doomed)
 		return
 	}
@@ -355,16 +356,16 @@ func (s *sweep) remove(p *pile) {
 	s.batch.DeleteRange(doomed[0].key, p.end())
 }
 
-func (s *sweep) drop(list []stored) {
+func (s *sweep) drop(list []versionRef) {
 	for _, one := range list {
 		s.batch.Delete(one.key)
 		s.delta -= one.size
 	}
 }
 
-// removeOldest removes versions from a pile that is too large for one step, the oldest first. The version that a read
+// removeOldest removes versions of a key that has too many for one step, the oldest first. The version that a read
 // at the safe point finds stays until a later step can handle all remaining versions at once.
-func (s *sweep) removeOldest(p *pile) {
+func (s *sweep) removeOldest(p *keyHistory) {
 	if p.visible.key == nil {
 		s.drop(p.marks)
 		return
@@ -373,7 +374,7 @@ func (s *sweep) removeOldest(p *pile) {
 	count, read := 0, 0
 	for ok := s.all.SeekLT(p.end()); ok; ok = s.all.Prev() {
 		k, v := s.all.Item()
-		if keys.Compare(k, p.visible.key) <= 0 || count == s.versions || read >= stepReadBytes {
+		if keys.Compare(k, p.visible.key) <= 0 || count == s.stepLimit || read >= stepReadBytes {
 			break
 		}
 		oldest = append(oldest[:0], k...)

@@ -9,11 +9,11 @@ import (
 )
 
 // Truncations returns a plan for each stream in which the last step has found garbage. The plans only delete garbage
-// and leave the floor unchanged. The caller runs them before the next step, and calls Unfinished if one fails.
+// and leave the floor unchanged. The caller runs them before the next step, and calls DiscardProgress if one fails.
 func (w *Walk) Truncations() []*TruncatePlan { return w.streams }
 
-// Unfinished discards this walk's progress, so that the range's next walk revisits the same keys.
-func (w *Walk) Unfinished() { w.whole = min(w.whole, w.since) }
+// DiscardProgress discards this walk's progress, so that the range's next walk revisits the same keys.
+func (w *Walk) DiscardProgress() { w.cleanUpTo = min(w.cleanUpTo, w.since) }
 
 // stream plans a truncation if a stream has changed since the previous walk and has garbage. There are two kinds of
 // garbage: expired id blocks, which would otherwise remain until the next append, and records that an interrupted
@@ -40,9 +40,9 @@ func (s *sweep) stream(k streamKeys) error {
 			req: &vipkvpb.TruncateRequest{Stream: streamName(k.prefix), BeforeSeq: 1}})
 		s.changed = true
 	}
-	if h.blocks > 0 && f.ts <= s.safe && !h.idsExpired(s.safe) {
+	if h.blockBytes > 0 && f.ts <= s.safe && !h.idsExpired(s.safe) {
 		expiry := h.lastVersion.Physical() + rememberMillis + 1
-		s.expiring, s.changed = s.expiring.add(expiry, s.safe.Physical(), uint64(h.blocks)), true
+		s.expiring, s.changed = s.expiring.add(expiry, s.safe.Physical(), uint64(h.blockBytes)), true
 	}
 	return nil
 }
@@ -64,12 +64,12 @@ func (s *sweep) mayHaveBelow(k streamKeys, floor uint64) bool {
 
 // idsExpired reports whether the stream has id blocks, and all ids in them have expired.
 func (h *headRow) idsExpired(now proto.Timestamp) bool {
-	return h.blocks > 0 && !remembered(h.lastVersion.Physical(), now)
+	return h.blockBytes > 0 && !remembered(h.lastVersion.Physical(), now)
 }
 
 // rangeDeleteIDBytes is the total size of id blocks above which they are removed with a single range deletion instead
 // of one by one. A block is about 1 KiB.
-const rangeDeleteIDBytes = rangeDeleteFrom << 10
+const rangeDeleteIDBytes = rangeDeleteMin << 10
 
 // dropExpiredIDs deletes all id blocks if all their ids have expired. The head's new version invalidates the window.
 func (a *appender) dropExpiredIDs() error {
@@ -78,12 +78,12 @@ func (a *appender) dropExpiredIDs() error {
 	}
 	lower, upper := keys.DataSpan(a.keys.row(rowIDs), a.keys.row(rowIDs+1))
 	drop := func(k, v []byte) error { a.drop(k, len(v)); return nil }
-	if a.h.blocks >= rangeDeleteIDBytes {
+	if a.h.blockBytes >= rangeDeleteIDBytes {
 		a.batch.DeleteRange(lower, upper)
-		a.delta -= a.h.blocks
+		a.delta -= a.h.blockBytes
 	} else if err := a.each(lower, upper, drop); err != nil {
 		return err
 	}
-	a.h.blocks = 0
+	a.h.blockBytes = 0
 	return a.writeHead(a.keys, &a.h)
 }

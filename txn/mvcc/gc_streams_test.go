@@ -39,7 +39,7 @@ func TestWalkFindsGarbageOfStreams(t *testing.T) {
 				check(err)
 				for _, plan := range w.Truncations() {
 					if fail {
-						w.Unfinished()
+						w.DiscardProgress()
 					} else {
 						check(c.run(plan, nil))
 					}

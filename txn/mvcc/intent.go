@@ -30,7 +30,7 @@ type intent struct {
 	// other keys. The keys have no tenant prefix.
 	keys [][]byte
 	// version is the version to write on commit, with header.ahead unset. For a stream, it is the encoding of a pending
-	// append (type pending).
+	// append (pendingAppend).
 	version []byte
 }
 
@@ -135,27 +135,28 @@ func badIntent(b []byte) error {
 	return rpcerr.Integrity(fmt.Sprintf("a stored intent of %d bytes is malformed", len(b)))
 }
 
-// passIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The parameter at is
+// checkIntent returns nil if the command may ignore an intent on key, and a *LockedError otherwise. The parameter at is
 // the read timestamp, or 0 for a read of the newest version. An intent is ignored if it belongs to the command's own
-// transaction or to one in Env.Pushed, or if it is newer than the read timestamp or Env.Began.
+// transaction or to one in Env.Pushed, or if it is newer than the read timestamp or Env.IntentCutoff.
 //
 // Reads and conditions also ignore a lock-only intent. Writes do not, because they look up the newest version.
-func (e *eval) passIntent(key, stored []byte, at proto.Timestamp) error {
+func (e *eval) checkIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
 		return err
 	}
-	if in.start == e.own || at != 0 && in.written > at || e.Began != 0 && in.written > e.Began {
+	if in.start == e.txnStart || at != 0 && in.written > at ||
+		e.IntentCutoff != 0 && in.written > e.IntentCutoff {
 		return nil
 	}
 	if slices.Contains(e.Pushed, in.start) || in.lockOnly && (at != 0 || e.getsNewest) {
 		return nil
 	}
-	return in.met(key)
+	return in.lockedError(key)
 }
 
-// met returns the error of a command that has met the intent on a key.
-func (in *intent) met(key []byte) *LockedError {
+// lockedError returns the error of a command that has met the intent on a key.
+func (in *intent) lockedError(key []byte) *LockedError {
 	primary := keys.Routing(key)
 	if !in.primary {
 		primary = in.keys[0]
@@ -181,89 +182,89 @@ func (e *eval) ownIntent(key []byte) (in intent, size int, ok bool, err error) {
 		return intent{}, 0, false, nil
 	}
 	in, err = parseIntent(bytes.Clone(v))
-	return in, len(v), err == nil && in.start == e.own, err
+	return in, len(v), err == nil && in.start == e.txnStart, err
 }
 
-// outcome is the mark that a transaction leaves on its primary key (keys.Mark).
-type outcome struct {
+// txnMark is the mark that a transaction leaves on its primary key (keys.Mark).
+type txnMark struct {
 	size int // of the stored value
 	// committed is the commit timestamp, or 0 if the transaction was aborted.
 	committed proto.Timestamp
-	ended     bool     // the transaction is committed and has no intents left
+	settled   bool     // the transaction is committed and has no intents left
 	others    [][]byte // keys that may still have intents of the committed transaction
 }
 
-func (o *outcome) append(start proto.Timestamp) []byte {
-	h := header{kind: kindOutcome, start: start}
+func (o *txnMark) append(start proto.Timestamp) []byte {
+	h := header{kind: kindMark, start: start}
 	b := h.append(nil)
 	if o.committed == 0 {
 		return b
 	}
-	if b = binary.BigEndian.AppendUint64(b, uint64(o.committed)); o.ended {
+	if b = binary.BigEndian.AppendUint64(b, uint64(o.committed)); o.settled {
 		return b
 	}
 	return appendKeys(b, o.others)
 }
 
-// open reports whether a mark is that of a committed transaction which may have intents left.
-func (f *found) open() bool { return f.kind == kindOutcome && len(f.rest) > 8 }
+// mayHaveIntents reports whether a mark is that of a committed transaction which may have intents left.
+func (f *foundVersion) mayHaveIntents() bool { return f.kind == kindMark && len(f.rest) > 8 }
 
-// outcomeOf returns the mark of the command's transaction on a key. ok is false if there is none.
-func (e *eval) outcomeOf(key []byte) (o outcome, ok bool, err error) {
+// readMark returns the mark of the command's transaction on a key. ok is false if there is none.
+func (e *eval) readMark(key []byte) (o txnMark, ok bool, err error) {
 	it, err := e.iter()
 	if err != nil {
-		return outcome{}, false, err
+		return txnMark{}, false, err
 	}
-	place := keys.Mark(key, e.own)
+	place := keys.Mark(key, e.txnStart)
 	if !it.SeekGE(place) {
-		return outcome{}, false, nil
+		return txnMark{}, false, nil
 	}
 	k, v := it.Item()
 	if !bytes.Equal(k, place) {
-		return outcome{}, false, nil
+		return txnMark{}, false, nil
 	}
 	h, rest, err := parseVersion(bytes.Clone(v))
-	if err != nil || h.kind != kindOutcome {
-		return outcome{}, false, err
+	if err != nil || h.kind != kindMark {
+		return txnMark{}, false, err
 	}
 	o.size = len(v)
 	if len(rest) == 0 {
 		return o, true, nil
 	}
 	if len(rest) < 8 {
-		return outcome{}, false, badVersion(v)
+		return txnMark{}, false, badVersion(v)
 	}
 	o.committed = proto.Timestamp(binary.BigEndian.Uint64(rest))
-	if o.ended = len(rest) == 8; o.ended {
+	if o.settled = len(rest) == 8; o.settled {
 		return o, true, nil
 	}
 	if o.others, _, ok = parseKeys(rest[8:]); !ok {
-		return outcome{}, false, badVersion(v)
+		return txnMark{}, false, badVersion(v)
 	}
 	return o, true, nil
 }
 
-// decide writes the mark with the outcome of the command's transaction on a key. If no intents need the mark and the
-// transaction is older than the safe point, decide writes nothing: late prewrites are refused anyway.
-func (e *eval) decide(key []byte, o outcome) {
-	if o.committed != 0 && !o.ended || e.own > e.SafePoint {
-		e.set(keys.Mark(key, e.own), o.append(e.own))
+// writeMark writes the mark with the outcome of the command's transaction on a key. If no intents need the mark and the
+// transaction is older than the safe point, it writes nothing: late prewrites are refused anyway.
+func (e *eval) writeMark(key []byte, o txnMark) {
+	if o.committed != 0 && !o.settled || e.txnStart > e.SafePoint {
+		e.set(keys.Mark(key, e.txnStart), o.append(e.txnStart))
 	}
 }
 
 // prewrite writes the intents for the keys of a request. It is idempotent.
-// The replicated keys in read get lock-only intents.
+// The parameter read lists the replicated keys that get lock-only intents.
 func (e *eval) prewrite(
 	r *internalpb.PrewriteRequest, read [][]byte,
 ) (*internalpb.PrewriteResponse, error) {
 	resp := &internalpb.PrewriteResponse{}
-	e.own = proto.Timestamp(r.Start)
-	if e.own <= e.SafePoint || e.Now.Physical() > r.UntilMs && !r.Heartbeats {
+	e.txnStart = proto.Timestamp(r.Start)
+	if e.txnStart <= e.SafePoint || e.Now.Physical() > r.UntilMs && !r.Heartbeats {
 		fault.Reached("prewrite-too-late")
 		return resp, errEnded
 	}
 	c := change{conditions: r.Part.Conditions, mutations: r.Part.Mutations, id: r.Part.RequestId}
-	ts, err := e.recordedChange(&c, r.Digest)
+	ts, err := e.findDuplicate(&c, r.Digest)
 	if err != nil || ts != 0 {
 		resp.Duplicate = uint64(ts)
 		return resp, err
@@ -315,7 +316,7 @@ func (e *eval) lock(
 	in, _, have, err := e.ownIntent(key)
 	if have && m.Number != nil { // a repeated prewrite must report the same expiry as the first
 		h, _, err := parseVersion(in.version)
-		e.needsValue(h.expiry)
+		e.trackExpiry(h.expiry)
 		return in.written, err
 	}
 	if err != nil || have {
@@ -328,19 +329,19 @@ func (e *eval) lock(
 	if err != nil {
 		return 0, err
 	}
-	if last.start == e.own {
+	if last.start == e.txnStart {
 		fault.Reached("prewrite-after-the-end")
 		return 0, errEnded
 	}
 	if last.ts >= e.Now {
 		return 0, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, last.ts)
 	}
-	h, value := e.header(m, id, e.own), m.Value
+	h, value := e.header(m, id, e.txnStart), m.Value
 	if m.Number != nil {
 		if value, h.expiry, err = e.numberAfter(m, key, &last); err != nil {
 			return 0, err
 		}
-		e.needsValue(h.expiry)
+		e.trackExpiry(h.expiry)
 	}
 	if in.version, err = e.sealVersion(&h, key, r.Digest, value); err != nil {
 		return 0, err
@@ -352,17 +353,17 @@ func (e *eval) lock(
 // newIntent returns the transaction's intent for a key, without a version. It fails with errEnded if the key has the
 // transaction's mark, and with a *LockedError if it is not the transaction's turn.
 func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, error) {
-	if e.Queues != nil && !e.Queues.MayLock(key, e.own) {
+	if e.Queues != nil && !e.Queues.MayLock(key, e.txnStart) {
 		fault.Reached("prewrite-queued")
 		return intent{}, &LockedError{Key: key}
 	}
-	in := intent{start: e.own, written: e.Now, untilMillis: r.UntilMs, keys: [][]byte{r.Primary},
+	in := intent{start: e.txnStart, written: e.Now, untilMillis: r.UntilMs, keys: [][]byte{r.Primary},
 		primary: bytes.Equal(keys.Routing(key), r.Primary), large: r.Large}
 	if !in.primary {
 		return in, nil
 	}
 	in.oneRound, in.keys = r.OneRound, r.Others
-	_, marked, err := e.outcomeOf(key)
+	_, marked, err := e.readMark(key)
 	if marked {
 		fault.Reached("prewrite-after-the-end")
 		return in, errEnded
@@ -381,7 +382,7 @@ func (e *eval) push(primary []byte) (bool, error) {
 	if err != nil || ok {
 		return in.written > e.Now, err
 	}
-	o, _, err := e.outcomeOf(primary)
+	o, _, err := e.readMark(primary)
 	return o.committed == 0 || o.committed > e.Now, err
 }
 

@@ -119,8 +119,8 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 		return prefixEnd(prefix), nil
 	}
 	tenant := keys.TenantOf(key)
-	// Began: 1 makes the lookups ignore all intents, which do not affect the split point.
-	e := &eval{Env: &Env{Reader: r, Tenant: tenant, Began: 1}}
+	// An IntentCutoff of 1 makes the lookups ignore all intents, which do not affect the split point.
+	e := &eval{Env: &Env{Reader: r, Tenant: tenant, IntentCutoff: 1}}
 	e.Start, e.End = keys.TenantSpan(tenant)
 	at, err := e.splitPoint(streamKeys{prefix}, key, binary.BigEndian.Uint64(rest[1:]))
 	if err := errors.Join(err, e.close()); err != nil {
@@ -138,7 +138,7 @@ func (e *eval) splitPoint(s streamKeys, key []byte, seq uint64) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
-	if f.ts == 0 || h.version != 0 && seq > h.saved+1 {
+	if f.ts == 0 || h.version != 0 && seq > h.savedSeq+1 {
 		return prefixEnd(s.prefix), nil
 	}
 	return bytes.Clone(key), nil

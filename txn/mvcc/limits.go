@@ -46,7 +46,7 @@ const (
 	maxScanVisits    = 1 << 16  // keys that one Scan command visits
 	maxScanBytes     = 32 << 20 // bytes of their values
 	maxTruncateSweep = 10_000   // records that one Truncate command deletes
-	rangeDeleteFrom  = 64       // at least this many deletes become one range deletion
+	rangeDeleteMin   = 64       // at least this many deletes become one range deletion
 	defaultListItems = 100
 	idBlockRecords   = 128      // an id block is written once there are this many open records
 	idBlockBytes     = 16 << 10 // or once the open records reach this size

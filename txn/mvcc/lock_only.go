@@ -8,10 +8,10 @@ import (
 
 // latchReads returns the replicated keys that have a condition but no mutation in a prewrite. They get lock-only
 // intents, so latchReads turns their read latches into write latches. It leaves AddsData unchanged: the intents are
-// small and temporary, and a full disk must not refuse a transaction that only reads from it.
+// small and temporary, and a range with a full disk must not refuse a transaction that only reads from that range.
 func (c *Command) latchReads() (read [][]byte) {
 	latched := make(map[string]bool, len(c.Spans))
-	for i, s := range c.Spans { // Command.changes puts the write latches first
+	for i, s := range c.Spans { // Command.initCommit puts the write latches first
 		if !s.Write && !latched[string(s.Start)] {
 			c.Spans[i].Write, read = true, append(read, s.Start)
 			c.Price += len(s.Start) + versionOverhead

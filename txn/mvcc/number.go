@@ -14,7 +14,7 @@ import (
 // numberBytes is the largest length of a whole number in decimal digits.
 const numberBytes = len("-9223372036854775808")
 
-// numberChange changes the value of a key that is a whole number in decimal digits. A key without a value counts as 0.
+// numberChange describes an Add or SetMax on a key whose value is a decimal integer. A key without a value counts as 0.
 type numberChange struct {
 	key    []byte
 	id     **vipkvpb.RequestId
@@ -57,7 +57,7 @@ func (c *Command) number(n *numberChange) error {
 	if err := validRequestID(*n.id); err != nil {
 		return err
 	}
-	c.writes(c.Message, n.id, keys.Plain(c.Tenant, n.key))
+	c.initWrite(c.Message, n.id, keys.Plain(c.Tenant, n.key))
 	c.AddsData, c.Window = true, c.Spans[0].Start
 	c.Price = len(n.key) + numberBytes + versionOverhead
 	c.run = func(e *eval) (gproto.Message, error) { return e.number(n) }
@@ -69,7 +69,7 @@ func (c *Command) number(n *numberChange) error {
 func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	key := keys.Plain(e.Tenant, n.key)
 	w := change{mutations: []*vipkvpb.Mutation{{Key: n.key}}, id: *n.id}
-	ts, err := e.recordedChange(&w, n.digest)
+	ts, err := e.findDuplicate(&w, n.digest)
 	if err != nil {
 		return nil, err
 	}
@@ -97,14 +97,14 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 		h.expiry = last.expiry
 	}
 	if *n.id != nil {
-		h.request, h.id = true, reqid.ID((*n.id).Id)
+		h.hasID, h.id = true, reqid.ID((*n.id).Id)
 	}
 	resp.Value, resp.Version = now, uint64(e.Now)
 	return resp, e.write(key, &last, &h, n.digest, strconv.AppendInt(nil, now, 10))
 }
 
 // numberIn returns the number in a version of a key.
-func (e *eval) numberIn(key []byte, f *found) (int64, error) {
+func (e *eval) numberIn(key []byte, f *foundVersion) (int64, error) {
 	_, value, err := e.open(&f.header, key, f.rest)
 	if err != nil {
 		return 0, err
@@ -118,7 +118,7 @@ func (e *eval) numberIn(key []byte, f *found) (int64, error) {
 
 // numberAfter returns the value and the expiry of a key after a mutation of its number. last is its newest version.
 func (e *eval) numberAfter(
-	m *vipkvpb.Mutation, key []byte, last *found,
+	m *vipkvpb.Mutation, key []byte, last *foundVersion,
 ) (value []byte, expiry int64, err error) {
 	was, change := int64(0), adding(m.GetAdd())
 	if to, ok := m.Number.(*vipkvpb.Mutation_SetMax); ok {

@@ -6,24 +6,24 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// ofPast parses an internal request for barriers or closed timestamps. It passes other requests to ofErasure.
-func (c *Command) ofPast() error {
+// parseHistory parses an internal request for barriers or closed timestamps. It passes other requests to parseErasure.
+func (c *Command) parseHistory() error {
 	switch r := c.Message.(type) {
 	case *internalpb.TenantBarriersRequest:
 		return c.barriers(r)
 	case *internalpb.CloseTimestampRequest:
 		return c.closeTimestamp()
 	}
-	return c.ofErasure()
+	return c.parseErasure()
 }
 
-// closeTimestamp makes the command a read of all plain keys of the tenant at a fresh timestamp, which returns a log
+// closeTimestamp makes the command a read of all plain keys of the tenant at a fresh timestamp. The read returns a log
 // index in place of data. Like a Scan, it waits for all writes that may have a smaller timestamp.
 // The sender sets Route.
 func (c *Command) closeTimestamp() error {
 	start, end := plainSpan(c.Tenant, nil, nil)
 	c.Kind, c.Spans = KindSnapshot, []Span{{Start: start, End: end}}
-	c.PointRead, c.Keyless = true, true
+	c.PointRead, c.NeedsNoSealer = true, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		return &internalpb.ClosedTimestamp{
 			At: uint64(e.Now), Index: e.Applied, Start: e.Start, End: e.End}, nil

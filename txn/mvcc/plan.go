@@ -28,9 +28,9 @@ type Step struct {
 
 var errAnswer = errors.New("the range's response is for another kind of command")
 
-// ErrApart is returned for a command whose keys lie in several ranges although one range must have them all
+// ErrMultiRange is returned for a command whose keys lie in several ranges although one range must have them all
 // (Command.OneRange). It says nothing about earlier attempts, which may have been carried out before a split.
-var ErrApart = errors.New("the keys lie in several ranges")
+var ErrMultiRange = errors.New("the keys lie in several ranges")
 
 // tokenFormat is the first byte of a resume token. Then come a byte that is 1 for a reverse scan, the read timestamp (8
 // bytes), and the key to continue from.

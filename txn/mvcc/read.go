@@ -10,8 +10,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// found is a stored version.
-type found struct {
+// foundVersion is a stored version.
+type foundVersion struct {
 	header
 	ts   proto.Timestamp // timestamp of the version; 0 if no version was found
 	rest []byte          // the bytes after the header; valid until the iterator moves
@@ -19,19 +19,20 @@ type found struct {
 }
 
 // exists reports whether the version is a value that has not expired at the given time.
-func (f *found) exists(millis int64) bool {
+func (f *foundVersion) exists(millis int64) bool {
 	return f.ts != 0 && f.kind != kindTombstone && (f.expiry == 0 || f.expiry > millis)
 }
 
 // lookup finds the newest version of a key at or below the timestamp at (0: the newest of all) and leaves the iterator
 // on it. It fails with a *LockedError if the reader meets an intent that it may not ignore.
 //
-// The engine keeps removed intents until a compaction, and a contended key has thousands. Both a search for a missing
-// intent and a Next from an intent step over all of them. So lookup seeks past an intent, and remembers its absence.
-func (e *eval) lookup(key []byte, at proto.Timestamp) (found, error) {
+// The engine keeps deleted intents until a compaction, and a contended key has thousands. The iterator steps over all
+// of them when it seeks to an intent that does not exist, or when Next is called on one that does. So lookup moves past
+// an intent with a seek, and records in e.noIntent when a key has none.
+func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 	it, err := e.iter()
 	if err != nil {
-		return found{}, err
+		return foundVersion{}, err
 	}
 	newest := at
 	if at == 0 {
@@ -52,31 +53,31 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (found, error) {
 		}
 		if n == len(k) {
 			e.noIntent = nil
-			if err := e.passIntent(key, v, at); err != nil {
-				return found{}, err
+			if err := e.checkIntent(key, v, at); err != nil {
+				return foundVersion{}, err
 			}
 			continue
 		}
 		f, err := parseItem(k, v)
 		if err != nil {
-			return found{}, err
+			return foundVersion{}, err
 		}
 		if f.ts <= newest {
 			return f, nil
 		}
 	}
-	return found{}, nil
+	return foundVersion{}, nil
 }
 
-func parseItem(k, v []byte) (found, error) {
+func parseItem(k, v []byte) (foundVersion, error) {
 	_, ts, err := keys.ParseData(k)
 	if err != nil {
-		return found{}, rpcerr.Integrity(err.Error())
+		return foundVersion{}, rpcerr.Integrity(err.Error())
 	}
 	return parseStored(ts, v)
 }
 
-func parseStored(ts proto.Timestamp, v []byte) (f found, err error) {
+func parseStored(ts proto.Timestamp, v []byte) (f foundVersion, err error) {
 	f.ts, f.size = ts, len(v)
 	f.header, f.rest, err = parseVersion(v)
 	return f, err
@@ -84,7 +85,7 @@ func parseStored(ts proto.Timestamp, v []byte) (f found, err error) {
 
 // newest finds the newest version of Command.Newest. It uses Env.Newest if that is set. Otherwise it looks the version
 // up and, unless the version has an expiry, copies it for Result.Newest.
-func (e *eval) newest(key []byte) (found, error) {
+func (e *eval) newest(key []byte) (foundVersion, error) {
 	if e.Newest.At != 0 {
 		return parseStored(e.Newest.At, e.Newest.Stored)
 	}
@@ -105,15 +106,16 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	readTime, find := e.Now, e.newest
 	if r.At != 0 || r.Follower != nil {
 		readTime = cmp.Or(proto.Timestamp(r.At), e.Now)
-		find = func(key []byte) (found, error) { return e.lookup(key, readTime) }
+		find = func(key []byte) (foundVersion, error) { return e.lookup(key, readTime) }
 	}
 	f, err := find(key)
 	if err != nil {
 		return nil, err
 	}
-	// Check expiry as of Began. After that, a transaction whose intent was ignored may have replaced the version.
-	if e.Began != 0 {
-		readTime = max(e.Began, f.ts)
+	// Check expiry as of IntentCutoff. After that, a transaction whose intent was ignored may have replaced the
+	// version.
+	if e.IntentCutoff != 0 {
+		readTime = max(e.IntentCutoff, f.ts)
 	}
 	if f.expiry != 0 && readTime == 0 {
 		return nil, ErrNeedTimestamp
@@ -161,7 +163,7 @@ func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, 
 }
 
 // item converts a live version into an item of a response.
-func (e *eval) item(user, key []byte, f *found, keyOnly bool) (*vipkvpb.Item, error) {
+func (e *eval) item(user, key []byte, f *foundVersion, keyOnly bool) (*vipkvpb.Item, error) {
 	user = append(e.alloc(len(user)), user...)
 	item := &vipkvpb.Item{Key: user, Version: uint64(f.ts), ExpiresMs: f.expiry}
 	if keyOnly {

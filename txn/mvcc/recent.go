@@ -11,11 +11,12 @@ import (
 // from the range.
 const recentMin = 8
 
-// recent is the part of a Window for a plain key: its newest versions with the ids of the requests that wrote them.
+// recentIDs is the part of a Window for a plain key: its newest versions with the ids of the requests that wrote them.
 // Without it, each write with a request id would read all versions of a busy key since the request was made, to detect
-// a duplicate. Stale contents are never used, because every use first calls recent.knows with the key's newest version.
-type recent struct {
-	versions []recentVersion // all versions of the key after the one at since, oldest first
+// a duplicate. Stale contents are never used, because every use first calls recentIDs.isCurrent with the key's newest
+// version.
+type recentIDs struct {
+	versions []recentVersion // all versions of the key newer than recentIDs.since, oldest first
 	since    proto.Timestamp // 0: the key has no older version
 	full     bool            // the search limit is reached: older versions are not read
 }
@@ -25,15 +26,15 @@ type recentVersion struct {
 	id reqid.ID // the request id stored in the version, or zero if there is none
 }
 
-// knows reports whether r is up to date: its last entry is the key's newest version.
-func (r *recent) knows(newest proto.Timestamp) bool {
+// isCurrent reports whether r is up to date: its last entry is the key's newest version.
+func (r *recentIDs) isCurrent(newest proto.Timestamp) bool {
 	n := len(r.versions)
 	return n > 0 && r.versions[n-1].ts == newest
 }
 
 // find returns the timestamp of the version that a request wrote, or 0 if there is none. It searches only versions
 // committed at or after oldest (milliseconds since 1970).
-func (r *recent) find(id reqid.ID, oldest int64) proto.Timestamp {
+func (r *recentIDs) find(id reqid.ID, oldest int64) proto.Timestamp {
 	for _, v := range slices.Backward(r.versions) {
 		if v.ts.Physical() < oldest {
 			break
@@ -45,9 +46,10 @@ func (r *recent) find(id reqid.ID, oldest int64) proto.Timestamp {
 	return 0
 }
 
-// add appends v, whose predecessor is the version with timestamp newest. It does nothing if r is out of date.
-func (r *recent) add(newest proto.Timestamp, v recentVersion) {
-	if !r.knows(newest) {
+// add appends v, the key's new version. The parameter newest is the timestamp of the version before v. It does nothing
+// if r is out of date.
+func (r *recentIDs) add(newest proto.Timestamp, v recentVersion) {
+	if !r.isCurrent(newest) {
 		return
 	}
 	if n := len(r.versions); n == 2*recordedVersionsMax {

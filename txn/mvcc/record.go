@@ -41,7 +41,7 @@ func (r *storedRecord) append(b []byte) []byte {
 }
 
 // recordOf parses a record's version. The result aliases f.
-func recordOf(f *found) (storedRecord, error) {
+func recordOf(f *foundVersion) (storedRecord, error) {
 	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted || f.rest[1] > idRequest {
 		return storedRecord{}, badRow("record", f.rest)
 	}
@@ -120,7 +120,9 @@ func (e *eval) record(s streamKeys, it storage.Iter) (*vipkvpb.Record, error) {
 
 // amendment computes the new version of a stored record. f is the stored version, and rec its parsed content, which the
 // amendment changes. It returns the new header and envelope, or a nil header if the record stays as it is.
-type amendment func(key []byte, f *found, rec *storedRecord) (h *header, envelope []byte, err error)
+type amendment func(
+	key []byte, f *foundVersion, rec *storedRecord,
+) (h *header, envelope []byte, err error)
 
 // amend replaces a record's version by the result of change. It returns the timestamp of the new version, or of the
 // stored one if the record stays as it is.
@@ -130,7 +132,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 	if err := e.checkHolds(key); err != nil {
 		return 0, err
 	}
-	if e.ownTail(s) == nil { // otherwise the gateway has compared seq with the floor
+	if e.checkHoldsTail(s) == nil { // otherwise the gateway has compared seq with the floor
 		h, err := e.readHead(s)
 		if err != nil {
 			return 0, err
@@ -176,9 +178,10 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 	d := newDigester('e')
 	d.bytes(r.Body)
 	d.number(r.IfVersion)
-	ts, err := e.amend(r.Stream, r.Seq, func(key []byte, f *found, rec *storedRecord) (*header, []byte,
-		error) {
-		if f.request && r.RequestId != nil && bytes.Equal(f.id[:], r.RequestId.Id) &&
+	ts, err := e.amend(r.Stream, r.Seq, func(
+		key []byte, f *foundVersion, rec *storedRecord,
+	) (*header, []byte, error) {
+		if f.hasID && r.RequestId != nil && bytes.Equal(f.id[:], r.RequestId.Id) &&
 			rec.state == recordReplaced {
 			was, _, err := e.open(&f.header, key, rec.envelope)
 			if err == nil && !bytes.Equal(was, d.sum()) {
@@ -201,7 +204,7 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 		h := &header{kind: kindRecord, start: e.Now}
 		digest := []byte(nil)
 		if r.RequestId != nil {
-			h.request, digest = true, d.sum()
+			h.hasID, digest = true, d.sum()
 			copy(h.id[:], r.RequestId.Id)
 		}
 		envelope, err := e.seal(nil, h, key, digest, r.Body)
@@ -213,8 +216,9 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 
 // redact removes a record's body.
 func (e *eval) redact(r *vipkvpb.RedactRequest) (*vipkvpb.RedactResponse, error) {
-	ts, err := e.amend(r.Stream, r.Seq, func(_ []byte, _ *found, rec *storedRecord) (*header, []byte,
-		error) {
+	ts, err := e.amend(r.Stream, r.Seq, func(
+		_ []byte, _ *foundVersion, rec *storedRecord,
+	) (*header, []byte, error) {
 		if rec.state == recordRedacted {
 			return nil, nil, nil
 		}

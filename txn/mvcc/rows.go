@@ -40,41 +40,41 @@ type headRow struct {
 	floor       uint64 // sequence number of the first readable record
 	epoch       [epochBytes]byte
 	lastVersion proto.Timestamp // version of the newest append
-	// saved is the sequence number up to which the ids of all records are in id blocks or have expired. The records
+	// savedSeq is the sequence number up to which the ids of all records are in id blocks or have expired. The records
 	// after it, the open ones, are in the range of the tail (I5) and above the floor.
-	saved uint64
-	// unsaved is the number of bytes that the open records took when they were appended.
-	unsaved uint64
-	blocks  int64 // bytes of all id blocks, engine keys and values
-	keep    int64 // milliseconds for which records are kept; 0: for ever
-	keepSet int64 // when the request that set keep was issued, in milliseconds since 1970
+	savedSeq uint64
+	// openBytes is the number of bytes that the open records took when they were appended.
+	openBytes    uint64
+	blockBytes   int64 // bytes of all id blocks, engine keys and values
+	keepMs       int64 // milliseconds for which records are kept; 0: for ever
+	keepIssuedMs int64 // when the request that set keepMs was issued, in milliseconds since 1970
 
 	version proto.Timestamp // version of the row; 0 if the stream does not exist
 	size    int             // of the stored row
 }
 
 const (
-	// headFree is the state of every head. Other values are reserved.
-	headFree = 0
+	// headStateNormal is the state of every head. Other values are reserved.
+	headStateNormal = 0
 
 	headPayload = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8
 )
 
 func (h *headRow) append(b []byte) []byte {
-	b = append(b, headFree)
+	b = append(b, headStateNormal)
 	b = binary.BigEndian.AppendUint64(b, h.last)
 	b = binary.BigEndian.AppendUint64(b, h.floor)
 	b = append(b, h.epoch[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.lastVersion))
-	b = binary.BigEndian.AppendUint64(b, h.saved)
-	b = binary.BigEndian.AppendUint64(b, h.unsaved)
-	b = binary.BigEndian.AppendUint64(b, uint64(h.blocks))
-	b = binary.BigEndian.AppendUint64(b, uint64(h.keep))
-	return binary.BigEndian.AppendUint64(b, uint64(h.keepSet))
+	b = binary.BigEndian.AppendUint64(b, h.savedSeq)
+	b = binary.BigEndian.AppendUint64(b, h.openBytes)
+	b = binary.BigEndian.AppendUint64(b, uint64(h.blockBytes))
+	b = binary.BigEndian.AppendUint64(b, uint64(h.keepMs))
+	return binary.BigEndian.AppendUint64(b, uint64(h.keepIssuedMs))
 }
 
 func (h *headRow) parse(b []byte) error {
-	if len(b) != headPayload || b[0] != headFree {
+	if len(b) != headPayload || b[0] != headStateNormal {
 		return badRow("head", b)
 	}
 	b = b[1:]
@@ -82,9 +82,10 @@ func (h *headRow) parse(b []byte) error {
 	copy(h.epoch[:], b[16:])
 	b = b[16+epochBytes:]
 	h.lastVersion = proto.Timestamp(binary.BigEndian.Uint64(b))
-	h.saved, h.unsaved = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
-	h.blocks, h.keep = int64(binary.BigEndian.Uint64(b[24:])), int64(binary.BigEndian.Uint64(b[32:]))
-	h.keepSet = int64(binary.BigEndian.Uint64(b[40:]))
+	h.savedSeq, h.openBytes = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
+	h.blockBytes = int64(binary.BigEndian.Uint64(b[24:]))
+	h.keepMs = int64(binary.BigEndian.Uint64(b[32:]))
+	h.keepIssuedMs = int64(binary.BigEndian.Uint64(b[40:]))
 	return nil
 }
 
@@ -94,7 +95,7 @@ func (h *headRow) response() *vipkvpb.HeadResponse {
 	}
 	return &vipkvpb.HeadResponse{
 		Exists: true, LastSeq: h.last, FloorSeq: h.floor,
-		Epoch: bytes.Clone(h.epoch[:]), LastVersion: uint64(h.lastVersion), KeepMs: h.keep,
+		Epoch: bytes.Clone(h.epoch[:]), LastVersion: uint64(h.lastVersion), KeepMs: h.keepMs,
 	}
 }
 
@@ -170,8 +171,8 @@ func (e *eval) row(key []byte) (payload []byte, ts proto.Timestamp, size int, er
 
 func errRowKind() error { return rpcerr.Integrity("a stored tail row has an unexpected kind") }
 
-// ownTail checks that the range holds all of the stream's tail block.
-func (e *eval) ownTail(s streamKeys) error {
+// checkHoldsTail checks that the range holds all of the stream's tail block.
+func (e *eval) checkHoldsTail(s streamKeys) error {
 	if !keys.Within(append(bytes.Clone(s.prefix), keys.PartTail), e.Start, e.End) {
 		return errStale()
 	}
@@ -179,7 +180,7 @@ func (e *eval) ownTail(s streamKeys) error {
 }
 
 func (e *eval) readHead(s streamKeys) (headRow, error) {
-	if err := e.ownTail(s); err != nil {
+	if err := e.checkHoldsTail(s); err != nil {
 		return headRow{}, err
 	}
 	payload, ts, size, err := e.row(s.row(rowHead))
@@ -269,7 +270,7 @@ func (e *eval) listPage(
 			return false, rpcerr.Integrity("a key between streams belongs to no stream")
 		}
 		s := streamKeys{bytes.Clone(prefix)}
-		if e.ownTail(s) == nil {
+		if e.checkHoldsTail(s) == nil {
 			h, err := e.readHead(s)
 			if err != nil {
 				return false, err

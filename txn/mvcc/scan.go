@@ -43,16 +43,16 @@ type scanner struct {
 
 // next finds the next visible version. done is true at the end of the span. If done is false and f.ts is 0, the command
 // has reached its limits.
-func (s *scanner) next() (f found, done bool, err error) {
+func (s *scanner) next() (f foundVersion, done bool, err error) {
 	for ; s.ok; s.visits++ {
 		if s.limitReached = s.visits >= maxScanVisits || s.read >= maxScanBytes; s.limitReached {
-			return found{}, false, nil
+			return foundVersion{}, false, nil
 		}
 		k, v := s.it.Item()
 		s.read += len(v)
 		key, _, err := keys.ParseData(k)
 		if err != nil {
-			return found{}, false, rpcerr.Integrity(err.Error())
+			return foundVersion{}, false, rpcerr.Integrity(err.Error())
 		}
 		s.key = append(s.key[:0], key...)
 		if s.reverse {
@@ -61,7 +61,7 @@ func (s *scanner) next() (f found, done bool, err error) {
 			f, err = s.visitForward()
 		}
 		if err != nil {
-			return found{}, false, err
+			return foundVersion{}, false, err
 		}
 		if f.exists(s.at.Physical()) {
 			s.visits++
@@ -69,7 +69,7 @@ func (s *scanner) next() (f found, done bool, err error) {
 		}
 		s.advance()
 	}
-	return found{}, true, nil
+	return foundVersion{}, true, nil
 }
 
 // advance moves the iterator to the next key in the direction of the scan, unless it is there already.
@@ -97,26 +97,26 @@ func (s *scanner) skipKey() {
 
 // visitForward finds the visible version of the current key and leaves the iterator on it. The iterator begins on the
 // key's newest version.
-func (s *scanner) visitForward() (found, error) {
+func (s *scanner) visitForward() (foundVersion, error) {
 	for steps := 0; s.ok; {
 		k, v := s.it.Item()
 		key, ts, err := keys.ParseData(k)
 		if err != nil {
-			return found{}, rpcerr.Integrity(err.Error())
+			return foundVersion{}, rpcerr.Integrity(err.Error())
 		}
 		if !bytes.Equal(key, s.key) {
-			return found{}, nil
+			return foundVersion{}, nil
 		}
 		if keys.Split(k) == len(k) {
-			if err := s.e.passIntent(key, v, s.at); err != nil {
-				return found{}, err
+			if err := s.e.checkIntent(key, v, s.at); err != nil {
+				return foundVersion{}, err
 			}
 			s.ok = s.it.Next()
 			continue
 		}
 		f, err := parseItem(k, v)
 		if err != nil {
-			return found{}, err
+			return foundVersion{}, err
 		}
 		if ts <= s.at {
 			return f, nil
@@ -127,19 +127,19 @@ func (s *scanner) visitForward() (found, error) {
 			s.ok = s.it.Next()
 		}
 	}
-	return found{}, nil
+	return foundVersion{}, nil
 }
 
 // visitReverse finds the visible version of the current key. The iterator begins on the key's oldest version. If the
 // key has few versions, visitReverse steps back over them, which leaves the iterator on the previous key. If it has
 // more, it seeks, and advance moves to the previous key.
-func (s *scanner) visitReverse() (found, error) {
-	var best found
+func (s *scanner) visitReverse() (foundVersion, error) {
+	var best foundVersion
 	for steps := 0; s.ok; steps++ {
 		k, v := s.it.Item()
 		key, ts, err := keys.ParseData(k)
 		if err != nil {
-			return found{}, rpcerr.Integrity(err.Error())
+			return foundVersion{}, rpcerr.Integrity(err.Error())
 		}
 		if !bytes.Equal(key, s.key) {
 			return best, nil
@@ -148,13 +148,13 @@ func (s *scanner) visitReverse() (found, error) {
 			return s.seekVisible()
 		}
 		if keys.Split(k) == len(k) {
-			if err := s.e.passIntent(key, v, s.at); err != nil {
-				return found{}, err
+			if err := s.e.checkIntent(key, v, s.at); err != nil {
+				return foundVersion{}, err
 			}
 		} else if ts <= s.at {
 			f, err := parseItem(k, v)
 			if err != nil {
-				return found{}, err
+				return foundVersion{}, err
 			}
 			s.buf = append(s.buf[:0], f.rest...)
 			best, best.rest = f, s.buf
@@ -166,7 +166,7 @@ func (s *scanner) visitReverse() (found, error) {
 
 // seekVisible finds the visible version of the current key by a seek. It sets s.reseek, because the seek does not leave
 // the iterator on the previous key.
-func (s *scanner) seekVisible() (found, error) {
+func (s *scanner) seekVisible() (foundVersion, error) {
 	s.reseek = true
 	prefix := keys.Data(s.key)
 	for ok := s.it.SeekGE(prefix); ok; {
@@ -175,22 +175,22 @@ func (s *scanner) seekVisible() (found, error) {
 			break
 		}
 		if len(k) == len(prefix) {
-			if err := s.e.passIntent(s.key, v, s.at); err != nil {
-				return found{}, err
+			if err := s.e.checkIntent(s.key, v, s.at); err != nil {
+				return foundVersion{}, err
 			}
 			ok = s.it.SeekGE(keys.Version(s.key, s.at))
 			continue
 		}
 		f, err := parseItem(k, v)
 		if err != nil {
-			return found{}, err
+			return foundVersion{}, err
 		}
 		if f.ts <= s.at {
 			return f, nil
 		}
 		ok = s.it.SeekGE(keys.Version(s.key, s.at))
 	}
-	return found{}, nil
+	return foundVersion{}, nil
 }
 
 // scan returns the part of the page that lies in the range.

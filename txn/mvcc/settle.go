@@ -11,7 +11,7 @@ import (
 
 // settle applies r.Step (check, commit or abort) to a transaction's keys. It is idempotent.
 func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, error) {
-	e.own = proto.Timestamp(r.Start)
+	e.txnStart = proto.Timestamp(r.Start)
 	resp := &internalpb.SettleResponse{}
 	for i, k := range r.Keys {
 		if e.batch.Len() >= settleBytes || i > 0 && fault.Buggify("settle-in-steps") {
@@ -37,7 +37,7 @@ func (e *eval) settleKey(
 		return err
 	}
 	if !ok {
-		return e.settled(r, key, resp)
+		return e.settleMissing(r, key, resp)
 	}
 	if in.primary {
 		resp.Others, resp.OneRound = in.keys, in.oneRound
@@ -49,7 +49,7 @@ func (e *eval) settleKey(
 		e.drop(keys.Data(key), size)
 		if in.primary {
 			resp.Aborted = true
-			e.decide(key, outcome{})
+			e.writeMark(key, txnMark{})
 		}
 	case internalpb.SettleRequest_STEP_COMMIT:
 		e.drop(keys.Data(key), size)
@@ -61,31 +61,31 @@ func (e *eval) settleKey(
 		}
 		if in.primary {
 			resp.Committed = r.Version
-			e.decide(key, outcome{committed: proto.Timestamp(r.Version), others: in.keys})
+			e.writeMark(key, txnMark{committed: proto.Timestamp(r.Version), others: in.keys})
 		}
 	}
 	return nil
 }
 
-// settled handles a key without an intent of the transaction. Either an earlier attempt settled the key, or it never
-// had one.
-func (e *eval) settled(
+// settleMissing handles a key without an intent of the transaction. Either an earlier attempt settled the key, or it
+// never had one.
+func (e *eval) settleMissing(
 	r *internalpb.SettleRequest, key []byte, resp *internalpb.SettleResponse,
 ) error {
 	if !r.Primary {
 		resp.Aborted = r.Step == internalpb.SettleRequest_STEP_CHECK
 		return nil
 	}
-	o, marked, err := e.outcomeOf(key)
+	o, marked, err := e.readMark(key)
 	if err != nil {
 		return err
 	}
-	if o.ended && r.Step == internalpb.SettleRequest_STEP_CHECK {
+	if o.settled && r.Step == internalpb.SettleRequest_STEP_CHECK {
 		o.committed = 0 // the caller has met the intent of a late prewrite, and must remove it
 	}
 	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
 	if !marked {
-		e.decide(key, outcome{}) // write an abort mark, in case the prewrite is still in flight
+		e.writeMark(key, txnMark{}) // write an abort mark, in case the prewrite is still in flight
 	}
 	return nil
 }
@@ -118,13 +118,13 @@ func (e *eval) forget(t *internalpb.ForgetRequest_Transaction) error {
 	if err := e.checkHolds(key); err != nil {
 		return err
 	}
-	e.own = proto.Timestamp(t.Start)
-	o, _, err := e.outcomeOf(key)
-	if err != nil || o.committed == 0 || o.ended {
+	e.txnStart = proto.Timestamp(t.Start)
+	o, _, err := e.readMark(key)
+	if err != nil || o.committed == 0 || o.settled {
 		return err
 	}
-	if e.drop(keys.Mark(key, e.own), o.size) > 0 { // 0 if the request lists the transaction twice
-		e.decide(key, outcome{committed: o.committed, ended: true})
+	if e.drop(keys.Mark(key, e.txnStart), o.size) > 0 { // 0 if the request lists the transaction twice
+		e.writeMark(key, txnMark{committed: o.committed, settled: true})
 	}
 	return nil
 }

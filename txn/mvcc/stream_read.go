@@ -85,7 +85,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 		return nil, nil, err
 	}
 	if !continued {
-		if err := dense(resp, here, r.Reverse); err != nil {
+		if err := checkNoGaps(resp, here, r.Reverse); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -101,8 +101,8 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 	return resp, resume, nil
 }
 
-// dense checks that a page begins with the span's first record (its last one in a reverse read) and has no gap.
-func dense(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
+// checkNoGaps checks that a page begins with the span's first record (its last one in a reverse read) and has no gap.
+func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 	if n := uint64(len(resp.Records)); !resp.More && n != here.hi-here.lo {
 		return rpcerr.Integrity(fmt.Sprintf("a stream has %d of %d records", n, here.hi-here.lo))
 	}
@@ -184,7 +184,7 @@ func (e *eval) truncate(
 		if a.h.version == 0 && r.BeforeSeq == 1 {
 			return &vipkvpb.TruncateResponse{FloorSeq: 1}, nil, nil
 		}
-		if keptMs != 0 && keptMs != a.h.keep {
+		if keptMs != 0 && keptMs != a.h.keepMs {
 			return nil, nil, a.conflict("the stream's retention time has changed")
 		}
 		if floor, err = a.moveFloor(r); err != nil {
@@ -209,8 +209,8 @@ func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 		return a.h.floor, a.dropExpiredIDs()
 	}
 	a.h.floor = r.BeforeSeq
-	if a.h.floor > a.h.saved+1 {
-		if err := a.fill(); err != nil {
+	if a.h.floor > a.h.savedSeq+1 {
+		if err := a.loadWindow(); err != nil {
 			return 0, err
 		}
 		return a.h.floor, a.finish(nil, true)
@@ -256,7 +256,7 @@ func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 			next = first
 		}
 	}
-	if len(list) < rangeDeleteFrom {
+	if len(list) < rangeDeleteMin {
 		for _, d := range list {
 			e.drop(d.key, d.size)
 		}

@@ -19,7 +19,7 @@ const (
 	kindTombstone valueKind = 2
 	kindRecord    valueKind = 3 // of a stream
 	kindRow       valueKind = 4 // of a stream's tail block
-	kindOutcome   valueKind = 5 // a mark: see outcome
+	kindMark      valueKind = 5 // see txnMark
 )
 
 const (
@@ -31,21 +31,21 @@ const (
 	headerBytes = 2 + 8
 	digestBytes = 8
 
-	// shapeDigest is set in the first sealed byte when a digest follows it.
-	shapeDigest = 0x80
+	// digestFollows is set in the first sealed byte when a digest follows it.
+	digestFollows = 0x80
 )
 
 // header is the part of a stored version that is not encrypted.
 type header struct {
-	kind    valueKind
-	start   proto.Timestamp // the transaction's start timestamp, or else the commit timestamp
-	expiry  int64           // milliseconds since 1970; 0: never
-	request bool            // id is set
-	id      reqid.ID        // id of the request that wrote the version
-	ahead   ahead           // (I6)
+	kind   valueKind
+	start  proto.Timestamp // the transaction's start timestamp, or else the commit timestamp
+	expiry int64           // milliseconds since 1970; 0: never
+	hasID  bool            // id is set
+	id     reqid.ID        // id of the request that wrote the version
+	ahead  ahead           // (I6)
 }
 
-// ahead says how far in the future request ids of a key were issued: the largest difference between the time in an id
+// ahead records how far the clocks of a key's writers were ahead (I6): the largest difference between the time in an id
 // and the commit time of its version. The lower aheadBits are this difference in milliseconds. The upper bits are the
 // time of that commit, in seconds since 1970 modulo aheadPeriod. 0 means that no id was ahead.
 type ahead uint32
@@ -79,7 +79,7 @@ func (h *header) append(b []byte) []byte {
 	if h.expiry != 0 {
 		flags |= flagExpiry
 	}
-	if h.request {
+	if h.hasID {
 		flags |= flagRequest
 	}
 	if h.ahead != 0 {
@@ -90,7 +90,7 @@ func (h *header) append(b []byte) []byte {
 	if h.expiry != 0 {
 		b = binary.BigEndian.AppendUint64(b, uint64(h.expiry))
 	}
-	if h.request {
+	if h.hasID {
 		b = append(b, h.id[:]...)
 	}
 	if h.ahead != 0 {
@@ -101,7 +101,7 @@ func (h *header) append(b []byte) []byte {
 
 // parseVersion parses a stored version. rest aliases b.
 func parseVersion(b []byte) (h header, rest []byte, err error) {
-	if len(b) < headerBytes || b[0] < byte(kindPut) || b[0] > byte(kindOutcome) || b[1]&^flagsKnown != 0 {
+	if len(b) < headerBytes || b[0] < byte(kindPut) || b[0] > byte(kindMark) || b[1]&^flagsKnown != 0 {
 		return header{}, nil, badVersion(b)
 	}
 	h.kind, h.start = valueKind(b[0]), proto.Timestamp(binary.BigEndian.Uint64(b[2:]))
@@ -117,7 +117,7 @@ func parseVersion(b []byte) (h header, rest []byte, err error) {
 		if len(rest) < reqid.Length {
 			return header{}, nil, badVersion(b)
 		}
-		h.request, h.id = true, reqid.ID(rest[:reqid.Length])
+		h.hasID, h.id = true, reqid.ID(rest[:reqid.Length])
 		rest = rest[reqid.Length:]
 	}
 	if flags&flagAhead != 0 {
@@ -134,11 +134,11 @@ func badVersion(b []byte) error {
 	return rpcerr.Integrity(fmt.Sprintf("a stored version of %d bytes is malformed", len(b)))
 }
 
-// shape returns the first sealed byte. Because it is sealed, a changed kind on the disk is detected.
-func (h *header) shape() byte {
+// kindByte returns the first sealed byte. Because it is sealed, a changed kind on the disk is detected.
+func (h *header) kindByte() byte {
 	s := byte(h.kind)
-	if h.request {
-		s |= shapeDigest
+	if h.hasID {
+		s |= digestFollows
 	}
 	return s
 }
@@ -147,10 +147,10 @@ func (h *header) meta(key []byte) storage.Meta {
 	return storage.Meta{Key: keys.Routing(key), ExpiryMillis: h.expiry, Start: uint64(h.start)}
 }
 
-// seal appends to b the envelope of shape, digest (if there is a request id) and value.
+// seal appends to b the envelope that holds h.kindByte, the digest (if there is a request id) and the value.
 func (e *eval) seal(b []byte, h *header, key, digest, value []byte) ([]byte, error) {
 	plain := make([]byte, 0, 1+len(digest)+len(value))
-	plain = append(plain, h.shape())
+	plain = append(plain, h.kindByte())
 	plain = append(plain, digest...)
 	plain = append(plain, value...)
 	b, err := e.Sealer.Seal(b, h.meta(key), plain)
@@ -183,11 +183,11 @@ func (e *eval) open(h *header, key, envelope []byte) (digest, value []byte, err 
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a value: %w", err)
 	}
-	if len(plain) == 0 || plain[0] != h.shape() {
+	if len(plain) == 0 || plain[0] != h.kindByte() {
 		return nil, nil, rpcerr.Integrity("a sealed value does not match the kind in its header")
 	}
 	plain = plain[1:]
-	if !h.request {
+	if !h.hasID {
 		return nil, plain, nil
 	}
 	if len(plain) < digestBytes {

@@ -34,15 +34,15 @@ const (
 )
 
 // idOf returns the id of the record with the given index in the request.
-func idOf(r *vipkvpb.AppendRequest, place int) recordID {
-	if id := r.Records[place].GetClientId(); id != "" {
+func idOf(r *vipkvpb.AppendRequest, index int) recordID {
+	if id := r.Records[index].GetClientId(); id != "" {
 		return recordID{idClient, []byte(id)}
 	}
 	if r.RequestId == nil {
 		return recordID{}
 	}
 	id := append(make([]byte, 0, reqid.Length+3), r.RequestId.Id...)
-	return recordID{idRequest, binary.AppendUvarint(id, uint64(place))}
+	return recordID{idRequest, binary.AppendUvarint(id, uint64(index))}
 }
 
 func (id recordID) hash(epoch [epochBytes]byte) idHash {
@@ -56,7 +56,7 @@ func (id recordID) hash(epoch [epochBytes]byte) idHash {
 }
 
 // Window is the leader's cache of the ids of a stream's newest records, so that an Append need not read them. For a
-// plain key see recent.
+// plain key see recentIDs.
 //
 // A window belongs to one version of the stream's head. If an evaluation finds another version, it undoes the later
 // changes of the window or fills the window again. A stale window is therefore never used, even if it was updated by a
@@ -68,10 +68,10 @@ type Window struct {
 	ids     []windowID        // of consecutive records, up to the newest
 	seqs    map[idHash]uint64 // sequence number for each hash in ids
 	blocks  []idBlock         // stored id blocks, oldest first, without their ids
-	// steps are the versions of the head since an id block was last written or deleted; the present one is last.
-	steps []step
+	// checkpoints are the versions of the head since an id block was last written or deleted; the present one is last.
+	checkpoints []checkpoint
 
-	recent recent
+	recent recentIDs
 }
 
 // windowID is the hash of a record's id, and the time of its append in milliseconds since 1970.
@@ -80,24 +80,24 @@ type windowID struct {
 	at   int64
 }
 
-// step is a version of the head, with the sequence number of the stream's newest record in it.
-type step struct {
+// checkpoint is a version of the head, with the sequence number of the stream's newest record in it.
+type checkpoint struct {
 	version proto.Timestamp
 	last    uint64
 }
 
 // Bytes estimates the memory that the window takes.
 func (w *Window) Bytes() int64 {
-	const perSeq, perID, perBlock, perStep, perRecent = 40, 16, 64, 16, 24
+	const perSeq, perID, perBlock, perCheckpoint, perRecent = 40, 16, 64, 16, 24
 	ids := perSeq*len(w.seqs) + perID*cap(w.ids) + perBlock*len(w.blocks)
-	return int64(ids + perStep*cap(w.steps) + perRecent*cap(w.recent.versions))
+	return int64(ids + perCheckpoint*cap(w.checkpoints) + perRecent*cap(w.recent.versions))
 }
 
 func remembered(at int64, now proto.Timestamp) bool { return at >= now.Physical()-rememberMillis }
 
-// fill makes the window match the head's version. It reads the ids from the range only if the window cannot be rolled
-// back to that version.
-func (a *appender) fill() error {
+// loadWindow makes the window match the head's version. It reads the ids from the range only if the window cannot be
+// rolled back to that version.
+func (a *appender) loadWindow() error {
 	if a.window == nil {
 		a.window = &Window{}
 	}
@@ -121,34 +121,34 @@ func (a *appender) fill() error {
 }
 
 // rollBack restores the window to the given version of the head, undoing the updates of commands that never took
-// effect. It returns false if that version is not in w.steps.
+// effect. It returns false if that version is not in w.checkpoints.
 func (w *Window) rollBack(version proto.Timestamp) bool {
-	for i := len(w.steps) - 1; i >= 0; i-- {
-		if w.steps[i].version != version {
+	for i := len(w.checkpoints) - 1; i >= 0; i-- {
+		if w.checkpoints[i].version != version {
 			continue
 		}
 		keep := 0
-		if end := w.steps[i].last + 1; end > w.first {
+		if end := w.checkpoints[i].last + 1; end > w.first {
 			keep = int(end - w.first)
 		}
 		for n := keep; n < len(w.ids); n++ {
 			w.drop(n)
 		}
-		w.ids, w.steps, w.version = w.ids[:min(keep, len(w.ids))], w.steps[:i+1], version
+		w.ids, w.checkpoints, w.version = w.ids[:min(keep, len(w.ids))], w.checkpoints[:i+1], version
 		return true
 	}
 	return false
 }
 
-// stepsMax bounds the steps that a window remembers.
-const stepsMax = 1024
+// checkpointsMax bounds the checkpoints that a window remembers.
+const checkpointsMax = 1024
 
 // setVersion records a new version of the head.
 func (w *Window) setVersion(version proto.Timestamp, last uint64) {
-	if w.version = version; len(w.steps) == stepsMax {
-		w.steps = append(w.steps[:0], w.steps[stepsMax/2:]...)
+	if w.version = version; len(w.checkpoints) == checkpointsMax {
+		w.checkpoints = append(w.checkpoints[:0], w.checkpoints[checkpointsMax/2:]...)
 	}
-	w.steps = append(w.steps, step{version, last})
+	w.checkpoints = append(w.checkpoints, checkpoint{version, last})
 }
 
 func (a *appender) readBlocks(w *Window) error {
@@ -180,8 +180,8 @@ func (a *appender) readBlocks(w *Window) error {
 
 // readOpen reads the ids of the records that are in no id block.
 func (a *appender) readOpen(w *Window) error {
-	lower, upper := keys.DataSpan(a.keys.record(a.h.saved+1), a.keys.record(a.h.last+1))
-	seq := a.h.saved
+	lower, upper := keys.DataSpan(a.keys.record(a.h.savedSeq+1), a.keys.record(a.h.last+1))
+	seq := a.h.savedSeq
 	err := a.each(lower, upper, func(k, v []byte) error {
 		rec, err := parseRecord(a.keys, k, v)
 		if err != nil {
@@ -224,9 +224,9 @@ func (w *Window) add(seq uint64, id windowID) {
 	}
 }
 
-// drop removes w.ids[place] from seqs, unless a later record has the same id.
-func (w *Window) drop(place int) {
-	if id := w.ids[place].hash; w.seqs[id] == w.first+uint64(place) {
+// drop removes w.ids[index] from seqs, unless a later record has the same id.
+func (w *Window) drop(index int) {
+	if id := w.ids[index].hash; w.seqs[id] == w.first+uint64(index) {
 		delete(w.seqs, id)
 	}
 }

@@ -27,9 +27,9 @@ type change struct {
 	id         *vipkvpb.RequestId
 	op         byte // distinguishes the three commands, and a Commit with appends, in the digest
 
-	// newest is the newest version of the first mutation's key, if lookedUp is true. recordedChange sets both, which saves
-	// mutate a second seek. newest.rest must not be used: the iterator may have moved.
-	newest   found
+	// newest is the newest version of the first mutation's key, if lookedUp is true. findDuplicate sets both, so that
+	// eval.mutate need not seek again. newest.rest must not be used: the iterator may have moved.
+	newest   foundVersion
 	lookedUp bool
 }
 
@@ -40,7 +40,7 @@ func (e *eval) commit(c *change) (ts proto.Timestamp, duplicate bool, err error)
 	if c.id != nil {
 		digest = c.digest()
 	}
-	if ts, err := e.recordedChange(c, digest); err != nil || ts != 0 {
+	if ts, err := e.findDuplicate(c, digest); err != nil || ts != 0 {
 		return ts, ts != 0, err
 	}
 	if err := e.checkConditions(c); err != nil {
@@ -58,8 +58,8 @@ func (e *eval) commit(c *change) (ts proto.Timestamp, duplicate bool, err error)
 	return e.Now, false, nil
 }
 
-// recordedChange returns the timestamp at which an earlier attempt of the request wrote the mutations, or 0.
-func (e *eval) recordedChange(c *change, digest []byte) (proto.Timestamp, error) {
+// findDuplicate returns the timestamp at which an earlier attempt of the request wrote the mutations, or 0.
+func (e *eval) findDuplicate(c *change, digest []byte) (proto.Timestamp, error) {
 	for _, m := range c.mutations {
 		if err := e.checkHolds(keys.Plain(e.Tenant, m.Key)); err != nil {
 			return 0, err
@@ -131,7 +131,7 @@ func (e *eval) checkUnchanged(index int, u *vipkvpb.Unchanged) (err error) {
 			return rpcerr.Integrity(err.Error())
 		}
 		if keys.Split(k) == len(k) {
-			if err := e.passIntent(key, v, e.Now); err != nil {
+			if err := e.checkIntent(key, v, e.Now); err != nil {
 				return err
 			}
 		}
@@ -167,13 +167,13 @@ func (e *eval) condition(index int, c *vipkvpb.Condition) error {
 		}}
 	}
 	if actual != 0 {
-		e.needsValue(f.expiry)
+		e.trackExpiry(f.expiry)
 	}
 	return nil
 }
 
-// needsValue notes the expiry of a value on which the command depends.
-func (e *eval) needsValue(expiry int64) {
+// trackExpiry notes the expiry of a value on which the command depends.
+func (e *eval) trackExpiry(expiry int64) {
 	if expiry != 0 && (e.expires == 0 || expiry < e.expires) {
 		e.expires = expiry
 	}
@@ -197,8 +197,8 @@ func (e *eval) mutate(
 	return e.write(key, &last, &h, digest, value)
 }
 
-// write adds a version at Env.Now after a key's newest version. It completes the header.
-func (e *eval) write(key []byte, last *found, h *header, digest, value []byte) error {
+// write adds a version at Env.Now after a key's newest version. It sets h.ahead.
+func (e *eval) write(key []byte, last *foundVersion, h *header, digest, value []byte) error {
 	if last.ts >= e.Now {
 		return fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, last.ts)
 	}
@@ -208,7 +208,7 @@ func (e *eval) write(key []byte, last *found, h *header, digest, value []byte) e
 		return err
 	}
 	e.set(keys.Version(key, e.Now), stored)
-	if h.request && e.Window != nil {
+	if h.hasID && e.Window != nil {
 		e.Window.recent.add(last.ts, recentVersion{e.Now, h.id})
 	}
 	return nil
@@ -226,7 +226,7 @@ func (e *eval) header(
 		h.expiry = e.Now.Physical() + m.TtlMs
 	}
 	if id != nil {
-		h.request, h.id = true, reqid.ID(id.Id)
+		h.hasID, h.id = true, reqid.ID(id.Id)
 	}
 	return h
 }
@@ -234,10 +234,10 @@ func (e *eval) header(
 // sealVersion returns the stored form of a version.
 func (e *eval) sealVersion(h *header, key, digest, value []byte) ([]byte, error) {
 	b := h.append(nil)
-	if h.kind == kindTombstone && !h.request {
+	if h.kind == kindTombstone && !h.hasID {
 		return b, nil
 	}
-	if !h.request {
+	if !h.hasID {
 		digest = nil
 	}
 	return e.seal(b, h, key, digest, value)
@@ -246,12 +246,12 @@ func (e *eval) sealVersion(h *header, key, digest, value []byte) ([]byte, error)
 // aheadAfter returns header.ahead for a new version h that follows last, the key's newest version (I6). The result
 // covers the request id in h. It also carries last.ahead forward, unless last is so old that the ids of all existing
 // versions are no longer accepted.
-func (e *eval) aheadAfter(last *found, h *header, commit proto.Timestamp) (a ahead) {
+func (e *eval) aheadAfter(last *foundVersion, h *header, commit proto.Timestamp) (a ahead) {
 	w := e.RequestWindow
 	if last.ts.Physical() >= commit.Physical()-w.AgeMillis-w.AheadMillis {
 		a = last.ahead.carried(commit)
 	}
-	if !h.request {
+	if !h.hasID {
 		return a
 	}
 	if ms := h.id.Millis() - commit.Physical(); ms > 0 {
@@ -277,18 +277,18 @@ func (e *eval) checkIssued(id *vipkvpb.RequestId) error {
 // versionOf finds the version that a request wrote. f is the key's newest version, and the iterator must be on it.
 // Only versions that were committed at or after the time in the id minus f.ahead can hold the id (I6). If these are
 // too many to search, versionOf refuses the id as too old.
-func (e *eval) versionOf(key []byte, id reqid.ID, f found) (found, error) {
+func (e *eval) versionOf(key []byte, id reqid.ID, f foundVersion) (foundVersion, error) {
 	oldest := id.Millis() - f.ahead.millis()
 	if e.Window == nil {
 		if f.ts.Physical() < oldest { // the key is not busy
-			return found{}, nil
+			return foundVersion{}, nil
 		}
 		e.Window = &Window{}
 	}
 	r := &e.Window.recent
-	if !r.knows(f.ts) || !r.full && r.since.Physical() >= oldest {
+	if !r.isCurrent(f.ts) || !r.full && r.since.Physical() >= oldest {
 		if err := e.readRecent(key, f, oldest); err != nil {
-			return found{}, err
+			return foundVersion{}, err
 		}
 	}
 	ts := r.find(id, oldest)
@@ -297,22 +297,22 @@ func (e *eval) versionOf(key []byte, id reqid.ID, f found) (found, error) {
 		return e.lookup(key, ts)
 	case r.full && r.since.Physical() >= oldest:
 		now := e.Now.Physical()
-		return found{}, reqid.OutsideWindow(id.Millis(), now, now-r.since.Physical())
+		return foundVersion{}, reqid.OutsideWindow(id.Millis(), now, now-r.since.Physical())
 	case len(r.versions) < recentMin:
-		*r = recent{}
+		*r = recentIDs{}
 	}
-	return found{}, nil
+	return foundVersion{}, nil
 }
 
 // readRecent loads the key's versions into the window, going back from newest until it reaches the time oldest (in
 // milliseconds) or the search limit. It resumes where an earlier request stopped, so each version is read only once
 // while the window stays cached.
-func (e *eval) readRecent(key []byte, newest found, oldest int64) error {
+func (e *eval) readRecent(key []byte, newest foundVersion, oldest int64) error {
 	r, f, err := &e.Window.recent, newest, error(nil)
-	if r.knows(newest.ts) {
+	if r.isCurrent(newest.ts) {
 		f, err = e.lookup(key, r.since)
 	} else {
-		*r = recent{}
+		*r = recentIDs{}
 	}
 	var read []recentVersion
 	size, prefix := 0, keys.Data(key)
@@ -323,7 +323,7 @@ func (e *eval) readRecent(key []byte, newest found, oldest int64) error {
 		f, err = e.older(prefix)
 	}
 	if err != nil {
-		*r = recent{}
+		*r = recentIDs{}
 		return err
 	}
 	slices.Reverse(read)
@@ -332,13 +332,13 @@ func (e *eval) readRecent(key []byte, newest found, oldest int64) error {
 }
 
 // older moves the iterator to the key's next older version and returns it. If there is none, its ts is 0.
-func (e *eval) older(prefix []byte) (found, error) {
+func (e *eval) older(prefix []byte) (foundVersion, error) {
 	if !e.it.Next() {
-		return found{}, nil
+		return foundVersion{}, nil
 	}
 	k, v := e.it.Item()
 	if !bytes.Equal(k[:keys.Split(k)], prefix) {
-		return found{}, nil
+		return foundVersion{}, nil
 	}
 	return parseItem(k, v)
 }

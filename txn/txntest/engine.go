@@ -23,10 +23,10 @@ type Fault int
 
 // The faults.
 const (
-	None          Fault = iota
-	Lost                // not applied; the proposer gets an AmbiguousError
-	AppliedSilent       // applied; the proposer gets an AmbiguousError
-	Refused             // not applied; the proposer gets a NotLeaderError
+	None         Fault = iota
+	Lost               // not applied; the proposer gets an AmbiguousError
+	ResponseLost       // applied; the proposer gets an AmbiguousError
+	Refused            // not applied; the proposer gets a NotLeaderError
 )
 
 // Engine is an in-memory txn.Engine without replicas: one store that leads all ranges. After a fault it leads the range
@@ -125,8 +125,8 @@ func (e *Engine) Split(id ids.RangeID, key []byte) ids.RangeID {
 	return ids.RangeID(right.desc.RangeId)
 }
 
-// Holder returns the range that holds a replicated key.
-func (e *Engine) Holder(key []byte) *internalpb.Descriptor {
+// RangeOf returns the range that holds a replicated key.
+func (e *Engine) RangeOf(key []byte) *internalpb.Descriptor {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, r := range e.mu.ranges {
@@ -213,7 +213,7 @@ func (e *Engine) Propose(_ context.Context, id ids.RangeID, cmd *internalpb.Comm
 	if err := e.applyLocked(r, cmd); err != nil {
 		return err
 	}
-	if fault == AppliedSilent {
+	if fault == ResponseLost {
 		r.term++
 		return rpcerr.Ambiguous("the leader changed")
 	}
@@ -245,7 +245,7 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if err != nil {
 		return err
 	}
-	if err := inside(r.desc, prefix, &batch); err != nil {
+	if err := checkBounds(r.desc, prefix, &batch); err != nil {
 		return err
 	}
 	if past != r.past && past.GetRemovals() != r.past.GetRemovals()+1 {
@@ -258,9 +258,9 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	return e.store.Apply(&batch)
 }
 
-// inside makes the checks of a real replica: the batch writes only in the range's span, and only keys with the prefix
-// of the command's tenant.
-func inside(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) error {
+// checkBounds makes the checks of a real replica: the batch writes only in the range's span, and only keys with the
+// prefix of the command's tenant.
+func checkBounds(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) error {
 	lower, upper := keys.DataSpan(d.Start, d.End)
 	for op := range b.Ops {
 		key, _, err := keys.ParseData(op.Key)
