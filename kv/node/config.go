@@ -150,8 +150,8 @@ func settings() map[string]setting {
 			span(func(t *Tunables) *time.Duration { return &t.History }, time.Second)},
 		"requests-max": {"client requests a node works on at a time", func(t *Tunables, v string) error {
 			n, err := strconv.Atoi(v)
-			if err != nil || n < 1 {
-				return fmt.Errorf("want a positive number, have %q", v)
+			if err != nil || n < 2 { // a tenant gets at most half
+				return fmt.Errorf("want a number, at least 2, have %q", v)
 			}
 			t.RequestsMax = n
 			return nil

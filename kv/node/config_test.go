@@ -28,3 +28,12 @@ func TestRareHeartbeatsAreNotUnreachable(t *testing.T) {
 		t.Error("a node that is lost before its second heartbeat")
 	}
 }
+
+// A tenant gets at most half of the places, so a node with one place refused every call.
+func TestRequestsMaxLeavesATenantAPlace(t *testing.T) {
+	for value, valid := range map[string]bool{"1": false, "2": true} {
+		if err := new(Tunables).Set("requests-max", value); (err == nil) != valid {
+			t.Errorf("%s: %v", value, err)
+		}
+	}
+}
