@@ -83,6 +83,15 @@ func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 		}
 		stores = append(stores, o)
 	}
+	if out, err = alreadyMoved(stores); err != nil {
+		return nil, err
+	}
+	if out != nil {
+		return out, unmarkRestoring(stores)
+	}
+	if err := checkNoIdentity(stores); err != nil {
+		return nil, err
+	}
 	if err := checkSameCluster(stores); err != nil {
 		return nil, err
 	}
@@ -136,8 +145,7 @@ func openCopy(c Copy, k *encryption.Keyfile) (*openedCopy, error) {
 	return o, nil
 }
 
-// readRestoring reads the record of an interrupted restoration. If there is no such record, it checks that no member
-// identity lies beside the data directory, because Restore would overwrite it.
+// readRestoring reads the record of an interrupted restoration, if there is one.
 func (o *openedCopy) readRestoring() error {
 	v, err := o.store.Get(keys.Store(restoringRecord))
 	if err == nil && len(v) == 2*len(o.newClusterID) {
@@ -148,10 +156,62 @@ func (o *openedCopy) readRestoring() error {
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
 		return fmt.Errorf("read the record %q: %w", restoringRecord, err)
 	}
-	home := identity.DirFor(o.DataDir)
-	if id, err := home.Member(); err != nil || id != nil {
-		return errors.Join(err, fmt.Errorf("%s holds the identity of a node: restore a copy of the "+
-			"data directory alone, or remove the identity directory first", home))
+	return nil
+}
+
+// checkNotRestoring fails if the restoration of a store was interrupted. The store may still have the id and the
+// address book of the old cluster, so no node may run on it.
+func checkNotRestoring(e engine.Engine) error {
+	_, err := e.Get(keys.Store(restoringRecord))
+	if errors.Is(err, storage.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read the record %q: %w", restoringRecord, err)
+	}
+	return errors.New("the restoration of this data directory was interrupted: " +
+		"restore the same copies again")
+}
+
+// alreadyMoved returns the nodes of the new cluster if a restoration was interrupted in its last step, unmarkRestoring.
+// Otherwise it returns nil. Nodes may have run on the unmarked stores since then, so no other step may be repeated.
+func alreadyMoved(stores []*openedCopy) (out []Restored, err error) {
+	var cluster [16]byte
+	marked := 0
+	for _, o := range stores {
+		if o.newClusterID != [16]byte{} {
+			cluster, marked = o.newClusterID, marked+1
+		}
+	}
+	if marked == 0 || marked == len(stores) {
+		return nil, nil
+	}
+	for _, o := range stores {
+		store, err := engine.ReadIdentity(o.store)
+		if err != nil || store.ClusterID != cluster {
+			return nil, err
+		}
+		home := identity.DirFor(o.DataDir)
+		id, err := home.Member()
+		if err != nil || id == nil || !belongs(&store, id) {
+			return nil, err
+		}
+		out = append(out, Restored{Copy: o.Copy, Identity: home, Member: id.Member})
+	}
+	return out, nil
+}
+
+// checkNoIdentity checks that no member identity lies beside an unmarked store, because Restore would overwrite it.
+func checkNoIdentity(stores []*openedCopy) error {
+	for _, o := range stores {
+		if o.newClusterID != [16]byte{} {
+			continue
+		}
+		home := identity.DirFor(o.DataDir)
+		if id, err := home.Member(); err != nil || id != nil {
+			return errors.Join(err, fmt.Errorf("%s holds the identity of a node: restore a copy of the "+
+				"data directory alone, or remove the identity directory first", home))
+		}
 	}
 	return nil
 }
@@ -361,14 +421,19 @@ func formNewCluster(
 		}
 		out = append(out, r)
 	}
+	return out, unmarkRestoring(stores)
+}
+
+// unmarkRestoring ends a restoration. All stores must be members of the new cluster.
+func unmarkRestoring(stores []*openedCopy) error {
 	for _, o := range stores {
 		var b storage.Batch
 		b.Delete(keys.Store(restoringRecord))
 		if err := o.store.Commit(&b, true); err != nil {
-			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
+			return fmt.Errorf("%s: %w", o.DataDir, err)
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // markRestoring marks the stores as being restored, and returns the id of the new cluster. If an earlier restoration

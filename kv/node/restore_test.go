@@ -2,13 +2,19 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/porttest"
+	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
 // restored starts a second cluster on copies of c's data directories.
@@ -81,5 +87,46 @@ func TestRestoredCopyNeverTalksToTheOriginal(t *testing.T) {
 		if n.PeerAddress != c.nodes[i].addrs.Peer {
 			t.Errorf("the original believes that node %d is at %s", n.Id, n.PeerAddress)
 		}
+	}
+}
+
+// After a crash between the removals of two markers, Restore refused the copies. And a node started on a marked store,
+// which may still belong to the old cluster.
+func TestRestoreInterruptedWhileRemovingMarkers(t *testing.T) {
+	c := newCluster(t, 3)
+	c.stopAll()
+	var copies []node.Copy
+	for i := range 3 {
+		to := t.TempDir() + "/copy"
+		copyTree(t, c.data(i), to)
+		copies = append(copies, node.Copy{DataDir: to, PeerAddress: porttest.Reserve(t)})
+	}
+	first, err := node.Restore(c.home+"/keyfile", copies)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := engine.OpenPebble(copies[2].DataDir, engine.Options{FS: engine.DefaultFS()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b storage.Batch
+	b.Set(keys.Store("restoring"), slices.Concat(first[2].Member.Cluster[:], []byte("the old cluster.")))
+	if err := errors.Join(store.Commit(&b, true), store.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	cfg := c.config(3)
+	cfg.DataDir, cfg.ListenPeer = copies[2].DataDir, copies[2].PeerAddress
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	if err := node.Run(ctx, cfg); err == nil || !strings.Contains(err.Error(), "interrupted") {
+		t.Errorf("start on a marked store: %v", err)
+	}
+	if again, err := node.Restore(c.home+"/keyfile", copies); err != nil || !slices.Equal(again, first) {
+		t.Fatalf("got %v, %v; want %v", again, err, first)
+	}
+	_, err = node.Restore(c.home+"/keyfile", copies)
+	if err == nil || !strings.Contains(err.Error(), "holds the identity") {
+		t.Errorf("after the end: %v", err)
 	}
 }

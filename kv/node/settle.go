@@ -121,6 +121,9 @@ func (n *Node) readSituation() (s situation, err error) {
 			if err := checkKeyfile(n.engine, n.keyfile); err != nil {
 				return s, err
 			}
+			if err := checkNotRestoring(n.engine); err != nil {
+				return s, err
+			}
 		case !errors.Is(err, engine.ErrNoIdentity):
 			return s, err
 		}
