@@ -40,7 +40,11 @@ func readLines[T any](r io.Reader, noun string, validate func(*T) error) (items 
 func writeLines[T any](w io.Writer, items []T, validate func(*T) error) error {
 	enc := json.NewEncoder(w)
 	for i := range items {
-		if err := cmp.Or(validate(&items[i]), enc.Encode(&items[i])); err != nil {
+		err := validate(&items[i])
+		if err == nil {
+			err = enc.Encode(&items[i])
+		}
+		if err != nil {
 			return fmt.Errorf("write line %d: %w", i+1, err)
 		}
 	}

@@ -104,3 +104,11 @@ func TestFaultsRoundTrip(t *testing.T) {
 		}
 	}
 }
+
+func TestInvalidOperationIsNotWritten(t *testing.T) {
+	var buf bytes.Buffer
+	ops := []history.Op{{Client: 1, Kind: history.CAS, Key: "a", Invoke: 3, Return: 2, Type: history.OK}}
+	if err := history.WriteAll(&buf, ops); err == nil || buf.Len() > 0 {
+		t.Errorf("wrote %q, %v", &buf, err)
+	}
+}
