@@ -117,7 +117,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 
 // WithCredential returns a client for another credential of the same cluster. It shares c's connections, which only
 // c.Close closes. With a credential of another cluster, every call fails with the code Unauthenticated and sends
-// nothing.
+// nothing. The same holds if the two credentials name different authorities of one cluster (Admin.ReplaceAuthority),
+// because the connections were verified against only one of them (I3). Use Open for such a credential.
 func (c *Client) WithCredential(credential string) *Client {
 	o := c.opts
 	o.Credential = credential

@@ -56,7 +56,8 @@ func (t *trust) checkCredential(text string) error {
 	authority, err := authorityOf(text)
 	if err == nil && authority != t.authority {
 		err = status.Error(codes.Unauthenticated,
-			"the credential is for another cluster, not the one that this client connects to")
+			"the credential is for another cluster, or the cluster's authority was replaced "+
+				"between the creation of the two credentials: open a separate client for it")
 	}
 	return err
 }
