@@ -89,7 +89,7 @@ func TestCopiesOfDifferentMomentsAreNotRestored(t *testing.T) {
 		w.sleep(time.Second)
 		w.PowerLoss(1, 2, 3)
 		if _, err := w.RestoreStopped([]bubble.Dirs{old, w.copyOf(3), w.copyOf(2)}); err == nil ||
-			!strings.Contains(err.Error(), "node 1 ran on") {
+			!strings.Contains(err.Error(), "node 1 kept running") {
 			t.Errorf("got %v", err)
 		}
 		must(t, w.Close())
