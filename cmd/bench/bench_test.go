@@ -153,3 +153,10 @@ func TestMedian(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestRatioComparesPairsOfWindows(t *testing.T) {
+	r := result{VIPKV: []figures{{rate: 2}, {rate: 8}, {rate: 3}}, Peer: []figures{{rate: 1}, {rate: 4}, {rate: 3}}}
+	if got := r.ratio(rate); got != 2 {
+		t.Errorf("ratio %v, want 2", got)
+	}
+}

@@ -59,13 +59,23 @@ func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 	}
 	for _, t := range rows {
 		ours, theirs := median(r.VIPKV, t.figure), median(r.Peer, t.figure)
-		goal, verdict := "-", "-"
+		ratio, goal, verdict := r.ratio(t.figure), "-", "-"
 		if t.ratio > 0 {
-			goal, verdict = strconv.FormatFloat(t.ratio, 'g', -1, 64), t.verdict(ours/theirs)
+			goal, verdict = strconv.FormatFloat(t.ratio, 'g', -1, 64), t.verdict(ratio)
 		}
 		fmt.Fprintf(w, verdictRow, r.Cell, t.figure, short(ours), short(theirs),
-			fmt.Sprintf("%.2f", ours/theirs), goal, verdict)
+			fmt.Sprintf("%.2f", ratio), goal, verdict)
 	}
+}
+
+// ratio divides VIPKV's figure by the peer's for each pair of windows, and returns the median. A change of the
+// machine's speed between pairs does not affect it.
+func (r *result) ratio(figure string) float64 {
+	var pairs []figures
+	for i, ours := range r.VIPKV {
+		pairs = append(pairs, figures{figure: ours[figure] / r.Peer[i][figure]})
+	}
+	return median(pairs, figure)
 }
 
 // short formats a number with about three digits.
