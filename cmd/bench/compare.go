@@ -19,6 +19,9 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 		}
 		b.isSpread = true
 	}
+	if err := b.warmCaches(ctx, c); err != nil {
+		return r, err
+	}
 	for i := range b.windows {
 		// Both systems get the same seeds, even if they were filled by different numbers of callers.
 		b.peer.callers = b.vipkv.callers
@@ -43,6 +46,23 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 		}
 	}
 	return r, nil
+}
+
+// warmCaches reads each key once from both systems before a workload that consists mostly of gets. The windows are too
+// short to reach the steady state by themselves. It does nothing if the previous cell has left the caches warm, or if
+// there are more keys than the default number, which fits into memory.
+func (b *bench) warmCaches(ctx context.Context, c cell) error {
+	wasWarm := b.isWarm
+	b.isWarm = c.name == "get" || c.name == "95/5"
+	if wasWarm || !b.isWarm || b.vipkv.keys > keys {
+		return nil
+	}
+	read := func(w *caller, i int) error {
+		_, err := w.Get(ctx, keyName(i))
+		return err
+	}
+	return errors.Join(b.vipkv.forEach(ctx, b.vipkv.keys, fillers, read),
+		b.peer.forEach(ctx, b.peer.keys, fillers, read))
 }
 
 // checkBalances fails if transfers have changed the sum of all accounts.

@@ -95,6 +95,7 @@ type bench struct {
 	peer     *cluster      // the system of -peer, or with -ranges a VIPKV of one range
 	nodes    *proc.Cluster // the processes of bench.vipkv
 	isSpread bool          // the accounts of vipkv lie in spreadRanges ranges
+	isWarm   bool          // see warmCaches
 }
 
 func run(ctx context.Context) (err error) {

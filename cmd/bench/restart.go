@@ -37,7 +37,7 @@ func (b *bench) restart(ctx context.Context, dir string) (err error) {
 	value := make([]byte, largeValueBytes)
 	_, _ = rand.Read(value) // never fails
 	b.vipkv.keys = b.restartGiB << 30 / largeValueBytes
-	err = b.vipkv.writeEach(ctx, b.vipkv.keys, batchFillers, func(w *caller, i int) error {
+	err = b.vipkv.forEach(ctx, b.vipkv.keys, batchFillers, func(w *caller, i int) error {
 		return w.Put(ctx, keyName(i), value)
 	})
 	if err != nil {

@@ -118,7 +118,7 @@ func streamName(i int) string  { return fmt.Sprintf(prefix+"stream/%08d", i) }
 func (c *cluster) fill(ctx context.Context, n int) error {
 	c.keys = n
 	if _, ok := c.stores[0].(database); !ok {
-		return c.writeEach(ctx, n, fillers, func(w *caller, i int) error {
+		return c.forEach(ctx, n, fillers, func(w *caller, i int) error {
 			return w.Put(ctx, keyName(i), w.value())
 		})
 	}
@@ -129,7 +129,7 @@ func (c *cluster) fill(ctx context.Context, n int) error {
 	if err := c.writeBatches(ctx, accounts, accountName, opening); err != nil {
 		return err
 	}
-	return c.writeEach(ctx, streams*pageRecords, fillers, func(w *caller, i int) error {
+	return c.forEach(ctx, streams*pageRecords, fillers, func(w *caller, i int) error {
 		return w.store.(database).Append(ctx, streamName(i%streams), w.value())
 	})
 }
@@ -138,7 +138,7 @@ func (c *cluster) fill(ctx context.Context, n int) error {
 func (c *cluster) writeBatches(
 	ctx context.Context, n int, key func(int) string, value func(*caller) []byte,
 ) error {
-	return c.writeEach(ctx, (n+batchKeys-1)/batchKeys, batchFillers, func(w *caller, batch int) error {
+	return c.forEach(ctx, (n+batchKeys-1)/batchKeys, batchFillers, func(w *caller, batch int) error {
 		var names []string
 		var values [][]byte
 		for i := batch * batchKeys; i < min(n, (batch+1)*batchKeys); i++ {
@@ -148,10 +148,10 @@ func (c *cluster) writeBatches(
 	})
 }
 
-// writeEach calls write for 0 to n-1, from the given number of concurrent callers. A write that fails is reported and
+// forEach calls op for 0 to n-1, from the given number of concurrent callers. A call that fails is reported and
 // retried, so that one timeout does not end a long load.
-func (c *cluster) writeEach(
-	ctx context.Context, n, callers int, write func(w *caller, i int) error,
+func (c *cluster) forEach(
+	ctx context.Context, n, callers int, op func(w *caller, i int) error,
 ) error {
 	var next atomic.Int64
 	g, ctx := errgroup.WithContext(ctx)
@@ -160,11 +160,11 @@ func (c *cluster) writeEach(
 		g.Go(func() (err error) {
 			for i := int(next.Add(1)); i <= n && err == nil; i = int(next.Add(1)) {
 				err = observe.WaitFor(ctx, fillRetriesFor, "fill "+c.name, func() (string, error) {
-					err := write(w, i-1)
+					err := op(w, i-1)
 					if err == nil || ctx.Err() != nil {
 						return "", ctx.Err()
 					}
-					fmt.Printf("%s: retrying write %d of %d: %v\n", c.name, i, n, err)
+					fmt.Printf("%s: retrying operation %d of %d: %v\n", c.name, i, n, err)
 					return err.Error(), nil
 				})
 			}
