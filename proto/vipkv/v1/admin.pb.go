@@ -134,8 +134,8 @@ const (
 	ReplicaRole_REPLICA_ROLE_UNSPECIFIED ReplicaRole = 0
 	ReplicaRole_REPLICA_ROLE_VOTER       ReplicaRole = 1
 	ReplicaRole_REPLICA_ROLE_LEARNER     ReplicaRole = 2 // has the data and does not vote
-	ReplicaRole_REPLICA_ROLE_INCOMING    ReplicaRole = 3 // becomes a voter with the change of replicas under way
-	ReplicaRole_REPLICA_ROLE_OUTGOING    ReplicaRole = 4 // leaves with it
+	ReplicaRole_REPLICA_ROLE_INCOMING    ReplicaRole = 3 // becomes a voter when the current membership change ends
+	ReplicaRole_REPLICA_ROLE_OUTGOING    ReplicaRole = 4 // stops being a voter when that change ends
 )
 
 // Enum value maps for ReplicaRole.
@@ -2591,7 +2591,7 @@ func (x *RemoveNodeRequest) GetNodeId() uint64 {
 
 type RemoveNodeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	PeerAddress   string                 `protobuf:"bytes,1,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"` // the node's last one
+	PeerAddress   string                 `protobuf:"bytes,1,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"` // the node's last known address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2637,8 +2637,8 @@ type DrainNodeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Undo   bool                   `protobuf:"varint,2,opt,name=undo,proto3" json:"undo,omitempty"`
-	// down_for_ms is how long the drained node may be silent before its replicas are replaced. It only prolongs the
-	// cluster's lost-after; at most a week.
+	// down_for_ms is how long the drained node may be silent before its replicas are replaced. It can extend the
+	// cluster's lost-after setting, but not shorten it. The maximum is a week.
 	DownForMs     int64 `protobuf:"varint,3,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -61,7 +61,8 @@ type AdminClient interface {
 	// the system range within 30. It fails with FAILED_PRECONDITION for the credential that makes the call, so that one
 	// always remains.
 	RevokeCredential(ctx context.Context, in *RevokeCredentialRequest, opts ...grpc.CallOption) (*RevokeCredentialResponse, error)
-	// SuspendTenant makes all nodes refuse the tenant's calls, within the same times, until ResumeTenant. The data stays.
+	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
+	// RevokeCredential. The data stays.
 	SuspendTenant(ctx context.Context, in *SuspendTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
 	ResumeTenant(ctx context.Context, in *ResumeTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
 	// DeleteTenant destroys the tenant's keys and then its data, forever. GetTenant shows the progress. When it returns
@@ -371,7 +372,8 @@ type AdminServer interface {
 	// the system range within 30. It fails with FAILED_PRECONDITION for the credential that makes the call, so that one
 	// always remains.
 	RevokeCredential(context.Context, *RevokeCredentialRequest) (*RevokeCredentialResponse, error)
-	// SuspendTenant makes all nodes refuse the tenant's calls, within the same times, until ResumeTenant. The data stays.
+	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
+	// RevokeCredential. The data stays.
 	SuspendTenant(context.Context, *SuspendTenantRequest) (*Tenant, error)
 	ResumeTenant(context.Context, *ResumeTenantRequest) (*Tenant, error)
 	// DeleteTenant destroys the tenant's keys and then its data, forever. GetTenant shows the progress. When it returns

@@ -21,12 +21,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// FollowerRead allows the node that gets a read to answer from its own replicas, also where they do not lead. The read
+// FollowerRead allows the node that gets a read to answer from its own replicas, even if they are followers. The read
 // shows one moment, which may lie in the past. If a replica is missing or behind, the node asks the leader as usual.
 type FollowerRead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The read includes every write that was answered this long before the call. The longer, the less often the node
-	// needs the leader. It does not apply to a read at a given timestamp.
+	// The read includes every write that was answered this long before the call. With a greater value, the node contacts
+	// the leader less often. It does not apply to a read at a given timestamp.
 	MaxStalenessMs uint32 `protobuf:"varint,1,opt,name=max_staleness_ms,json=maxStalenessMs,proto3" json:"max_staleness_ms,omitempty"`
 	// The read's timestamp is at least this one. Pass the version of a write to read that write, or the timestamp of an
 	// earlier read so that time does not go back.
@@ -1240,7 +1240,7 @@ func (x *SetMaxRequest) GetRequestId() *RequestId {
 type NumberResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         int64                  `protobuf:"zigzag64,1,opt,name=value,proto3" json:"value,omitempty"`       // after the change
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`     // of the value; 0: the key does not exist, and was not made because the number is 0
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`     // of the value; 0: the key does not exist, and was not created because the number is 0
 	Duplicate     bool                   `protobuf:"varint,3,opt,name=duplicate,proto3" json:"duplicate,omitempty"` // an earlier attempt was carried out; this is its answer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1417,8 +1417,8 @@ type Mutation struct {
 	Value  []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	TtlMs  int64                  `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	Delete bool                   `protobuf:"varint,4,opt,name=delete,proto3" json:"delete,omitempty"`
-	// In the place of value, ttl_ms and delete: a change of the key's number as by Add or SetMax. The key gets a new version
-	// even if the number stays the same. NotNumber refuses the whole Commit.
+	// Changes the key's number like Add or SetMax. Use it instead of value, ttl_ms and delete. The key gets a new version
+	// even if the number stays the same. On NotNumber, the whole Commit fails.
 	//
 	// Types that are valid to be assigned to Number:
 	//
@@ -2156,7 +2156,7 @@ type StoredVersion struct {
 	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	ExpiresMs     int64                  `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // 0: never
 	Bytes         uint32                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                          // as stored: compressed and encrypted, with its header
-	RequestId     []byte                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`  // of a Commit, only the first mutation has it
+	RequestId     []byte                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`  // a Commit stores its id only with its first mutation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2233,7 +2233,8 @@ func (x *StoredVersion) GetRequestId() []byte {
 	return nil
 }
 
-// Lock is a change that a transaction over several ranges has prepared. Calls that need its key or stream wait.
+// Lock is a change that a transaction over several ranges has prepared. Calls that need its key or stream wait. A
+// transaction may also lock a key that it has only read; such a lock blocks only writes.
 type Lock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	On            *Lockable              `protobuf:"bytes,1,opt,name=on,proto3" json:"on,omitempty"`

@@ -51,31 +51,32 @@ type KVClient interface {
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
-	// DeleteRange deletes the keys of a span that were not written after a timestamp. One call deletes up to 10,000 keys of
-	// one range, atomically, and says where the next call continues. It needs no request id: a call that is repeated, or
-	// arrives late, deletes nothing that was written since.
+	// DeleteRange deletes the keys of a span that were not written after a timestamp. One call deletes up to 10,000 keys
+	// of one range, atomically, and returns the key at which to continue. It needs no request id: a call that is
+	// repeated, or arrives late, deletes nothing that was written since.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*DeleteRangeResponse, error)
-	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps its
-	// time to live. If the result does not fit into 64 bits, or the value is no number: NotNumber.
+	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps
+	// its time to live. Add fails with NotNumber if the value is not a number, or the result does not fit into 64 bits.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*NumberResponse, error)
-	// SetMax raises such a value to a number, if it is smaller.
+	// SetMax sets a key to the greater of its value and the given number. Values have the same format as for Add.
 	SetMax(ctx context.Context, in *SetMaxRequest, opts ...grpc.CallOption) (*NumberResponse, error)
-	// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
-	// and a Commit with their versions and spans as conditions makes them a transaction. The cluster keeps no state for it.
+	// Begin returns a timestamp above those of all writes that were answered before the call. To run a transaction, read
+	// at this timestamp, then send a Commit with the versions and spans that were read as its conditions. Begin creates
+	// no state in the cluster.
 	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
-	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the order of
-	// the keys before the first read, and release them after the Commit. Such a lock is advisory: it holds up only other
-	// calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs its
-	// conditions.
+	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the
+	// order of the keys before the first read, and release them after the Commit. Such a lock is advisory: it blocks only
+	// other calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs
+	// its conditions.
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Progress reports how far a Commit has got that this node carries out in batches: one above 4 MiB, or one over several
-	// ranges above about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
+	// Progress reports the progress of a large Commit on this node. A Commit is large if it exceeds 4 MiB, or if it spans
+	// several ranges and exceeds about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
 	// SetBarrier keeps the tenant's plain keys readable at a timestamp, and at all later ones, for a time. To renew a
-	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
-	// have 16 barriers, and change them four times a second.
+	// barrier, call it again: no call shortens a barrier's life. It fails with BelowSafePoint if the timestamp is too
+	// old. A tenant may have 16 barriers, and change them four times a second.
 	SetBarrier(ctx context.Context, in *SetBarrierRequest, opts ...grpc.CallOption) (*BarriersResponse, error)
 	// ReleaseBarrier removes a barrier, if it exists. SetBarrier then refuses the same owner and timestamp with
 	// InvalidArgument, so that a delayed call cannot bring the barrier back. The last 256 releases are remembered.
@@ -292,31 +293,32 @@ type KVServer interface {
 	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
 	Put(context.Context, *PutRequest) (*PutResponse, error)
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
-	// DeleteRange deletes the keys of a span that were not written after a timestamp. One call deletes up to 10,000 keys of
-	// one range, atomically, and says where the next call continues. It needs no request id: a call that is repeated, or
-	// arrives late, deletes nothing that was written since.
+	// DeleteRange deletes the keys of a span that were not written after a timestamp. One call deletes up to 10,000 keys
+	// of one range, atomically, and returns the key at which to continue. It needs no request id: a call that is
+	// repeated, or arrives late, deletes nothing that was written since.
 	DeleteRange(context.Context, *DeleteRangeRequest) (*DeleteRangeResponse, error)
-	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps its
-	// time to live. If the result does not fit into 64 bits, or the value is no number: NotNumber.
+	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps
+	// its time to live. Add fails with NotNumber if the value is not a number, or the result does not fit into 64 bits.
 	Add(context.Context, *AddRequest) (*NumberResponse, error)
-	// SetMax raises such a value to a number, if it is smaller.
+	// SetMax sets a key to the greater of its value and the given number. Values have the same format as for Add.
 	SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error)
-	// Begin returns a timestamp above those of all writes that were answered before the call. Reads at it show one moment,
-	// and a Commit with their versions and spans as conditions makes them a transaction. The cluster keeps no state for it.
+	// Begin returns a timestamp above those of all writes that were answered before the call. To run a transaction, read
+	// at this timestamp, then send a Commit with the versions and spans that were read as its conditions. Begin creates
+	// no state in the cluster.
 	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
-	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the order of
-	// the keys before the first read, and release them after the Commit. Such a lock is advisory: it holds up only other
-	// calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs its
-	// conditions.
+	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the
+	// order of the keys before the first read, and release them after the Commit. Such a lock is advisory: it blocks only
+	// other calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs
+	// its conditions.
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
-	// Progress reports how far a Commit has got that this node carries out in batches: one above 4 MiB, or one over several
-	// ranges above about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
+	// Progress reports the progress of a large Commit on this node. A Commit is large if it exceeds 4 MiB, or if it spans
+	// several ranges and exceeds about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
 	// SetBarrier keeps the tenant's plain keys readable at a timestamp, and at all later ones, for a time. To renew a
-	// barrier, call it again: no call shortens a barrier's life. If the timestamp is too old: BelowSafePoint. A tenant may
-	// have 16 barriers, and change them four times a second.
+	// barrier, call it again: no call shortens a barrier's life. It fails with BelowSafePoint if the timestamp is too
+	// old. A tenant may have 16 barriers, and change them four times a second.
 	SetBarrier(context.Context, *SetBarrierRequest) (*BarriersResponse, error)
 	// ReleaseBarrier removes a barrier, if it exists. SetBarrier then refuses the same owner and timestamp with
 	// InvalidArgument, so that a delayed call cannot bring the barrier back. The last 256 releases are remembered.

@@ -37,9 +37,9 @@ const (
 //
 // Streams are append-only sequences of records, numbered 1, 2, 3 without gaps. A stream exists once it has a record.
 type StreamsClient interface {
-	// Append gives records the next numbers, all or none. It does not append records again that are in the stream
-	// already: the answer has their numbers. A record is recognised for at least 10 minutes, by its client id or,
-	// without one, by the request id.
+	// Append gives records the next numbers, all or none. If the records are already in the stream, it returns their
+	// numbers and appends nothing. A record is recognised for at least 10 minutes, by its client id or, without one, by
+	// the request id.
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 	// BatchAppend appends to many streams. Each append succeeds or fails by itself, as an Append with the batch's request
 	// id would. So any of them may be sent again with that id, in any batch. To append to all streams or none, use
@@ -176,9 +176,9 @@ func (c *streamsClient) List(ctx context.Context, in *ListRequest, opts ...grpc.
 //
 // Streams are append-only sequences of records, numbered 1, 2, 3 without gaps. A stream exists once it has a record.
 type StreamsServer interface {
-	// Append gives records the next numbers, all or none. It does not append records again that are in the stream
-	// already: the answer has their numbers. A record is recognised for at least 10 minutes, by its client id or,
-	// without one, by the request id.
+	// Append gives records the next numbers, all or none. If the records are already in the stream, it returns their
+	// numbers and appends nothing. A record is recognised for at least 10 minutes, by its client id or, without one, by
+	// the request id.
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
 	// BatchAppend appends to many streams. Each append succeeds or fails by itself, as an Append with the batch's request
 	// id would. So any of them may be sent again with that id, in any batch. To append to all streams or none, use

@@ -320,20 +320,20 @@ func (*Locked) Descriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{3}
 }
 
-// PrewriteRequest writes the intents of a transaction on the keys that it changes in one range. Keys outside of part
-// are in routing form: the space byte, then the tenant's key.
+// PrewriteRequest writes the intents of a transaction in one range. All keys except those in the field part are in
+// routing form: the space byte, then the tenant's key.
 type PrewriteRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Start   uint64                 `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`    // start timestamp of the transaction, which is also its id
 	Primary []byte                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // key of the first mutation, or else the head of the first stream: its intent decides the outcome
-	Others  [][]byte               `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`   // only with the primary key: all other keys that the transaction changes
+	Others  [][]byte               `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`   // only with the primary key: all other keys that get an intent
 	// Only with the primary key: the transaction is committed as soon as it has all its intents. Otherwise it is committed
 	// when the primary key has its new version.
 	OneRound bool   `protobuf:"varint,4,opt,name=one_round,json=oneRound,proto3" json:"one_round,omitempty"`
 	UntilMs  int64  `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // until this time of the cluster, only the coordinator may abort the transaction
 	Digest   []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`                   // of the client's whole request; only with the primary key
-	// The mutations and appends in the range, and the conditions on their keys. Each append has the request id; the part
-	// itself has it only with the primary key.
+	// The mutations and appends in the range, and the conditions to check. A key with only conditions gets a lock-only
+	// intent. Each append carries the request id. The part itself carries it only if it contains the primary key.
 	Part          *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
 	ChecksExpiry  bool              `protobuf:"varint,8,opt,name=checks_expiry,json=checksExpiry,proto3" json:"checks_expiry,omitempty"` // the coordinator compares expires_ms with the commit timestamp before it commits
 	IssuedMs      int64             `protobuf:"varint,9,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`             // the time in the request id: older requests come first in the queue for a key
@@ -543,8 +543,8 @@ func (x *PrewriteResponse) GetExpiresMs() int64 {
 	return 0
 }
 
-// FindAppendsRequest asks for the numbers that the records of a committed transaction have got. It writes nothing. If a
-// stream does not have its records: StreamConflict.
+// FindAppendsRequest asks for the sequence numbers of a committed transaction's records. It writes nothing, and fails
+// with StreamConflict if a stream does not have the records.
 type FindAppendsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Appends       []*v1.AppendRequest    `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // each with the request id
@@ -633,7 +633,7 @@ func (x *FindAppendsResponse) GetAppended() []*v1.AppendResponse {
 	return nil
 }
 
-// SettleRequest takes a step towards the end of a transaction, on some of its keys in one range.
+// SettleRequest checks, aborts or commits some of a transaction's intents in one range.
 type SettleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Step          SettleRequest_Step     `protobuf:"varint,1,opt,name=step,proto3,enum=vipkv.node.v1.SettleRequest_Step" json:"step,omitempty"`
@@ -2307,13 +2307,13 @@ type HeartbeatRequest struct {
 	Replicas       uint32                 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Led            []*RangeHeartbeat      `protobuf:"bytes,7,rep,name=led,proto3" json:"led,omitempty"`
 	Orphans        []*OrphanReplica       `protobuf:"bytes,8,rep,name=orphans,proto3" json:"orphans,omitempty"`     // replicas without contact to a leader for a while
-	Draining       bool                   `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`  // the node stops: it takes nothing, and its leaders move away
+	Draining       bool                   `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`  // the node is shutting down: it gets no new replicas, and its leaders move away
 	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"` // counts the heartbeats since boot
 	// If true, led and not_led name only the ranges that may have changed since the previous heartbeat. Otherwise led is
 	// complete.
 	ChangesOnly   bool     `protobuf:"varint,16,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
 	NotLed        []uint64 `protobuf:"varint,17,rep,packed,name=not_led,json=notLed,proto3" json:"not_led,omitempty"`            // ids of ranges that the sender does not lead
-	SlowDisk      bool     `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // as draining, for a while: its disk took much longer than a quorum to store entries
+	SlowDisk      bool     `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // its disk was much slower than a quorum's, so it is treated as draining for a while
 	ClockMs       int64    `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
 	ClusterMs     int64    `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
 	ReserveBytes  uint64   `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown

@@ -59,8 +59,8 @@ func (*CloseTimestampRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{0}
 }
 
-// ClosedTimestamp says that each write to these keys that commits at or below a timestamp is in the range's log up to an
-// index, as a version or as an intent.
+// ClosedTimestamp pairs a timestamp with a log index. Up to that index, the range's log has a version or an intent for
+// each write to the tenant's plain keys that commits at or below the timestamp.
 type ClosedTimestamp struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`

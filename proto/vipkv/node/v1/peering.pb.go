@@ -76,9 +76,9 @@ type Process struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Boot       []byte                 `protobuf:"bytes,1,opt,name=boot,proto3" json:"boot,omitempty"`              // 16 random bytes, drawn at each start
 	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // grows every 10 seconds and at each start
-	// The processes that ran on the data directory, this one last, at most 512: the first 8 bytes of each boot, and the
-	// last generation that it wrote (8, big endian). If another node knows a process that is missing here, or that
-	// reached a higher generation, then a newer copy of the directory exists.
+	// Up to 512 processes that ran on the data directory, ending with this one. Each entry has the first 8 bytes of the
+	// process's boot, then the last generation that it wrote (8 bytes, big endian). If another node knows a process that
+	// is missing here, or that reached a higher generation, then a newer copy of the directory exists.
 	History       []byte    `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
 	Node          *NodeInfo `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"` // the node's current names and addresses
 	unknownFields protoimpl.UnknownFields

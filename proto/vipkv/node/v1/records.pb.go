@@ -525,7 +525,7 @@ type RootKeyRecord struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Fingerprint   string                 `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	Next          string                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`  // all records up to this key are wrapped and sealed by the active key; empty: none yet
-	Done          bool                   `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"` // all records are: no other root key is needed
+	Done          bool                   `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"` // all records use the active key, so no other root key is needed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -716,7 +716,7 @@ func (x *ClientAuthorityRecord) GetCreatedMs() int64 {
 // ServerCertificateRecord has the certificate that a node presents to clients. It is in the node's own store.
 type ServerCertificateRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chain         [][]byte               `protobuf:"bytes,1,rep,name=chain,proto3" json:"chain,omitempty"` // DER: the node's certificate, its authority's, and that record's before
+	Chain         [][]byte               `protobuf:"bytes,1,rep,name=chain,proto3" json:"chain,omitempty"` // DER: the node's certificate, its authority's, then ClientAuthorityRecord.before
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`     // PKCS #8, sealed in the system's key domain
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1006,8 +1006,8 @@ func (x *AllocatorRecord) GetNext() uint64 {
 	return 0
 }
 
-// AddressBook has a node's knowledge of the other members. It is a record of the store, not of the system range: a node needs
-// it to reach the system range.
+// AddressBook lists the other members that a node knows. It is a record of the store, not of the system range: a node
+// needs it to reach the system range.
 type AddressBook struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*NodeInfo            `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
