@@ -32,10 +32,10 @@ const (
 	recoverWithin = time.Minute
 )
 
-// checkBoth runs the checks that apply to both VIPKV and etcd. It fails unless the cluster encrypts its connections,
-// requires credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise the comparison
-// would reward a weaker default.
-func (c *cluster) checkBoth(ctx context.Context) error {
+// checkGuarantees runs the checks that apply to both VIPKV and etcd. It fails unless the cluster encrypts its
+// connections, requires credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise
+// the comparison would reward a weaker default.
+func (c *cluster) checkGuarantees(ctx context.Context) error {
 	for _, check := range []func(context.Context) error{
 		c.refusesPlaintext, c.refusesStrangers, c.syncsOnQuorum, c.readsNewest, c.readsNeedQuorum,
 	} {
@@ -86,7 +86,10 @@ func (c *cluster) refusesStrangers(ctx context.Context) error {
 		return err
 	}
 	defer s.Close()
-	if _, err := s.Get(ctx, checkKey); err == nil || !strings.Contains(err.Error(), c.refusal) {
+	switch _, err := s.Get(ctx, checkKey); {
+	case err == nil:
+		return errors.New("a client without credentials can read")
+	case !strings.Contains(err.Error(), c.refusal):
 		return fmt.Errorf("a client without credentials gets %w, not %q", err, c.refusal)
 	}
 	return nil
@@ -157,9 +160,12 @@ func (c *cluster) sum(ctx context.Context, metric string) (sum int, err error) {
 		}
 		text, err := io.ReadAll(answer.Body)
 		_ = answer.Body.Close() // it was read
+		if err != nil {
+			return 0, fmt.Errorf("read %s: %w", url, err)
+		}
 		_, rest, found := strings.Cut(string(text), "\n"+metric+" ")
-		if err != nil || !found {
-			return 0, fmt.Errorf("%s has no %s: %w", url, metric, err)
+		if !found {
+			return 0, fmt.Errorf("%s has no %s", url, metric)
 		}
 		sum += int(number(rest))
 	}
@@ -174,8 +180,11 @@ func (c *cluster) readsNewest(ctx context.Context) error {
 			return err
 		}
 		have, err := c.stores[(i+1)%connections].Get(ctx, checkKey)
-		if err != nil || string(have) != want {
-			return fmt.Errorf("after the write of %s, a read returned %q, %w", want, have, err)
+		if err != nil {
+			return fmt.Errorf("read after the write of %s: %w", want, err)
+		}
+		if string(have) != want {
+			return fmt.Errorf("after the write of %s, a read returned %q", want, have)
 		}
 	}
 	return nil
@@ -215,7 +224,8 @@ func checkEncryption(ctx context.Context, c, other *cluster) error {
 		case s == c && where != "":
 			return fmt.Errorf("a value is not encrypted in %s", where)
 		case s == other && where == "":
-			return errors.New("the search for values on the disk finds none")
+			return fmt.Errorf("cannot check encryption: the test value was not found even in "+
+				"the unencrypted files of %s", s.name)
 		}
 	}
 	return nil

@@ -24,14 +24,14 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	}
 	for i := range b.windows {
 		// Both systems get the same seeds, even if they were filled by different numbers of callers.
-		b.peer.callers = b.vipkv.callers
-		turns := []*cluster{b.vipkv, b.peer}
+		b.baseline.nextSeed = b.vipkv.nextSeed
+		turns := []*cluster{b.vipkv, b.baseline}
 		if i%2 == 1 {
 			slices.Reverse(turns)
 		}
 		for _, s := range turns {
 			m := meter{
-				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.peer.pids),
+				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.baseline.pids),
 				dir: filepath.Dir(s.data[0]),
 			}
 			f, err := c.measure(ctx, s, m, b.window)
@@ -62,13 +62,13 @@ func (b *bench) warmCaches(ctx context.Context, c cell) error {
 		return err
 	}
 	return errors.Join(b.vipkv.forEach(ctx, b.vipkv.keys, fillers, read),
-		b.peer.forEach(ctx, b.peer.keys, fillers, read))
+		b.baseline.forEach(ctx, b.baseline.keys, fillers, read))
 }
 
 // checkBalances fails if transfers have changed the sum of all accounts.
 func (b *bench) checkBalances(ctx context.Context) error {
 	const page = 1000
-	for _, s := range []*cluster{b.vipkv, b.peer} {
+	for _, s := range []*cluster{b.vipkv, b.baseline} {
 		db, hasAccounts := s.stores[0].(database)
 		if !hasAccounts {
 			continue
@@ -96,7 +96,7 @@ func (b *bench) checkBalances(ctx context.Context) error {
 
 // close closes the clients and kills the nodes.
 func (b *bench) close() (err error) {
-	for _, s := range []*cluster{b.vipkv, b.peer} {
+	for _, s := range []*cluster{b.vipkv, b.baseline} {
 		if s == nil {
 			continue
 		}

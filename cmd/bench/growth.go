@@ -42,9 +42,10 @@ func (b *bench) startFilled(ctx context.Context, dir string, into **cluster) (er
 	return (*into).fill(ctx, keys)
 }
 
-// grow compares a cluster of many ranges with one of a single range, and measures what its ranges cost when it is idle.
-func (b *bench) grow(ctx context.Context, dir string) error {
-	if err := b.startFilled(ctx, dir, &b.peer); err != nil {
+// compareRangeCounts compares a cluster of many ranges with one of a single range, and measures what its ranges cost
+// when it is idle.
+func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
+	if err := b.startFilled(ctx, dir, &b.baseline); err != nil {
 		return err
 	}
 	if err := b.startFilled(ctx, dir, &b.vipkv); err != nil {
@@ -75,7 +76,7 @@ func (b *bench) grow(ctx context.Context, dir string) error {
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	many, one := meter{servers: b.vipkv.pids}, meter{servers: b.peer.pids}
+	many, one := meter{servers: b.vipkv.pids}, meter{servers: b.baseline.pids}
 	manyBefore, oneBefore := many.read(), one.read()
 	if err := (wait.Real{}).Sleep(ctx, idleFor); err != nil {
 		return err
@@ -180,7 +181,7 @@ func (b *bench) saturate(ctx context.Context, dir string) error {
 		m.read().since(before).machine.Seconds()/time.Since(began).Seconds(), failed)
 	fmt.Printf("%d withdrawals of support, and %d more while the machine stalled\n", counted, excused)
 	if counted > 0 {
-		return errors.New("support was withdrawn without a fault")
+		return errors.New("a store judged a healthy store as failed")
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func parse() (o options, err error) {
 	flag.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
 	flag.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement)")
 	flag.IntVar(&o.windows, "windows", 5, "windows per system and cell (workload, callers)")
-	flag.IntVar(&o.ranges, "ranges", 0, "compare this many ranges with one, instead of with etcd")
+	flag.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range")
 	flag.DurationVar(&o.saturateFor, "saturate", 0,
 		"with -ranges: run the first cell for this long, and count stores wrongly judged as failed")
 	flag.StringVar(&o.peerName, "peer", "etcd", "the `system` to compare with: etcd, nats or redis")
@@ -67,7 +67,9 @@ func parse() (o options, err error) {
 		return o, fmt.Errorf("-only: %w", err)
 	case flag.NArg() > 0:
 		return o, fmt.Errorf("unknown argument %q", flag.Arg(0))
-	case o.ranges < 0 || o.ranges > keys || o.saturateFor > 0 && o.ranges == 0:
+	case o.saturateFor > 0 && o.ranges == 0:
+		return o, errors.New("-saturate needs -ranges")
+	case o.ranges < 0 || o.ranges > keys:
 		return o, fmt.Errorf("-ranges must be from 1 to %d", keys)
 	case o.keys <= scanKeys:
 		return o, fmt.Errorf("-keys must be above %d", scanKeys)
@@ -92,7 +94,7 @@ func (o options) targetsApply() bool { return o.peerName == "etcd" && o.keys == 
 type bench struct {
 	options
 	vipkv    *cluster
-	peer     *cluster      // the system of -peer, or with -ranges a VIPKV of one range
+	baseline *cluster      // the system of -peer, or with -ranges a VIPKV of one range
 	nodes    *proc.Cluster // the processes of bench.vipkv
 	isSpread bool          // the accounts of vipkv lie in spreadRanges ranges
 	isWarm   bool          // see warmCaches
@@ -118,12 +120,12 @@ func run(ctx context.Context) (err error) {
 	case o.saturateFor > 0:
 		return b.saturate(ctx, dir)
 	case o.ranges > 0:
-		return b.grow(ctx, dir)
+		return b.compareRangeCounts(ctx, dir)
 	}
 	if err := b.start(ctx, dir); err != nil {
 		return err
 	}
-	r.Peer = b.peer.name
+	r.Peer = b.baseline.name
 	r.printHead(os.Stdout)
 	for _, c := range b.cells {
 		one, err := b.compare(ctx, c)
@@ -152,20 +154,20 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 			return err
 		}
 	}
-	if b.peer, err = b.startPeer(ctx, filepath.Join(dir, "peer")); err != nil {
+	if b.baseline, err = b.startPeer(ctx, filepath.Join(dir, "peer")); err != nil {
 		return fmt.Errorf("start %s: %w", b.peerName, err)
 	}
 	b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"), 3)
 	if err != nil {
 		return fmt.Errorf("start VIPKV: %w", err)
 	}
-	if err := errors.Join(b.vipkv.connect(ctx), b.peer.connect(ctx)); err != nil {
+	if err := errors.Join(b.vipkv.connect(ctx), b.baseline.connect(ctx)); err != nil {
 		return err
 	}
 	if err := b.check(ctx); err != nil {
 		return err
 	}
-	for _, s := range []*cluster{b.vipkv, b.peer} {
+	for _, s := range []*cluster{b.vipkv, b.baseline} {
 		m := meter{servers: s.pids}
 		began, before := time.Now(), m.read()
 		if err := s.fill(ctx, b.keys); err != nil {
@@ -195,17 +197,17 @@ func (b *bench) startPeer(ctx context.Context, dir string) (*cluster, error) {
 
 // check verifies the guarantees of VIPKV and etcd, and prints a caveat if the other system's guarantees are weaker.
 func (b *bench) check(ctx context.Context) error {
-	for _, s := range []*cluster{b.vipkv, b.peer} {
+	for _, s := range []*cluster{b.vipkv, b.baseline} {
 		if s.caveat != "" {
 			fmt.Println(s.caveat)
 			continue
 		}
-		if err := s.checkBoth(ctx); err != nil {
+		if err := s.checkGuarantees(ctx); err != nil {
 			return err
 		}
 		fmt.Println(s.name, "uses TLS and credentials, syncs on a quorum, and reads the newest value.")
 	}
-	if err := checkVIPKV(ctx, b.vipkv, b.peer, b.nodes); err != nil {
+	if err := checkVIPKV(ctx, b.vipkv, b.baseline, b.nodes); err != nil {
 		return err
 	}
 	fmt.Println("VIPKV encrypts values on the disk and has three replicas of each range.")

@@ -56,7 +56,7 @@ type cluster struct {
 	refusal   string
 	close     func() error
 	stores    []store // opened by connect
-	callers   int     // counts the calls of newCaller
+	nextSeed  int     // the seed for the next call of newCaller
 }
 
 // startNodes starts a process of binary for each address in c.clients, with its data and its log in dir. args returns

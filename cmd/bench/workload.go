@@ -32,13 +32,13 @@ type caller struct {
 // that an earlier window has filled. All clusters use the same sequence of seeds.
 func (c *cluster) newCaller() *caller {
 	var seed [32]byte
-	binary.LittleEndian.PutUint64(seed[:], uint64(c.callers))
+	binary.LittleEndian.PutUint64(seed[:], uint64(c.nextSeed))
 	source := rand.NewChaCha8(seed)
 	w := &caller{
-		store: c.stores[c.callers%len(c.stores)], keys: c.keys,
+		store: c.stores[c.nextSeed%len(c.stores)], keys: c.keys,
 		rand: rand.New(source), noise: make([]byte, 16*valueBytes),
 	}
-	c.callers++
+	c.nextSeed++
 	_, _ = source.Read(w.noise) // never fails
 	return w
 }
