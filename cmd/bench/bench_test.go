@@ -93,7 +93,7 @@ func TestFailedOperations(t *testing.T) {
 		s.stores = append(s.stores, slow{takes: time.Second})
 		c.callers = 2
 		f, err := c.measure(t.Context(), s, meter{}, 3*time.Second)
-		if err != nil || f[failures] != 3 || f[rate] != 1 {
+		if err != nil || f[failures] != 4 || f[rate] != 1 { // the fourth failure comes after the window
 			t.Errorf("half of the operations fail: %v, %v", f, err)
 		}
 	})
@@ -159,4 +159,14 @@ func TestRatioComparesPairsOfWindows(t *testing.T) {
 	if got := r.ratio(rate); got != 2 {
 		t.Errorf("ratio %v, want 2", got)
 	}
+}
+
+func TestStallAtTheEndOfAWindowIsMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &cluster{keys: keys, stores: []store{slow{takes: time.Second}, slow{takes: 9 * time.Second}}}
+		f, err := cell{workload{"get", get}, 4}.measure(t.Context(), s, meter{}, 3*time.Second)
+		if err != nil || f[p99] != 9000 || f[rate] != 2 {
+			t.Errorf("two of four callers stall: %v, %v", f, err)
+		}
+	})
 }

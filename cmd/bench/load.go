@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -49,7 +50,8 @@ type window struct {
 	begun atomic.Int64
 }
 
-// measure repeats the cell's operation on s for warmUp, and then for d. The figures cover only the time d.
+// measure repeats the cell's operation on s for warmUp, and then for d. The figures cover only the time d. An operation
+// that is still in flight at the end counts towards the latencies or failures, but not towards the rate.
 func (c cell) measure(ctx context.Context, s *cluster, m meter, d time.Duration) (figures, error) {
 	ctx, cancel := context.WithTimeout(ctx, warmUp+d+hangsAfter)
 	defer cancel()
@@ -87,18 +89,22 @@ func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 		if w.callers == 0 {
 			// The latency of an operation that begins too late counts from the time at which it was due.
 			begin = w.began.Add(time.Duration(w.begun.Add(1)) * time.Second / openRate)
-			if err := (wait.Real{}).Sleep(pacing, time.Until(begin)); err != nil {
+			err := wait.Real{}.Sleep(pacing, time.Until(begin))
+			if err != nil || w.phase.Load() == ending {
 				return
 			}
 		}
 		err := w.do(ctx, c)
-		switch {
-		case w.phase.Load() != measuring:
+		switch phase := w.phase.Load(); {
+		case phase == warming:
 		case err != nil:
 			c.failed++
 			c.lastErr = err
 		default:
 			c.latencies = append(c.latencies, time.Since(begin).Seconds()*1000)
+			if phase == measuring {
+				c.completed++
+			}
 		}
 	}
 }
@@ -106,23 +112,24 @@ func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 // summary computes the figures of a window. It fails if no operation succeeded.
 func summary(callers []*caller, took time.Duration, used usage) (figures, error) {
 	var all []float64
-	var failed int
+	var completed, failed int
 	var last error
 	for _, c := range callers {
 		all = append(all, c.latencies...)
+		completed += c.completed
 		failed += c.failed
 		if c.lastErr != nil {
 			last = c.lastErr
 		}
 	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("no operation succeeded; an error: %w", last)
+	if completed == 0 {
+		return nil, errors.Join(errors.New("no operation succeeded within the window"), last)
 	}
 	slices.Sort(all)
 	quantile := func(q float64) float64 { return all[int(q*float64(len(all)-1))] }
-	each := 1 / float64(len(all))
+	each := 1 / float64(completed)
 	return figures{
-		rate: float64(len(all)) / took.Seconds(), failures: float64(failed),
+		rate: float64(completed) / took.Seconds(), failures: float64(failed),
 		p50: quantile(.5), p90: quantile(.9), p99: quantile(.99), p999: quantile(.999),
 		serverCPU: float64(used.servers.Microseconds()) * each,
 		clientCPU: float64(used.client.Microseconds()) * each,

@@ -24,6 +24,7 @@ type caller struct {
 	noise []byte
 
 	latencies []float64 // milliseconds
+	completed int       // operations that succeeded before the window ended
 	failed    int
 	lastErr   error // the error of the most recent failed operation
 }
