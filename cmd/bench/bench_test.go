@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -169,4 +170,16 @@ func TestStallAtTheEndOfAWindowIsMeasured(t *testing.T) {
 			t.Errorf("two of four callers stall: %v, %v", f, err)
 		}
 	})
+}
+
+func TestValuesDoNotOverlap(t *testing.T) {
+	c := (&cluster{stores: []store{slow{}}}).newCaller()
+	var batch []byte
+	for i := range batchKeys {
+		value := c.value()
+		if bytes.Contains(batch, value[:16]) {
+			t.Fatalf("value %d repeats bytes of an earlier one", i)
+		}
+		batch = append(batch, value...)
+	}
 }

@@ -19,9 +19,9 @@ const (
 // caller runs the operations of one goroutine.
 type caller struct {
 	store
-	keys  int // see cluster.keys
-	rand  *rand.Rand
-	noise []byte
+	keys   int // see cluster.keys
+	rand   *rand.Rand
+	source *rand.ChaCha8 // the source of rand
 
 	latencies []float64 // milliseconds
 	completed int       // operations that succeeded before the window ended
@@ -37,17 +37,17 @@ func (c *cluster) newCaller() *caller {
 	source := rand.NewChaCha8(seed)
 	w := &caller{
 		store: c.stores[c.nextSeed%len(c.stores)], keys: c.keys,
-		rand: rand.New(source), noise: make([]byte, 16*valueBytes),
+		rand: rand.New(source), source: source,
 	}
 	c.nextSeed++
-	_, _ = source.Read(w.noise) // never fails
 	return w
 }
 
-// value returns random bytes, which do not compress. They must not be changed.
+// value returns new random bytes, so that not even a batch of values compresses.
 func (c *caller) value() []byte {
-	at := c.rand.IntN(len(c.noise) - valueBytes)
-	return c.noise[at : at+valueBytes]
+	value := make([]byte, valueBytes)
+	_, _ = c.source.Read(value) // never fails
+	return value
 }
 
 // operation is what a caller repeats.
