@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 )
@@ -181,5 +183,21 @@ func TestValuesDoNotOverlap(t *testing.T) {
 			t.Fatalf("value %d repeats bytes of an earlier one", i)
 		}
 		batch = append(batch, value...)
+	}
+}
+
+// vanishing is a directory whose file "a" is removed after it has been listed.
+type vanishing struct{ fstest.MapFS }
+
+func (v vanishing) ReadDir(name string) ([]fs.DirEntry, error) {
+	defer delete(v.MapFS, "a")
+	return v.MapFS.ReadDir(name)
+}
+
+func TestRemovedFileDoesNotEndTheSearch(t *testing.T) {
+	text := []byte("canary")
+	openDir := func(string) fs.FS { return vanishing{fstest.MapFS{"a": {}, "b": {Data: text}}} }
+	if where, err := find(openDir, []string{"data"}, text); where != "data/b" || err != nil {
+		t.Errorf("found %q, %v", where, err)
 	}
 }

@@ -217,7 +217,7 @@ func checkEncryption(ctx context.Context, c, other *cluster) error {
 		if err := s.stores[0].Put(ctx, checkKey, canary); err != nil {
 			return err
 		}
-		where, err := find(s.data, canary)
+		where, err := find(os.DirFS, s.data, canary)
 		switch {
 		case err != nil:
 			return err
@@ -231,21 +231,25 @@ func checkEncryption(ctx context.Context, c, other *cluster) error {
 	return nil
 }
 
-// find returns a file that contains text, or "".
-func find(dirs []string, text []byte) (where string, err error) {
+// find returns a file that contains text, or "". openDir is os.DirFS, except in tests.
+func find(openDir func(string) fs.FS, dirs []string, text []byte) (where string, err error) {
 	for _, dir := range dirs {
-		err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() {
-				return err
+		files := openDir(dir)
+		err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+			var content []byte
+			if err == nil && d.Type().IsRegular() {
+				content, err = fs.ReadFile(files, name)
 			}
-			content, err := os.ReadFile(name)
 			if bytes.Contains(content, text) {
-				where = name
+				where = filepath.Join(dir, name)
+			}
+			if name != "." && errors.Is(err, fs.ErrNotExist) {
+				return nil // the node has removed the file meanwhile
 			}
 			return err
 		})
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a file may be removed meanwhile
-			return "", err
+		if err != nil {
+			return "", fmt.Errorf("search %s: %w", dir, err)
 		}
 	}
 	return where, nil
