@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"testing/synctest"
@@ -200,4 +201,20 @@ func TestRemovedFileDoesNotEndTheSearch(t *testing.T) {
 	if where, err := find(openDir, []string{"data"}, text); where != "data/b" || err != nil {
 		t.Errorf("found %q, %v", where, err)
 	}
+}
+
+func (slow) Close() error { return nil }
+
+// The shared clients may send their reads to a paused node, so their failure proves nothing.
+func TestQuorumCheckAsksTheRunningNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{
+			clients: []string{"running"}, pids: []int{0}, // one node, so that no signal is sent
+			stores: []store{slow{err: context.DeadlineExceeded}},
+			openAt: func(context.Context, string) (store, error) { return slow{}, nil },
+		}
+		if err := c.readsNeedQuorum(t.Context()); err == nil || !strings.Contains(err.Error(), "a read returned") {
+			t.Errorf("the node answers without a quorum, and the check returns %v", err)
+		}
+	})
 }

@@ -259,9 +259,17 @@ func find(openDir func(string) fs.FS, dirs []string, text []byte) (where string,
 // whether the others have newer values.
 func (c *cluster) readsNeedQuorum(ctx context.Context) error {
 	for i := range c.pids {
+		s, err := c.openAt(ctx, c.clients[i])
+		if err != nil {
+			return fmt.Errorf("open a client of node %d: %w", i+1, err)
+		}
+		if _, err := s.Get(ctx, checkKey); err != nil { // a client that never reads would pass the check
+			return errors.Join(fmt.Errorf("read from node %d: %w", i+1, err), s.Close())
+		}
 		others := slices.Delete(slices.Clone(c.pids), i, i+1)
-		err := errors.Join(
-			tell(others, syscall.SIGSTOP), c.readsNothing(ctx), tell(others, syscall.SIGCONT))
+		err = errors.Join(
+			tell(others, syscall.SIGSTOP), readsNothing(ctx, s), tell(others, syscall.SIGCONT))
+		_ = s.Close() // the result of the check does not depend on it
 		if err != nil {
 			return fmt.Errorf("while only node %d runs: %w", i+1, err)
 		}
@@ -281,13 +289,13 @@ func tell(pids []int, s syscall.Signal) (err error) {
 }
 
 // readsNothing waits until all leases have ended, and fails if a read then succeeds.
-func (c *cluster) readsNothing(ctx context.Context) error {
+func readsNothing(ctx context.Context, s store) error {
 	if err := (wait.Real{}).Sleep(ctx, leaseEnds); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, readWait)
 	defer cancel()
-	if value, err := c.stores[0].Get(ctx, checkKey); err == nil {
+	if value, err := s.Get(ctx, checkKey); err == nil {
 		return fmt.Errorf("a read returned %q", value)
 	}
 	return nil

@@ -37,9 +37,12 @@ func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	c.anonymous = func(ctx context.Context) (store, error) { return c.dialEtcd(ctx, "", "") }
+	c.anonymous = func(ctx context.Context) (store, error) { return dialEtcd(ctx, c.clients, "", "") }
+	c.openAt = func(ctx context.Context, addr string) (store, error) {
+		return dialEtcd(ctx, []string{addr}, etcdUser, etcdPassword)
+	}
 	c.open = func(ctx context.Context) (store, error) {
-		return c.dialEtcd(ctx, etcdUser, etcdPassword)
+		return dialEtcd(ctx, c.clients, etcdUser, etcdPassword)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
@@ -62,9 +65,9 @@ func (c *cluster) etcdArgs(i int, data, metrics string) []string {
 	}
 }
 
-func (c *cluster) dialEtcd(ctx context.Context, user, password string) (*etcd, error) {
+func dialEtcd(ctx context.Context, addrs []string, user, password string) (*etcd, error) {
 	cl, err := clientv3.New(clientv3.Config{
-		Context: ctx, Endpoints: c.clients, Username: user, Password: password,
+		Context: ctx, Endpoints: addrs, Username: user, Password: password,
 		DialTimeout: startWithin, Logger: zap.NewNop(),
 		// The certificates of --auto-tls are self-signed.
 		TLS: &tls.Config{InsecureSkipVerify: true},
@@ -75,7 +78,7 @@ func (c *cluster) dialEtcd(ctx context.Context, user, password string) (*etcd, e
 // enableAuth makes etcd authenticate its clients. It first creates the user of the workloads, with access to their keys
 // alone.
 func (c *cluster) enableAuth(ctx context.Context) error {
-	cl, err := c.dialEtcd(ctx, "", "")
+	cl, err := dialEtcd(ctx, c.clients, "", "")
 	if err != nil {
 		return err
 	}

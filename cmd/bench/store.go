@@ -51,6 +51,8 @@ type cluster struct {
 	pids    []int
 	keys    int // the number of keys that fill has written
 	open    func(context.Context) (store, error)
+	// openAt returns a client that sends all calls to the node at addr. Only VIPKV and etcd have it.
+	openAt func(ctx context.Context, addr string) (store, error)
 	// anonymous returns a client without credentials. Its calls must fail with an error that contains cluster.refusal.
 	anonymous func(context.Context) (store, error)
 	refusal   string

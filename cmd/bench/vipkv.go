@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
 
 	"github.com/vipkv/vipkv/chaos/proc"
@@ -39,6 +40,13 @@ func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc
 		o.Endpoints = c.clients
 		cl, err := client.Open(ctx, o)
 		return &vipkv{cl}, err
+	}
+	c.openAt = func(ctx context.Context, addr string) (store, error) {
+		// One endpoint would not be enough: the client learns the other addresses from routes.
+		dial := func(ctx context.Context, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		}
+		return open(ctx, client.Options{Credential: credential, Dial: dial})
 	}
 	c.open = func(ctx context.Context) (store, error) {
 		return open(ctx, client.Options{Credential: credential})
