@@ -7,8 +7,11 @@ import (
 )
 
 // eraseAfter is how long a tenant's data stays after its deletion has begun. A node that is cut off accepts the
-// tenant's calls for another 30 seconds (tenant.AuthConfig.Grace), and a call lasts at most requestTimeMax.
-const eraseAfter = 30*time.Second + requestTimeMax + 30*time.Second
+// tenant's calls for up to tenant.DefaultGrace, and a call lasts at most requestTimeMax.
+const eraseAfter = tenant.DefaultGrace + requestTimeMax + eraseMargin
+
+// eraseMargin allows for calls that are slow to end after their deadline.
+const eraseMargin = 30 * time.Second
 
 // newEraser returns the worker that erases the data of deleted tenants while this node leads the system range.
 func (n *Node) newEraser() *tenant.Eraser {

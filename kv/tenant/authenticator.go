@@ -26,6 +26,9 @@ const (
 	throttleWait = 200 * time.Millisecond
 )
 
+// DefaultGrace is the default of AuthConfig.Grace.
+const DefaultGrace = 30 * time.Second
+
 // AuthConfig configures an Authenticator. KV and Pepper are required.
 type AuthConfig struct {
 	KV     SystemKV
@@ -38,7 +41,7 @@ type AuthConfig struct {
 	Poll, PollTimeout time.Duration
 	// NegativeTTL is how long a refusal is cached. Default: 1 second.
 	NegativeTTL time.Duration
-	// Grace is how long cached results are used while the system range is unreachable. Default: 30 seconds.
+	// Grace is how long cached results are used while the system range is unreachable. Default: DefaultGrace.
 	Grace time.Duration
 	// LookupTimeout bounds one lookup. Default: 3 seconds. GraceWait is how long a caller waits for a lookup before it
 	// falls back to a result that was cached under the previous revision. Default: 300 milliseconds.
@@ -60,7 +63,7 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 		value time.Duration
 	}{
 		{&c.Poll, time.Second}, {&c.PollTimeout, 2 * time.Second},
-		{&c.NegativeTTL, time.Second}, {&c.Grace, 30 * time.Second},
+		{&c.NegativeTTL, time.Second}, {&c.Grace, DefaultGrace},
 		{&c.LookupTimeout, 3 * time.Second}, {&c.GraceWait, 300 * time.Millisecond},
 	} {
 		if *d.field <= 0 {
@@ -101,7 +104,7 @@ type entry struct {
 	lookupResult
 	revision uint64    // the latest revision when the lookup began
 	retryAt  time.Time // after a failed lookup: no new one before this time
-	lastUse  uint64    // Authenticator.mu.tick at the last use
+	lastUse  uint64    // Authenticator.mu.useCount at the last use
 }
 
 // lookupResult is the result of a lookup.
@@ -175,8 +178,8 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	sum := sha256.Sum256([]byte(text))
 	_, rest, _ := strings.Cut(text, "_")
 	keyID, _, _ := strings.Cut(rest, "_")
-	known, fresh := a.findCached(keyID)
-	if fresh && known.verifiedHash == sum {
+	known, skipLookup := a.findCached(keyID)
+	if skipLookup && known.verifiedHash == sum {
 		return known.principal, known.err, true
 	}
 	c, err := ParseCredential(text)
@@ -186,7 +189,7 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	if !c.hasValidKeyID(a.cfg.Pepper) {
 		return authz.Principal{}, unknownCredential(), true
 	}
-	if !fresh {
+	if !skipLookup {
 		return authz.Principal{}, nil, false
 	}
 	p, err = a.verify(known, c)
@@ -234,9 +237,9 @@ func (a *Authenticator) verify(known *lookupResult, c Credential) (authz.Princip
 	return known.principal, known.err
 }
 
-// findCached returns a copy of the cached result for a key id, or nil. If fresh is false, the key id must be looked up.
-// The cached result may then be used only if that lookup fails or takes longer than GraceWait.
-func (a *Authenticator) findCached(keyID string) (cached *lookupResult, fresh bool) {
+// findCached returns a copy of the cached result for a key id, or nil. If skipLookup is false, the key id must be
+// looked up. The cached result may then be used only if that lookup fails or takes longer than GraceWait.
+func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLookup bool) {
 	now := a.cfg.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()

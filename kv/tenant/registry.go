@@ -112,7 +112,8 @@ func (r *Registry) tryCreate(
 	}
 	id := proto.TenantID(alloc.Next)
 	if alloc.Next == 0 || alloc.Next > uint64(keys.MaxTenant) {
-		return nil, Credential{}, fmt.Errorf("the next tenant id would be %d", alloc.Next)
+		return nil, Credential{},
+			fmt.Errorf("cannot allocate a tenant id: %d is outside 1 to %d", alloc.Next, keys.MaxTenant)
 	}
 	root, rootVersion, err := r.rootKey(ctx)
 	if err != nil {
@@ -163,8 +164,7 @@ func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 func (r *Registry) resolveAmbiguous(
 	ctx context.Context, record *internalpb.TenantRecord, err error,
 ) error {
-	var ambiguous *rpcerr.AmbiguousError
-	if !errors.As(err, &ambiguous) {
+	if !isAmbiguous(err) {
 		return err
 	}
 	stored := new(internalpb.TenantRecord)

@@ -148,8 +148,8 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 		record.Next = key
 	}
 	if len(keys) == 0 {
-		// Saving the progress of the previous page has resealed the RootKeyRecord itself. Its history is erased before
-		// Done is saved, so that a failure is retried.
+		// The RootKeyRecord needs no rewrite: each progress save wrote it with the new key. Erase its old versions
+		// before setting Done, because nothing is retried after Done.
 		if err := s.cfg.Records.EraseHistory(ctx, RootKeyRecordKey); err != nil {
 			return false, fmt.Errorf("erase the history of %s: %w", RootKeyRecordKey, err)
 		}

@@ -64,11 +64,17 @@ func deletionKey(t proto.TenantID) string { return fmt.Sprintf("%s%010d", deleti
 
 // parseDeletionKey is the inverse of deletionKey.
 func parseDeletionKey(key string) (proto.TenantID, error) {
-	id, err := strconv.ParseUint(strings.TrimPrefix(key, deletionPrefix), 10, 32)
+	id, err := parseID(strings.TrimPrefix(key, deletionPrefix))
 	if err != nil {
 		return 0, fmt.Errorf("%q is not the key of a deletion", key)
 	}
-	return proto.TenantID(id), nil
+	return id, nil
+}
+
+// parseID parses the decimal tenant id in a key.
+func parseID(text string) (proto.TenantID, error) {
+	id, err := strconv.ParseUint(text, 10, 32)
+	return proto.TenantID(id), err
 }
 
 func apiKeyRecordKey(keyID string) string { return apiKeyPrefix + keyID }
@@ -82,7 +88,7 @@ func credentialKey(t proto.TenantID, keyID string) string { return credentialPre
 // parseCredentialKey is the inverse of credentialKey.
 func parseCredentialKey(key string) (t proto.TenantID, keyID string, err error) {
 	id, keyID, ok := strings.Cut(strings.TrimPrefix(key, credentialPrefix), "/")
-	if n, scanErr := fmt.Sscanf(id, "%d", &t); !ok || n != 1 || scanErr != nil {
+	if t, err = parseID(id); !ok || err != nil {
 		return 0, "", fmt.Errorf("%q is not the key of a credential", key)
 	}
 	return t, keyID, nil
