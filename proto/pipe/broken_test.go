@@ -293,7 +293,7 @@ func TestUnchargedRequestsAreFew(t *testing.T) {
 		f := &fake{ctx: t.Context()}
 		for id := range uint64(100) {
 			f.calls = append(f.calls, &vipkvpb.Calls{Calls: []*vipkvpb.Call{
-				{Id: id, Method: "x", Request: make([]byte, unchargedMax/4), TimeoutMs: 10_000}}})
+				{Id: id, Method: "x", Request: make([]byte, unchargedBytesMax/4), TimeoutMs: 10_000}}})
 		}
 		ended := make(chan error)
 		go func() { ended <- s.Connect(f) }()

@@ -196,6 +196,11 @@ func (l *clientPipe) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
 	return true
 }
 
+// cancellation returns the message that cancels an earlier call: a Call with the same id and no method.
+func cancellation(id uint64) *vipkvpb.Call { return &vipkvpb.Call{Id: id} }
+
+func isCancellation(c *vipkvpb.Call) bool { return c.Method == "" }
+
 // abandon gives up a call. If sendCancel is true, it asks the server to cancel the call. A call that was sent stays in
 // progress until the server has answered it (I3).
 func (l *clientPipe) abandon(id uint64, sendCancel bool) {
@@ -204,7 +209,7 @@ func (l *clientPipe) abandon(id uint64, sendCancel bool) {
 	if running {
 		l.mu.calls[id] = nil
 		if sendCancel {
-			l.mu.queue = append(l.mu.queue, &vipkvpb.Call{Id: id})
+			l.mu.queue = append(l.mu.queue, cancellation(id))
 		}
 	}
 	l.mu.Unlock()
@@ -250,7 +255,7 @@ func (l *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
 	now := time.Now()
 	batch = slices.DeleteFunc(batch, func(out *vipkvpb.Call) bool {
 		c, running := l.mu.calls[out.Id]
-		if out.Method == "" {
+		if isCancellation(out) {
 			return !running
 		}
 		if c == nil {

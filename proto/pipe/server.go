@@ -27,9 +27,9 @@ const (
 	backlogMax = 64
 	// chargeTimeout is how long the server waits for handlers to charge their requests (Request.MarkCharged). A handler
 	// may need longer when it has to look up the caller's rights. The server then begins further calls anyway, unless
-	// the uncharged requests add up to more than unchargedMax bytes.
-	chargeTimeout = 20 * time.Millisecond
-	unchargedMax  = 64 << 10
+	// the uncharged requests add up to more than unchargedBytesMax bytes.
+	chargeTimeout     = 20 * time.Millisecond
+	unchargedBytesMax = 64 << 10
 	// idleTimeout is the time without calls after which the server ends a pipe. An open pipe would keep gRPC from
 	// closing the idle connection.
 	idleTimeout = time.Minute
@@ -41,9 +41,9 @@ type Request struct {
 	pipe *serverPipe // nil after MarkCharged
 	// size is the length of the encoded request. It is kept here because the handler may free the request.
 	size int
-	// uncharged is shared by the requests that serverPipe.start began together. It counts the requests in this group for
-	// which MarkCharged has not been called yet. Guarded by pipe.mu.
-	uncharged *int
+	// groupPending is shared by the requests that serverPipe.startCalls began together. It counts the requests in this
+	// group for which MarkCharged has not been called yet. Guarded by pipe.mu.
+	groupPending *int
 }
 
 // MarkCharged tells the pipe that the handler has charged the request, or will not read it. Until then the pipe reads
@@ -59,8 +59,8 @@ func (r *Request) MarkCharged() {
 	defer p.mu.Unlock()
 	before := p.mu.unchargedBytes
 	p.mu.unchargedBytes -= r.size
-	if *r.uncharged--; *r.uncharged == 0 ||
-		before > unchargedMax && p.mu.unchargedBytes <= unchargedMax {
+	if *r.groupPending--; *r.groupPending == 0 ||
+		before > unchargedBytesMax && p.mu.unchargedBytes <= unchargedBytesMax {
 		wait.Signal(p.room)
 	}
 }
@@ -99,8 +99,9 @@ func NewServer(handle Handler) *Server {
 		workers: &workers{work: make(chan func()), end: drain}}
 }
 
-// NewPeerServer is NewServer for the pipes of other nodes. It begins calls however many answers wait to be sent, up to
-// callsMax. All tenants share such a pipe, so the large answers of one tenant must not keep other calls from beginning.
+// NewPeerServer is NewServer for the pipes of other nodes. Unsent answers do not stop it from starting calls. Only
+// callsMax does. All tenants share such a pipe, so the large answers of one tenant must not keep other calls from
+// beginning.
 func NewPeerServer(handle Handler) *Server {
 	s := NewServer(handle)
 	s.peers = true
@@ -184,7 +185,7 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 			return err
 		}
 		for calls := range slices.Chunk(in.Calls, backlogMax) {
-			if err := p.start(ctx, calls); err != nil {
+			if err := p.startCalls(ctx, calls); err != nil {
 				cancel()
 				return err
 			}
@@ -193,20 +194,20 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 	}
 }
 
-// start begins the given calls. An entry without a method cancels the earlier call with its id. start returns when more
-// calls may begin (hasRoom).
-func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
-	uncharged := new(int) // see Request.uncharged
+// startCalls starts the given calls, and carries out the cancellations among them. It returns when more calls may begin
+// (hasRoom).
+func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call) error {
+	groupPending := new(int) // see Request.groupPending
 	var gets []*getCall
 	var err error
 	for _, c := range calls {
-		if c.Method == "" {
+		if isCancellation(c) {
 			p.cancel(c.Id)
 			continue
 		}
-		r := &Request{Call: c, pipe: p, size: len(c.Request), uncharged: uncharged}
+		r := &Request{Call: c, pipe: p, size: len(c.Request), groupPending: groupPending}
 		var callCtx context.Context
-		if callCtx, err = p.begin(ctx, r); err != nil {
+		if callCtx, err = p.register(ctx, r); err != nil {
 			break
 		}
 		if g, ok := callCtx.(*getCall); ok {
@@ -221,12 +222,12 @@ func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 	if len(gets) > 0 {
 		p.runGets(gets)
 	}
-	if err != nil || p.hasRoom(uncharged, false) {
+	if err != nil || p.hasRoom(groupPending, false) {
 		return err
 	}
 	timer := time.NewTimer(chargeTimeout)
 	defer timer.Stop()
-	for timedOut := false; !p.hasRoom(uncharged, timedOut); {
+	for timedOut := false; !p.hasRoom(groupPending, timedOut); {
 		select {
 		case <-p.room:
 		case <-timer.C:
@@ -240,17 +241,17 @@ func (p *serverPipe) start(ctx context.Context, calls []*vipkvpb.Call) error {
 
 // hasRoom reports whether more calls may begin. That requires two things:
 //   - Fewer than backlogMax answers are queued, or the client is another node.
-//   - The requests that were just started are all charged (*uncharged is 0). Once chargeTimeout has passed, timedOut is
-//     true, and it is enough that at most unchargedMax bytes of requests are still uncharged.
-func (p *serverPipe) hasRoom(uncharged *int, timedOut bool) bool {
+//   - The requests that were just started are all charged (*groupPending is 0). Once chargeTimeout has passed, timedOut
+//     is true, and it is enough that at most unchargedBytesMax bytes of requests are still uncharged.
+func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return (p.server.peers || len(p.mu.queue) < backlogMax) &&
-		(*uncharged == 0 || timedOut && p.mu.unchargedBytes <= unchargedMax)
+		(*groupPending == 0 || timedOut && p.mu.unchargedBytes <= unchargedBytesMax)
 }
 
-// begin registers a call, counts its request as uncharged, and returns the call's context.
-func (p *serverPipe) begin(ctx context.Context, c *Request) (context.Context, error) {
+// register records a call, counts its request as uncharged, and returns the call's context.
+func (p *serverPipe) register(ctx context.Context, c *Request) (context.Context, error) {
 	var cancel context.CancelFunc
 	switch timeout := time.Duration(c.TimeoutMs) * time.Millisecond; {
 	case timeout == 0:
@@ -271,7 +272,7 @@ func (p *serverPipe) begin(ctx context.Context, c *Request) (context.Context, er
 	p.mu.cancels[c.Id] = cancel
 	p.mu.used = true
 	p.mu.unchargedBytes += c.size
-	*c.uncharged++
+	*c.groupPending++
 	p.calls.Add(1)
 	return ctx, nil
 }
