@@ -526,3 +526,16 @@ func BenchmarkGet(b *testing.B) {
 		}
 	}
 }
+
+func TestContextErrorKeepsItsCode(t *testing.T) {
+	n := start(t, itself)
+	n.open()
+	for cause, want := range map[error]codes.Code{
+		context.DeadlineExceeded: codes.DeadlineExceeded, context.Canceled: codes.Canceled, io.EOF: codes.Unknown,
+	} {
+		n.kv.get = func(context.Context, *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) { return nil, cause }
+		if _, err := n.get(t.Context(), nil); status.Code(err) != want {
+			t.Errorf("the handler returns %v: got %v, want %v", cause, err, want)
+		}
+	}
+}

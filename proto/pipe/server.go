@@ -292,7 +292,11 @@ func (p *serverPipe) call(ctx context.Context, r *Request) {
 	response, err := p.server.handle(ctx, r)
 	o := &outgoing{id: r.Id, Response: response}
 	if err != nil {
-		s := status.Convert(err).Proto()
+		converted, ok := status.FromError(err)
+		if !ok {
+			converted = status.FromContextError(err) // as gRPC does for a unary call
+		}
+		s := converted.Proto()
 		if o.status, err = proto.Marshal(s); err != nil { // a text that is not UTF-8
 			s.Message, s.Details = "the error has no readable text", nil
 			o.status, _ = proto.Marshal(s)
