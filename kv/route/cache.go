@@ -113,8 +113,8 @@ func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 const lookupLimit = 16
 
 // lookupKey returns the key to look up for a route. If route.Before is set, the route selects the range with the keys
-// just below route.Key, so the result is slightly below route.Key. If that key lies in an earlier range, the lookup
-// nearly always finds the right one too, because it returns the next ranges as well.
+// just below route.Key. The result then only approximates the predecessor of route.Key, and may fall in an earlier
+// range. That rarely matters: a lookup returns lookupLimit consecutive ranges.
 func lookupKey(route mvcc.Route) []byte {
 	key := bytes.Clone(route.Key)
 	n := len(key)

@@ -135,11 +135,11 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			last = err
 			continue
 		}
-		apart := func(s mvcc.Span) bool {
+		outsideRange := func(s mvcc.Span) bool {
 			start, end := loc.desc.Start, loc.desc.End
 			return !keys.Within(s.Start, start, end) || len(end) > 0 && bytes.Compare(s.End, end) > 0
 		}
-		if cmd.Oversized || cmd.OneRange && slices.ContainsFunc(cmd.Spans, apart) {
+		if cmd.Oversized || cmd.OneRange && slices.ContainsFunc(cmd.Spans, outsideRange) {
 			if unknown {
 				return nil, errors.Join(mvcc.ErrMultiRange, ambiguous(last))
 			}
@@ -217,7 +217,8 @@ func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) er
 func AllowAll(*mvcc.Command) error { return nil }
 
 // ambiguous returns the AmbiguousError of a write: an attempt got no answer, and the last error does not settle the
-// outcome of the write. Admission hides the text of that last error from tenants, because it may name other nodes.
+// outcome of the write. Package admission removes that error's text before a tenant sees it, because it may name other
+// nodes.
 func ambiguous(last error) error {
 	unknown := rpcerr.Ambiguous("an earlier attempt got no answer, and the last error does not " +
 		"say whether the write took effect")

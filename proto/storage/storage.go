@@ -69,8 +69,8 @@ type Op struct {
 // Meta identifies a stored value. Encryption authenticates Meta together with the value, so a value that is copied to
 // another key or version fails to decrypt.
 type Meta struct {
-	// Key is the routing form of the replicated key. It leaves out the tenant's id, so that a tenant can be restored under
-	// another id.
+	// Key is the key without its leading tenant id (keys.Routing). The id is left out so that a tenant can be restored
+	// under another id.
 	Key          []byte
 	ExpiryMillis int64  // milliseconds since 1970; 0: never
 	Start        uint64 // the version's start timestamp, see package txn/mvcc

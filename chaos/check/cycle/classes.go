@@ -10,7 +10,7 @@ import (
 type class struct {
 	name         string
 	kinds        kind // the kinds of edges that its cycles may have
-	first        kind // at least one edge has one of these kinds
+	first        kind // at least one edge has one of these kinds; the search starts with that edge
 	rest         kind // all other edges have one of these kinds
 	noAdjacentRW bool // no rw edge comes directly after another
 }
@@ -111,7 +111,7 @@ func within(txns, componentOf []int32, component int32) bool {
 	return true
 }
 
-// twoOf returns two transactions of a component.
+// twoOf returns two transactions of a component. In findings.covered they make milder classes skip the component.
 func (s *cycleSearch) twoOf(set []int32) []int32 {
 	var out []int32
 	for _, state := range set {

@@ -14,8 +14,8 @@
 //	realtime  a ended, then b began
 //
 // The anomalies, worst first. Every level forbids the first group. An anomaly of the second group is forbidden by the
-// level beside it and by all stronger levels. Strict serializability also forbids those with the endings -process and
-// -realtime, for cycles that need such an edge.
+// level beside it and by all stronger levels. A cycle that needs a process or realtime edge gets that suffix, as in
+// G1c-realtime. Only strict serializability forbids it.
 //
 //	internal            a transaction contradicts itself
 //	duplicate-elements  a list holds one element twice

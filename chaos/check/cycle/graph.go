@@ -17,7 +17,7 @@ const (
 	rw
 	process
 	realtime
-	// auxiliary marks edges that start at an auxiliary node. A path keeps the kind with which it left a transaction.
+	// auxiliary marks edges from auxiliary nodes. A path through such nodes is one edge, of its first edge's kind.
 	auxiliary
 )
 

@@ -44,7 +44,7 @@ type element struct {
 // read is one step that read a list.
 type read struct {
 	txn, step int32
-	own       int32 // number of elements at its end that its transaction had appended before
+	own       int32 // how many trailing elements of the result are the reader's own appends
 	first     bool  // no earlier step of its transaction read this list
 	bad       bool  // an anomaly was reported for it, and it is not used further
 }

@@ -92,7 +92,7 @@ func (h *transactions) checkLists(f *findings) {
 				all := l.appendsOf(e.txn)
 				f.covered = append(f.covered, []int32{r.txn, e.txn})
 				f.addOn(l, "G1b", []int32{r.txn, e.txn},
-					"T1 read %s of %s, which ends with the %s of T2, but T2 had appended %s when it ended.",
+					"T1 read %s of %s, which ends with T2's append %s, but T2's last append was %s.",
 					formatList(h.result(r)), l, quote(e.value), quote(all[len(all)-1].value))
 			}
 		}

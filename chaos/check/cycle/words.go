@@ -113,8 +113,8 @@ func (h *transactions) reason(e hop, number map[int32]int) string {
 		return fmt.Sprintf("T%d appended %s to %s and T%d appended %s after it",
 			from, quote(l.lastBefore(e.from, e.at)), l, to, value)
 	}
-	return fmt.Sprintf("T%d appended %s to %s, and no read shows the %s of T%d before it",
-		from, quote(l.lastBefore(e.from, e.at)), l, value, to)
+	return fmt.Sprintf("T%d appended %s to %s, and the longest read has it but lacks T%d's append %s",
+		from, quote(l.lastBefore(e.from, e.at)), l, to, value)
 }
 
 // externalRead returns the first state of a list that a transaction read, without its own appends.
