@@ -24,6 +24,7 @@ type location struct {
 	leader       proto.StoreID // 0: not known
 	lastAnswerMs int64         // when the leader last answered, by MonotonicMs
 	next         int           // index of the replica to try while no leader is known; wraps around
+	nextTried    bool          // an attempt on that replica has failed
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -235,11 +236,15 @@ func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreI
 		return // another request has already moved on to the next replica
 	}
 	loc.leader = 0
+	loc.nextTried = loc.nextTried || loc.candidate() == triedStore
 	if leaderHint != 0 && leaderHint != triedStore {
 		loc.leader = leaderHint
 		return
 	}
-	loc.next++
+	if !loc.nextTried && len(loc.desc.Replicas) > 0 {
+		return // a cached leader has failed, and the candidate has not had its turn
+	}
+	loc.next, loc.nextTried = loc.next+1, false
 	if loc.next%max(len(loc.desc.Replicas), 1) == 0 {
 		r.removeLocked(loc)
 	}

@@ -336,3 +336,21 @@ func TestBusyLeaderIsKept(t *testing.T) {
 		}
 	})
 }
+
+// Lookups keep naming a former leader, and no store gives a hint.
+func TestRouterDoesNotSkipTheFirstReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &routetest.Ranges{Locations: []*internalpb.RangeLocation{routetest.Range(2, "", "", 1, 2)}}
+		f.Run = func(s proto.StoreID, _ *mvcc.Command) error {
+			if s == 1 {
+				return nil
+			}
+			return notLeader(0)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := testRouter(f).Send(ctx, to("k", put())); err != nil || len(f.Asked) != 2 {
+			t.Errorf("%d attempts, want 2: %v", len(f.Asked), err)
+		}
+	})
+}
