@@ -83,7 +83,7 @@ func TestForeignDirectories(t *testing.T) {
 		n = w.leader()
 		mixed := other.Dirs(2)
 		mixed.Identity = w.Dirs(n).Identity
-		w.impostor("the data is another cluster's", n, mixed, true, "put the right directories together")
+		w.impostor("the data is another cluster's", n, mixed, true, "directory of the same node")
 		// With this node the other cluster has a quorum, and from now on it expects its node at this address.
 		w.impostor("a node of another cluster has the address", w.leader(), other.Dirs(2), false, "")
 		w.during("the other cluster looks for its node", 40, func() { w.sleep(5 * time.Second) })

@@ -51,9 +51,9 @@ type Member struct {
 	Cluster [16]byte
 	Node    proto.NodeID
 	Store   proto.StoreID
-	// Issue is the sequence number of the node's member certificate, from 1. A certificate with a higher number makes
-	// the earlier ones invalid.
-	Issue uint64
+	// CertificateNumber is the sequence number of the node's member certificate, from 1. A certificate with a higher
+	// number makes the earlier ones invalid.
+	CertificateNumber uint64
 }
 
 func (m Member) String() string {
@@ -62,7 +62,7 @@ func (m Member) String() string {
 
 func (m Member) url() *url.URL {
 	return &url.URL{Scheme: memberScheme, Host: hex.EncodeToString(m.Cluster[:]),
-		Path: fmt.Sprintf("/node/%d/store/%d/issue/%d", m.Node, m.Store, m.Issue)}
+		Path: fmt.Sprintf("/node/%d/store/%d/issue/%d", m.Node, m.Store, m.CertificateNumber)}
 }
 
 // Authority holds the signing key. Its methods may be called concurrently.
@@ -213,7 +213,7 @@ func parseMember(u *url.URL) (m Member, err error) {
 	node, err1 := strconv.ParseUint(parts[2], 10, 64)
 	store, err2 := strconv.ParseUint(parts[4], 10, 64)
 	m.Node, m.Store = proto.NodeID(node), proto.StoreID(store)
-	m.Issue, err = strconv.ParseUint(parts[6], 10, 64)
+	m.CertificateNumber, err = strconv.ParseUint(parts[6], 10, 64)
 	if errors.Join(err, err1, err2) != nil || m.url().String() != u.String() {
 		return Member{}, ErrNotMember
 	}

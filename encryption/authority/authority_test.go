@@ -47,7 +47,7 @@ func newAuthority(t *testing.T) (*Authority, *x509.Certificate) {
 
 func TestMemberCertificate(t *testing.T) {
 	a, root := newAuthority(t)
-	want := Member{Cluster: [16]byte{1, 2, 15: 3}, Node: 7, Store: 9, Issue: 2}
+	want := Member{Cluster: [16]byte{1, 2, 15: 3}, Node: 7, Store: 9, CertificateNumber: 2}
 	der, err := a.SignMember(publicKey(t), want)
 	cert := parsed(t, der, err)
 	if got, err := MemberOf(cert, root); err != nil || got != want {

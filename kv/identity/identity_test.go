@@ -45,7 +45,7 @@ func TestBecomingAMember(t *testing.T) {
 	if again, err := d.EnsurePending(); err != nil || !again.Key.Equal(first.Key) {
 		t.Errorf("a second attempt has another key: %v", err)
 	}
-	want := authority.Member{Cluster: [16]byte{1}, Node: 2, Store: 2, Issue: 1}
+	want := authority.Member{Cluster: [16]byte{1}, Node: 2, Store: 2, CertificateNumber: 1}
 	certify(t, d, signer, want)
 	if id, err := d.Member(); id != nil || err != nil {
 		t.Errorf("a member before the store has its identity: %v, %v", id, err)

@@ -28,7 +28,7 @@ const bootstrapTime = proto.Timestamp(1 << proto.TimestampLogicalBits)
 func Bootstrap(
 	e engine.Engine, system *encryption.Domain, self *internalpb.NodeInfo,
 ) (authority.Member, *authority.Authority, error) {
-	first := authority.Member{Node: 1, Store: 1, Issue: 1}
+	first := authority.Member{Node: 1, Store: 1, CertificateNumber: 1}
 	if err := ClearRanges(e); err != nil { // left by an interrupted attempt
 		return first, nil, err
 	}

@@ -104,15 +104,15 @@ type StoreInfo struct {
 	engine.Identity
 	// BootCount is how often the store has been started.
 	BootCount uint64
-	// Issue is the sequence number of the node's member certificate (see authority.Member).
-	Issue uint64
+	// CertificateNumber is the sequence number of the node's member certificate (see authority.Member).
+	CertificateNumber uint64
 	// Process describes the running process. If it is nil, heartbeats carry neither a boot id nor a generation.
 	Process func() peering.Process
 }
 
 func (s StoreInfo) report() *internalpb.StoreInfo {
 	r := &internalpb.StoreInfo{StoreId: uint64(s.StoreID), NodeId: uint64(s.NodeID),
-		BootEpoch: s.BootCount, Issue: s.Issue}
+		BootEpoch: s.BootCount, Issue: s.CertificateNumber}
 	if s.Process != nil {
 		p := s.Process()
 		r.Generation, r.Boot = p.Generation, p.Boot[:]

@@ -198,7 +198,7 @@ func (s *placementServer) certify(
 		return nil, nil, err
 	}
 	m := authority.Member{
-		Node: proto.NodeID(r.NodeId), Store: proto.StoreID(r.StoreId), Issue: r.Issue}
+		Node: proto.NodeID(r.NodeId), Store: proto.StoreID(r.StoreId), CertificateNumber: r.Issue}
 	copy(m.Cluster[:], r.ClusterId)
 	certificate, err = signer.SignMember(publicKey, m)
 	return certificate, signer.Certificate(), err
@@ -220,7 +220,7 @@ func verifySender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 		return status.Errorf(codes.PermissionDenied, "node %d reports for node %d", by, node)
 	}
 	if from.Member.Node == node {
-		store.Issue, store.Boot = from.Member.Issue, from.Process.Boot[:]
+		store.Issue, store.Boot = from.Member.CertificateNumber, from.Process.Boot[:]
 		return nil
 	}
 	store.Issue, store.Boot, store.Generation, req.Node = 0, nil, 0, nil

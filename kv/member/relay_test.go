@@ -71,7 +71,7 @@ func shakerOf(t *testing.T, signer *authority.Authority, id proto.NodeID) *peeri
 	if own, err = home.Certify(cert, signer.Certificate()); err != nil {
 		t.Fatal(err)
 	}
-	return peering.New(peering.Config{Identity: *own, Gate: open{}, StrangersMax: 1, Secrets: [][]byte{[]byte("secret")},
+	return peering.New(peering.Config{Identity: *own, Gate: open{}, JoinsMax: 1, Secrets: [][]byte{[]byte("secret")},
 		Self: func() peering.Process { return peering.Process{Boot: [16]byte{byte(id)}, Generation: 1} }})
 }
 

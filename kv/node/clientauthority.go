@@ -186,8 +186,8 @@ func (a *clientAuthority) Replace(ctx context.Context) (*vipkvpb.Authority, erro
 		return nil, err
 	}
 	if len(old.crossChain) > 0 {
-		return nil, status.Error(codes.FailedPrecondition, "the authority was replaced before, "+
-			"and the old one was not ended yet: vipkv cluster authority end")
+		return nil, status.Error(codes.FailedPrecondition, "the previous replacement is unfinished: "+
+			"first retire the old authority with `vipkv cluster authority end`")
 	}
 	next := activeCA{created: a.now(), version: old.version}
 	if next.Authority, err = authority.New(); err != nil {

@@ -89,7 +89,8 @@ type Tunables struct {
 	// 100 ms.
 	TickInterval time.Duration
 	// History is how long past versions stay readable, and so how long deleted data still takes space. It must be the
-	// same on all nodes. Request ids are accepted for two thirds of it, at most 10 minutes. Default: 15 minutes.
+	// same on all nodes. A write can be retried with its request id for 2/3 of History or 10 minutes, whichever is
+	// less. Default: 15 minutes.
 	History time.Duration
 	// RequestsMax bounds the client requests in progress on a node. More are refused. Default: 4,096.
 	RequestsMax int

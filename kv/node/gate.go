@@ -83,12 +83,13 @@ func (g *gate) checkMember(member authority.Member, p peering.Process) error {
 		return peering.Refuse("node %d was removed from the cluster: empty its directories and let it "+
 			"join as a new node", member.Node)
 	}
-	if member.Issue < state.GetIssue() {
+	if member.CertificateNumber < state.GetIssue() {
 		return peering.Refuse("node %d was given a newer certificate, so this one is invalid",
 			member.Node)
 	}
-	// A process writes its boot id and its generation to the data directory before it reports them. So if the history
-	// of p's directory lacks the last reported values, the directory is an old copy.
+	// A data directory lists the processes that ran on it, each with a boot id and a growing generation. A process
+	// writes both there before it reports them. So if the process last heard from is missing from the list, or has a
+	// lower generation there, the directory is an old copy.
 	if len(state.GetBoot()) > 0 && !p.Follows(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
 			"another process has already reached generation %d", member.Node, p.Generation, state.Generation)
@@ -138,7 +139,7 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 		a := <-answers
 		state := g.peers.State(a.by.Node)
 		if errors.As(a.err, &refused) && refused.ByPeer && !state.GetRemoved() &&
-			a.by.Issue >= state.GetIssue() {
+			a.by.CertificateNumber >= state.GetIssue() {
 			refusal = refused
 		}
 	}

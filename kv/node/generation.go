@@ -122,6 +122,7 @@ func (n *Node) process() peering.Process {
 
 func (n *Node) storeInfo() member.StoreInfo {
 	m := n.id.Member
-	return member.StoreInfo{BootCount: n.bootCount, Process: n.process, Issue: m.Issue,
-		Identity: engine.Identity{ClusterID: m.Cluster, StoreID: m.Store, NodeID: m.Node}}
+	return member.StoreInfo{BootCount: n.bootCount, Process: n.process,
+		CertificateNumber: m.CertificateNumber,
+		Identity:          engine.Identity{ClusterID: m.Cluster, StoreID: m.Store, NodeID: m.Node}}
 }

@@ -49,7 +49,8 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 	return memory
 }
 
-// newestBytesMax bounds the cache of the newest versions, whose entries are small and many.
+// newestBytesMax bounds the cache of each key's latest value (member.Config.NewestBytes). Its many small entries are on
+// the Go heap, so a larger cache means more work for the garbage collector.
 const newestBytesMax = 64 << 20
 
 // cacheBytes returns the size of the engine's block cache.

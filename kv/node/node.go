@@ -228,7 +228,7 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	}
 	n.gate = newGate(n.id.Member, n.bootID, n.member.Peers(), n.conns)
 	n.conns.handshaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
-		Self: n.process, Gate: n.gate, Join: n.handleJoin, StrangersMax: joinRequestsMax})
+		Self: n.process, Gate: n.gate, Join: n.handleJoin, JoinsMax: joinRequestsMax})
 	n.peerDoor.setGreeter(n.conns.handshaker.Greet)
 	if err := n.checkIn(ctx); err != nil {
 		return err
@@ -440,7 +440,7 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 	}
 }
 
-// close frees the node's resources, the newest first.
+// close frees the node's resources. It closes the listeners first, and the engine after everything that uses it.
 func (n *Node) close() {
 	for _, l := range []net.Listener{n.clientL, n.peerL, n.httpL} {
 		if l != nil {

@@ -44,9 +44,9 @@ type openedCopy struct {
 	id    engine.Identity // in the old cluster
 	// newClusterID is the id of the new cluster if an earlier restoration of these copies was interrupted; otherwise
 	// zero.
-	newClusterID [16]byte
-	bootCount    uint64 // how often the store has been started
-	issue        uint64 // number of the node's newest certificate in the old cluster
+	newClusterID      [16]byte
+	bootCount         uint64 // how often the store has been started
+	certificateNumber uint64 // number of the node's newest certificate in the old cluster
 }
 
 // restoringRecord exists in a store while it is being restored. It has the ids of the new cluster and of the old one.
@@ -83,7 +83,7 @@ func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 		}
 		stores = append(stores, o)
 	}
-	if out, err = alreadyMoved(stores); err != nil {
+	if out, err = alreadyRestored(stores); err != nil {
 		return nil, err
 	}
 	if out != nil {
@@ -173,9 +173,10 @@ func checkNotRestoring(e engine.Engine) error {
 		"restore the same copies again")
 }
 
-// alreadyMoved returns the nodes of the new cluster if a restoration was interrupted in its last step, unmarkRestoring.
-// Otherwise it returns nil. Nodes may have run on the unmarked stores since then, so no other step may be repeated.
-func alreadyMoved(stores []*openedCopy) (out []Restored, err error) {
+// alreadyRestored returns the nodes of the new cluster if a restoration was interrupted in its last step,
+// unmarkRestoring. Otherwise it returns nil. Nodes may since have run on the stores whose restoringRecord is already
+// deleted, so no other step may be repeated.
+func alreadyRestored(stores []*openedCopy) (out []Restored, err error) {
 	var cluster [16]byte
 	marked := 0
 	for _, o := range stores {
@@ -304,7 +305,7 @@ func (r ranges) checkComplete() error {
 		all = append(all, h.newest.Desc)
 		if !hasQuorum(h.newest.Desc, h.holders) {
 			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
-				"the copies are of %s",
+				"the copies that hold it are of stores %s",
 				h.newest.Desc.RangeId, storesOf(h.newest.Desc), formatIDs(h.holders))
 		}
 	}
@@ -388,7 +389,7 @@ func (r ranges) readRecords(
 		if err := get(placement.NodeKey(o.id.NodeID), rec); err != nil {
 			return nil, err
 		}
-		o.issue = rec.Issue
+		o.certificateNumber = rec.Issue
 	}
 	rec := &internalpb.AuthorityRecord{}
 	if err := get(placement.AuthorityKey, rec); err != nil {
@@ -415,7 +416,8 @@ func formNewCluster(
 	}
 	for _, o := range stores {
 		r := Restored{Copy: o.Copy, Identity: identity.DirFor(o.DataDir), Member: authority.Member{
-			Cluster: cluster, Node: o.id.NodeID, Store: o.id.StoreID, Issue: o.issue + 1}}
+			Cluster: cluster, Node: o.id.NodeID, Store: o.id.StoreID,
+			CertificateNumber: o.certificateNumber + 1}}
 		if err := o.moveToCluster(r, k, signer, book); err != nil {
 			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
 		}

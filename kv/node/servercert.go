@@ -181,10 +181,10 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	defer cancel()
 	old := c.current()
 	same := old != nil && slices.Equal(namesIn(old.Leaf), names) && !c.signersChanged(ctx, old)
+	// Just after a start, this node cannot trust its time to judge expiry. So the first two checks always get a
+	// certificate and compare the expiry dates. By the second check, the oracle knows the other nodes' clocks.
 	if same && c.signedCount >= 2 {
 		// Either the cluster's time or the machine's clock may be wrong, so renew if either says that renewal is due.
-		// After a long downtime both may be wrong, which is why the first two checks after a start always ask for a
-		// certificate. By the second check, the other nodes have reported their clocks to the oracle.
 		due := old.Leaf.NotAfter.Add(-renewBeforeExpiry)
 		if c.now().Before(due) && time.Now().Before(due) {
 			return nil

@@ -15,7 +15,8 @@ func (n *Node) retire(ctx context.Context) {
 	began := time.Now()
 	n.member.Retire(ctx)
 	kept := n.handOver(ctx)
-	n.log.Info("stopping; leadership was handed over", "kept", kept, "took", time.Since(began))
+	n.log.Info("stopping; leadership was handed over",
+		"ranges_still_led", kept, "took", time.Since(began))
 }
 
 func (n *Node) handOver(ctx context.Context) (kept int) {

@@ -16,7 +16,7 @@
 //
 // A joining node has no certificate. It checks the authority by the fingerprint in its join token, sends its request in
 // the Hello and gets its certificate in the Welcome. Then the connection ends. So a caller without a certificate never
-// reaches gRPC, and can only send one message of up to HelloBytesMax bytes. Config.StrangersMax bounds the concurrent
+// reaches gRPC, and can only send one message of up to HelloBytesMax bytes. Config.JoinsMax bounds the concurrent
 // join requests, and handshakesMax the concurrent handshakes from one address.
 //
 // Invariants:

@@ -130,9 +130,9 @@ type Config struct {
 	// Join checks the token of a node that has no certificate yet, and answers its request.
 	Join func(ctx context.Context, token string, r *internalpb.JoinRequest) (*internalpb.JoinResponse,
 		error)
-	// StrangersMax bounds the concurrent join requests. Further ones are refused. (A stranger is a caller that has the
+	// JoinsMax bounds the concurrent join requests. Further ones are refused. (A stranger is a caller that has the
 	// keyfile, but no member certificate yet.)
-	StrangersMax int
+	JoinsMax int
 }
 
 // Handshaker performs the handshakes of a node, and makes its gRPC transport credentials.
@@ -144,7 +144,7 @@ type Handshaker struct {
 
 // New returns a Handshaker.
 func New(cfg Config) *Handshaker {
-	return &Handshaker{cfg: cfg, strangers: make(chan struct{}, cfg.StrangersMax),
+	return &Handshaker{cfg: cfg, strangers: make(chan struct{}, cfg.JoinsMax),
 		handshakes: handshakes{byHost: map[string]int{}}}
 }
 

@@ -72,7 +72,7 @@ func config(t *testing.T, a *authority.Authority, m authority.Member) Config {
 			Authority: certificate(t, a.Certificate(), nil)},
 		Secrets: [][]byte{[]byte("secret")},
 		Self:    func() Process { return Process{Boot: [16]byte{byte(m.Node)}, Generation: 10 * uint64(m.Node)} },
-		Gate:    gate{seen: make(chan Process, 100)}, StrangersMax: 1,
+		Gate:    gate{seen: make(chan Process, 100)}, JoinsMax: 1,
 		Join: func(context.Context, string, *internalpb.JoinRequest) (*internalpb.JoinResponse, error) {
 			return nil, errors.New("joining is not allowed")
 		},

@@ -54,7 +54,7 @@ func TestWhatANodeDoesNext(t *testing.T) {
 			order: identity.Order{Token: welcome}}, ready, ""},
 		{"a member that is told to join another cluster", situation{store: data, member: id(own),
 			order: identity.Order{Token: foreign}}, idle, "another cluster"},
-		{"another node's data", situation{store: data, member: id(other)}, idle, "right directories"},
+		{"another node's data", situation{store: data, member: id(other)}, idle, "of the same node"},
 		{"the last step is missing", situation{store: data, pending: id(own)}, confirm, ""},
 		{"the key is lost", situation{store: data}, idle, "--node 3"},
 		{"the key is lost, and there is a token", situation{store: data, pending: key,

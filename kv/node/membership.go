@@ -83,7 +83,8 @@ func (s situation) next() (next step, reason string) {
 		return ready, ""
 	case s.member != nil:
 		return idle, fmt.Sprintf("the data directory belongs to node %d of cluster %x, but this machine "+
-			"is %v: put the right directories together", s.store.NodeID, s.store.ClusterID, s.member.Member)
+			"is %v: use a data directory and an identity directory of the same node",
+			s.store.NodeID, s.store.ClusterID, s.member.Member)
 	case s.pending != nil && s.pending.Certificate != nil && belongs(s.store, s.pending):
 		return confirm, ""
 	case s.order.Token != "":
