@@ -117,7 +117,7 @@ func TestLostQuorumIsNamed(t *testing.T) {
 		}
 		v, problems := c.view()
 		if h := v.Health; h.WithoutLeader != 2 || h.WithoutQuorum != 2 || h.UnderReplicated != 2 ||
-			!strings.Contains(problems, "2 ranges (first: 1): no quorum: 1 of 3 voters are on live stores (stores 2, 3 silent)") {
+			!strings.Contains(problems, "2 ranges (first: 1): no quorum: 1 of 3 voters are on live stores (no heartbeat from stores 2, 3)") {
 			t.Fatalf("driver %d: %q, %v", round+1, problems, h)
 		}
 		c.driver = active(t, c.state, c.clock, 2)

@@ -328,9 +328,9 @@ func (s *placementServer) ServerCertificate(
 		return nil, rpcerr.Encode(s.redirect())
 	}
 	// Clients check the certificate's expiry against their own clocks, and the cluster's time may lag behind those.
-	// Oracle.Latest is an upper bound on the true time, so the certificate does not expire early.
+	// With an upper bound on the true time, the certificate does not expire early.
 	chain, err := s.cfg.SignServer(ctx, s.system.inTerm(term).get, req,
-		time.UnixMilli(s.oracle.Latest()))
+		time.UnixMilli(s.oracle.TrueTimeUpperBound()))
 	if err != nil {
 		return nil, s.encodeError(err)
 	}

@@ -103,9 +103,10 @@ func (p *Planner) blockedReason(r *Range) string {
 		// The leader is still reporting, so it must have a quorum. The other stores can reach the leader but cannot
 		// reach the driver.
 		return fmt.Sprintf("only %d of %d voters are on live stores (%s)", live, all,
-			p.view.silentText(r))
+			p.view.noHeartbeatText(r))
 	case !p.view.canElect(r):
-		return fmt.Sprintf("no quorum: %d of %d voters are on live stores (%s)", live, all, p.view.silentText(r))
+		return fmt.Sprintf("no quorum: %d of %d voters are on live stores (%s)",
+			live, all, p.view.noHeartbeatText(r))
 	case !r.Reported:
 		return "waits for the first report of its leader"
 	case r.Leader == 0:
@@ -114,14 +115,14 @@ func (p *Planner) blockedReason(r *Range) string {
 	return fmt.Sprintf("its leader's store %d is %s", r.Leader, p.view.state(r.Leader))
 }
 
-func (v *view) silentText(r *Range) string {
+func (v *view) noHeartbeatText(r *Range) string {
 	var ids []proto.StoreID
 	for _, rep := range r.Desc.GetReplicas() {
 		if rep.GetRole() != internalpb.ReplicaRole_LEARNER && v.stateOf(rep) != Live {
 			ids = append(ids, proto.StoreID(rep.GetStoreId()))
 		}
 	}
-	return storeList(ids) + " silent"
+	return "no heartbeat from " + storeList(ids)
 }
 
 // grow returns the operator that brings a range to Config.Replicas voters in one joint step, in which lost voters leave
@@ -222,7 +223,7 @@ func (p *Planner) shrink(r *Range, m *replicaGroups, surplus int) (o *operator, 
 		remove = append(remove, rep.GetReplicaId())
 	}
 	s := step{action: enterJoint, remove: remove}
-	if _, blocker := p.view.promotable(r, &s); blocker != "" {
+	if _, blocker := p.view.checkEnterJoint(r, &s); blocker != "" {
 		return nil, "surplus voters stay: " + blocker
 	}
 	return newOperator(r, RemoveReplica, reason, s, step{action: leaveJoint}), ""

@@ -168,7 +168,7 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 			return o.transferTo(r, v.successor(r, nil))
 		}
 	case enterJoint:
-		ids, blocker := v.promotable(r, s)
+		ids, blocker := v.checkEnterJoint(r, s)
 		if blocker != "" {
 			return nil, blocker
 		}

@@ -122,8 +122,8 @@ func (v *view) countLive(r *Range, keep func(*internalpb.Replica) bool) (live, a
 	return live, all, live > all/2
 }
 
-// promotable checks I1 and I2 for an enterJoint step. It returns the replicas to promote, or the reason to wait.
-func (v *view) promotable(r *Range, s *step) (ids []uint64, blocker string) {
+// checkEnterJoint checks I1 and I2 for an enterJoint step. It returns the replicas to promote, or the reason to wait.
+func (v *view) checkEnterJoint(r *Range, s *step) (ids []uint64, blocker string) {
 	removed := make(map[uint64]bool, len(s.remove))
 	for _, id := range s.remove {
 		removed[id] = true
@@ -176,8 +176,8 @@ func (v *view) canLead(r *Range, rep *internalpb.Replica) bool {
 		r.caughtUp(rep.GetReplicaId(), v.cfg.LagEntriesMax)
 }
 
-// transferBlocked explains why a transfer for balance or draining must be cancelled, or returns "". While a leader
-// hands over, it takes no writes until its successor answers, and a dead successor never answers.
+// transferBlocked explains why a transfer for balance or draining must be cancelled, or returns "". A transfer is
+// cancelled as soon as its target cannot lead, because each attempt blocks the range's writes.
 func (v *view) transferBlocked(o *operator, r *Range) string {
 	if o.kind != TransferLeader && o.kind != DrainLeader {
 		return ""

@@ -8,30 +8,30 @@ const slewDivisor = 10
 // it reaches a target. It reads no clock itself: callers pass mono, the reading of a monotonic clock. All times are in
 // microseconds. The zero value begins at 0.
 type Clock struct {
-	time int64 // the cluster's time when the monotonic clock showed mono
-	mono int64 // the monotonic clock at the last Aim or Forward
-	gap  int64 // distance to the target at that moment; negative if the target is behind
+	baseTime int64 // the cluster's time when the monotonic clock showed baseMono
+	baseMono int64 // the monotonic clock at the last Aim or Forward
+	gap      int64 // distance to the target at that moment; negative if the target is behind
 }
 
 // At returns the cluster's time at the monotonic reading mono. It never goes back. Between two calls it advances by 0.9
 // to 1.1 times the elapsed time.
 func (c *Clock) At(mono int64) int64 {
-	elapsed := max(0, mono-c.mono)
+	elapsed := max(0, mono-c.baseMono)
 	slewMax := elapsed / slewDivisor
-	return c.time + elapsed + min(max(c.gap, -slewMax), slewMax)
+	return c.baseTime + elapsed + min(max(c.gap, -slewMax), slewMax)
 }
 
 // Aim makes the time drift into [low, high] from now on. Inside that span the time runs as fast as the monotonic clock.
 func (c *Clock) Aim(mono, low, high int64) {
-	elapsed := max(0, mono-c.mono)
+	elapsed := max(0, mono-c.baseMono)
 	// Clock.At divides the elapsed time by slewDivisor and rounds down. Carry the remainder over to the next period, or
 	// frequent calls would lose the drift to rounding.
 	remainder := elapsed % slewDivisor
-	c.time, c.mono = c.At(c.mono+elapsed-remainder), c.mono+elapsed-remainder
-	c.gap = min(max(c.time, low-remainder), high-remainder) - c.time
+	c.baseTime, c.baseMono = c.At(c.baseMono+elapsed-remainder), c.baseMono+elapsed-remainder
+	c.gap = min(max(c.baseTime, low-remainder), high-remainder) - c.baseTime
 }
 
 // Forward advances the time to the given value, unless it is later already, and stops the drift until the next Aim.
 func (c *Clock) Forward(mono, to int64) {
-	*c = Clock{time: max(c.At(mono), to), mono: max(c.mono, mono)}
+	*c = Clock{baseTime: max(c.At(mono), to), baseMono: max(c.baseMono, mono)}
 }

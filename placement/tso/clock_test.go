@@ -16,8 +16,8 @@ const (
 
 func TestClockNeverGoesBackAndKeepsItsRate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := Clock{time: 1000 * usPerYear}
-		mono, last := int64(0), c.time
+		c := Clock{baseTime: 1000 * usPerYear}
+		mono, last := int64(0), c.baseTime
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
 			elapsed := rapid.SampledFrom([]int64{0, 1, 7, 9, 10, 999, 1000, 50_000, usPerHour}).Draw(t, "elapsed")
 			mono += elapsed
@@ -43,7 +43,7 @@ func TestClockComesToItsTarget(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		gap := rapid.Int64Range(-usPerSecond, usPerSecond).Draw(t, "gap")
 		every := rapid.SampledFrom([]int64{3, 11, 1000, 50_000}).Draw(t, "every")
-		c := Clock{time: usPerYear}
+		c := Clock{baseTime: usPerYear}
 		mono, target := int64(0), usPerYear+gap // the target advances like the monotonic clock
 		steps := min(12*max(gap, -gap)/every, 100_000)
 		for range steps {

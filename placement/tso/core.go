@@ -34,13 +34,13 @@ const (
 	serving                // hands out timestamps
 )
 
-// Save is a bound to be saved. At is the version under which the record is written: a timestamp below the new bound and
-// above all timestamps taken so far. It is never handed out to a caller.
-type Save struct {
+// PendingSave describes one write of the bound. Version is that write's MVCC timestamp: a timestamp below the new bound
+// and above all timestamps taken so far. It is never handed out to a caller.
+type PendingSave struct {
 	Generation uint64
 	Term       uint64
 	BoundMs    int64
-	At         proto.Timestamp
+	Version    proto.Timestamp
 }
 
 // Core is one node's oracle as a state machine without clock, locks or I/O. Times are in
@@ -79,20 +79,20 @@ func (c *Core) Start(term uint64) (generation uint64, err error) {
 }
 
 // Loaded takes the saved bound (0 for a new cluster) and returns the first bound to save (I2).
-func (c *Core) Loaded(generation uint64, boundMs, nowMs int64) (Save, error) {
+func (c *Core) Loaded(generation uint64, boundMs, nowMs int64) (PendingSave, error) {
 	if generation != c.generation || c.phase != loading {
-		return Save{}, ErrSuperseded
+		return PendingSave{}, ErrSuperseded
 	}
 	c.physical, c.logical = max(nowMs, boundMs+1, c.physical+1), 1
 	c.phase, c.saving = firstSave, true
-	return Save{
+	return PendingSave{
 		Generation: generation, Term: c.term,
-		BoundMs: c.nextBound(nowMs), At: proto.MakeTimestamp(c.physical, 0),
+		BoundMs: c.nextBound(nowMs), Version: proto.MakeTimestamp(c.physical, 0),
 	}, nil
 }
 
 // Saved records that a save has succeeded. The core starts serving after its first successful save.
-func (c *Core) Saved(s Save) error {
+func (c *Core) Saved(s PendingSave) error {
 	if s.Generation != c.generation || !c.saving {
 		return ErrSuperseded
 	}
@@ -103,7 +103,7 @@ func (c *Core) Saved(s Save) error {
 
 // SaveFailed records that a save has failed or that its outcome is unknown. A serving core continues below its old
 // bound.
-func (c *Core) SaveFailed(s Save) {
+func (c *Core) SaveFailed(s PendingSave) {
 	if s.Generation == c.generation {
 		c.saving = false
 	}
@@ -142,7 +142,7 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 		return 0, false
 	}
 	physical, logical := c.next(int64(count), nowMs)
-	// Extend draws Save.At from the same sequence of timestamps. The last millisecond is kept for that.
+	// Stop 1 ms below the bound: the write that raises the bound needs a timestamp too.
 	if physical >= c.bound-1 {
 		fault.Reached("oracle-save-late")
 		return 0, false
@@ -172,19 +172,19 @@ func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.phy
 // Extend returns the next save if one is due and none is in flight. A save is due when the bound is within half a
 // window of nowMs, or within half of headroomMs of the next timestamp. The caller sets force to make it due at once,
 // when the list of members that is saved with the bound has changed.
-func (c *Core) Extend(nowMs int64, force bool) (Save, bool) {
+func (c *Core) Extend(nowMs int64, force bool) (PendingSave, bool) {
 	if c.phase != serving || c.saving {
-		return Save{}, false
+		return PendingSave{}, false
 	}
 	if !force && c.bound > max(nowMs+c.windowMs/2, c.physical+headroomMs/2) {
-		return Save{}, false
+		return PendingSave{}, false
 	}
-	// Save.At is always below the new bound. After very many failed saves it may reach the old bound. That does not
-	// break I1, because Save.At is never handed out.
+	// PendingSave.Version is always below the new bound. After very many failed saves it may reach the old bound. That
+	// does not break I1, because PendingSave.Version is never handed out.
 	physical, logical := c.next(1, nowMs)
 	c.physical, c.logical, c.saving = physical, logical+1, true
-	return Save{
+	return PendingSave{
 		Generation: c.generation, Term: c.term,
-		BoundMs: c.nextBound(nowMs), At: proto.MakeTimestamp(physical, logical),
+		BoundMs: c.nextBound(nowMs), Version: proto.MakeTimestamp(physical, logical),
 	}, true
 }

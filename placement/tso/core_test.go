@@ -16,12 +16,12 @@ type record struct {
 	bound int64
 }
 
-func (r *record) apply(s Save) bool {
+func (r *record) apply(s PendingSave) bool {
 	if s.Term != r.term {
 		return false
 	}
-	if s.At >= r.at {
-		r.at, r.bound = s.At, s.BoundMs
+	if s.Version >= r.at {
+		r.at, r.bound = s.Version, s.BoundMs
 	}
 	return true
 }
@@ -32,8 +32,8 @@ type world struct {
 	rec     record
 	clock   [2]int64
 	core    [2]*Core
-	loading [2]uint64 // the generation that waits for its load, or 0
-	saves   [2][]Save // in flight
+	loading [2]uint64        // the generation that waits for its load, or 0
+	saves   [2][]PendingSave // in flight
 	leader  int
 	last    proto.Timestamp
 }
@@ -172,7 +172,7 @@ func TestServesOnlyAfterItsBoundIsSaved(t *testing.T) {
 	if _, ok := c.Take(1, 100); ok {
 		t.Fatal("timestamp taken before the bound was saved")
 	}
-	if s.BoundMs != 5001+headroomMs || s.At != proto.MakeTimestamp(5001, 0) {
+	if s.BoundMs != 5001+headroomMs || s.Version != proto.MakeTimestamp(5001, 0) {
 		t.Fatalf("first save %+v", s)
 	}
 	if err := c.Saved(s); err != nil {
@@ -197,8 +197,8 @@ func TestAStartThatFailedNeverUsesItsVersionAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	again, err := c.Loaded(generation, 0, 1000) // the clock went back
-	if err != nil || again.At <= open.At {
-		t.Fatalf("saves under %v after %v, %v", again.At, open.At, err)
+	if err != nil || again.Version <= open.Version {
+		t.Fatalf("saves under %v after %v, %v", again.Version, open.Version, err)
 	}
 	if err := c.Saved(open); err == nil {
 		t.Fatal("the save of the failed start counted for the new one")
@@ -226,13 +226,13 @@ func TestLogicalOverflowGoesToTheNextMillisecond(t *testing.T) {
 		t.Fatalf("%d blocks, last %v", n, last)
 	}
 	s, due := c.Extend(1000, false)
-	if !due || s.At <= last || s.At.Physical() >= s.BoundMs {
+	if !due || s.Version <= last || s.Version.Physical() >= s.BoundMs {
 		t.Fatalf("extension %+v due=%v after %v", s, due, last)
 	}
 	if err := c.Saved(s); err != nil {
 		t.Fatal(err)
 	}
-	if first, ok := c.Take(1, 1000); !ok || first <= s.At {
+	if first, ok := c.Take(1, 1000); !ok || first <= s.Version {
 		t.Fatalf("after the extension: %v %v", first, ok)
 	}
 }

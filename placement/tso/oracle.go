@@ -164,7 +164,8 @@ func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members}, s.At); err != nil {
+	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members}, s.Version)
+	if err != nil {
 		return fmt.Errorf("save the first bound: %w", err)
 	}
 	o.mu.Lock()
@@ -174,7 +175,7 @@ func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
 
 // savedLocked records an acknowledged save and wakes the waiting requests. If the incarnation has ended meanwhile, it
 // changes nothing and returns ErrSuperseded (I4).
-func (o *Oracle) savedLocked(s Save, members []proto.NodeID) error {
+func (o *Oracle) savedLocked(s PendingSave, members []proto.NodeID) error {
 	if err := o.mu.core.Saved(s); err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func (o *Oracle) savedLocked(s Save, members []proto.NodeID) error {
 }
 
 // begin starts the cluster's time for an incarnation that has loaded its bound, and returns the first bound to save.
-func (o *Oracle) begin(generation uint64, bound Bound) (Save, []proto.NodeID, error) {
+func (o *Oracle) begin(generation uint64, bound Bound) (PendingSave, []proto.NodeID, error) {
 	self, members := o.cfg.Self(), bound.Members
 	if bound.Ms == 0 { // a new cluster, of which this is the only node
 		members = []proto.NodeID{self.Node}
@@ -192,7 +193,7 @@ func (o *Oracle) begin(generation uint64, bound Bound) (Save, []proto.NodeID, er
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.mu.core.generation != generation {
-		return Save{}, nil, ErrSuperseded
+		return PendingSave{}, nil, ErrSuperseded
 	}
 	mono := o.mono()
 	o.mu.time.begin(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, self, members)
@@ -311,7 +312,7 @@ func (o *Oracle) extend(ctx context.Context) (failed bool) {
 		return false
 	}
 	saveCtx, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.SaveTimeout)
-	err := o.saver.SaveBound(saveCtx, s.Term, Bound{uint64(s.BoundMs), members}, s.At)
+	err := o.saver.SaveBound(saveCtx, s.Term, Bound{uint64(s.BoundMs), members}, s.Version)
 	cancel()
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -50,7 +50,7 @@ func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.T
 		return m.fail
 	}
 	m.saves++
-	m.rec.apply(Save{Term: term, BoundMs: int64(b.Ms), At: at})
+	m.rec.apply(PendingSave{Term: term, BoundMs: int64(b.Ms), Version: at})
 	m.members = b.Members
 	gate := m.gate
 	m.mu.Unlock()

@@ -99,8 +99,9 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	}
 	slices.Sort(clocks)
 	middle := (n - 1) / 2
-	// A jump forward cannot be undone, so the lower limit is stricter: it holds even if exactly half of the clocks are
-	// ahead. That can happen when a member is lost, and two wrong clocks out of five become two out of four.
+	// A jump forward cannot be undone, so low is a time that a strict majority of the members has reached. Even if half
+	// of the clocks run fast, they cannot cause a jump. Half can be fast when a member is lost, and two wrong clocks
+	// out of five become two out of four.
 	aheadMax := len(members) / 2
 	return estimate{
 		low: clocks[min(middle, n-aheadMax-1)], high: clocks[max(n/2, wrongMax)],

@@ -61,7 +61,7 @@ func (o *Oracle) Time() (ms int64, certain, ok bool) {
 }
 
 // Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. offsets[n] is node n's clock minus
-// the cluster's time. lag is the majority's time minus the cluster's time. See Time for the last result.
+// the cluster's time. lag is the majority's time minus the cluster's time. certain means the same as in Time.
 func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,14 +72,14 @@ func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain b
 	return offsets, lag / usPerMs, o.mu.time.certain
 }
 
-// latestAheadMaxMs bounds how far Latest is ahead of the cluster's time, so that a badly wrong clock cannot move it
-// further.
-const latestAheadMaxMs = 365 * 24 * 3600 * 1000
+// upperBoundAheadMaxMs bounds how far TrueTimeUpperBound is ahead of the cluster's time, so that a badly wrong clock
+// cannot move it further.
+const upperBoundAheadMaxMs = 365 * 24 * 3600 * 1000
 
-// Latest returns an upper limit for the true time, in milliseconds since 1970, that holds even if any minority of the
-// clocks is wrong. It is at most latestAheadMaxMs after the cluster's time. Use it for periods that must not end too
-// early.
-func (o *Oracle) Latest() int64 {
+// TrueTimeUpperBound returns an upper limit for the true time, in milliseconds since 1970, that holds even if any
+// minority of the clocks is wrong. It is at most upperBoundAheadMaxMs after the cluster's time. Use it for periods that
+// must not end too early.
+func (o *Oracle) TrueTimeUpperBound() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	mono := o.mono()
@@ -92,7 +92,7 @@ func (o *Oracle) Latest() int64 {
 			latest = max(latest, h.wall+mono)
 		}
 	}
-	return min(max(now, latest/usPerMs), now+latestAheadMaxMs)
+	return min(max(now, latest/usPerMs), now+upperBoundAheadMaxMs)
 }
 
 // Correction is the result of Correct, in milliseconds.

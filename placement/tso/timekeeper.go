@@ -22,7 +22,7 @@ type timekeeper struct {
 func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.NodeID) {
 	t.members, t.certain = members, self.ClusterMs > 0
 	t.readings.put(self, mono)
-	t.clock = Clock{time: max(0, floor, min(self.ClusterMs, timeMaxMs)*usPerMs), mono: mono}
+	t.clock = Clock{baseTime: max(0, floor, min(self.ClusterMs, timeMaxMs)*usPerMs), baseMono: mono}
 	t.steer(mono)
 }
 
