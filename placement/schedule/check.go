@@ -181,16 +181,23 @@ func (p *Planner) grow(r *Range, m *replicaGroups, need int) (o *operator, note 
 }
 
 func (p *Planner) liveStoresText() string {
-	n := 0
+	live, draining := 0, 0
 	for i := range p.view.loads {
-		if p.view.loads[i].State == Live {
-			n++
+		if l := &p.view.loads[i]; l.State == Live {
+			live++
+			if l.Draining {
+				draining++
+			}
 		}
 	}
-	if n == 1 {
-		return "1 live store"
+	text := fmt.Sprintf("%d live stores", live)
+	if live == 1 {
+		text = "1 live store"
 	}
-	return fmt.Sprintf("%d live stores", n)
+	if draining > 0 {
+		text += fmt.Sprintf(", %d of them draining", draining)
+	}
+	return text
 }
 
 // shrink removes lost and surplus voters in one joint step. Among the surplus, voters on unreachable stores go first,
