@@ -82,7 +82,9 @@ func newPool(o Options) (*pool, error) {
 		if p.mu.endpoints[s] != nil {
 			continue
 		}
-		conn, err := p.connectLocked(s) // no other goroutine has p yet
+		p.mu.Lock() // the handshakes of earlier endpoints may already be reading the map
+		conn, err := p.connectLocked(s)
+		p.mu.Unlock()
 		if err != nil {
 			return nil, errors.Join(err, p.close())
 		}
