@@ -127,7 +127,7 @@ func TestOperatorCorrectsTheClock(t *testing.T) {
 	for i := range 3 {
 		c.ahead[i+1].Store(hour)
 	}
-	c.problems("the cluster's time is 1h0m0s behind", "vipkv cluster correct-clock")
+	c.problems("behind the nodes' clocks", "vipkv cluster correct-clock")
 	admin := c.admin.Admin()
 	before, slack := time.Now().UnixMilli(), time.Minute.Milliseconds() // on a slow machine, clocks are reported late
 	got, err := admin.CorrectClock(t.Context())
@@ -144,7 +144,7 @@ func TestOperatorCorrectsTheClock(t *testing.T) {
 	for i := range 3 {
 		c.ahead[i+1].Store(0)
 	}
-	c.problems("the cluster's time is 1h0m0s ahead")
+	c.problems("ahead of the nodes' clocks") // by less than an hour if the machine is slow
 	got, err = admin.CorrectClock(t.Context())
 	if err != nil || got.ToMs != got.FromMs || got.AheadMs < hour-slack || got.DriftMs != 10*got.AheadMs {
 		t.Fatalf("an hour ahead: %v, %v", got, err)

@@ -45,7 +45,10 @@ func (s slowLink) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 type slowStream struct{ vipkvpb.Pipe_ConnectServer }
 
 func (s slowStream) Send(a *vipkvpb.Answers) error {
-	time.Sleep(time.Millisecond)
+	select {
+	case <-time.After(time.Millisecond):
+	case <-s.Context().Done(): // virtual time stops when the test ends
+	}
 	return s.Pipe_ConnectServer.Send(a)
 }
 
