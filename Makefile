@@ -53,6 +53,7 @@ test-all: ## the tests that make test leaves out (half an hour; some need root)
 	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
 	@$(STAGE) nullcipher $(MAKE) nullcipher
 	@$(STAGE) no-faults $(MAKE) no-faults
+	@$(STAGE) "disk space" go test ./kv/node -run TestSpaceComesBack -count=1
 	@$(STAGE) costs $(MAKE) costs
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines
