@@ -65,8 +65,9 @@ unit: ## the tests of all packages that have no other target, and those with fai
 	go test -tags assertions -vet=off -timeout $(TEST_TIMEOUT) $(DISKS) $$(go list ./... | grep -vxF "$$(go list $(RACE))" | \
 		grep -vE '/chaos/(proc|bubble|live|netns|disk|limits|sandbox)$$')
 
+# The test of disk space is too slow with the race detector. make test-all runs it without.
 race: ## the tests of packages with goroutines, with the race detector
-	$(RACED) -short -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -skip TestSpaceComesBack -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
 
 sim: ## simulate a cluster with SEEDS=200 different seeds
 	./tools/sim.sh $(SEEDS)
