@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -96,6 +98,36 @@ func TestUnmountedDiskMakesNoCluster(t *testing.T) {
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
+	}
+}
+
+// deafNetwork has listeners that fail when they accept a connection.
+type deafNetwork struct{ node.Network }
+
+type deafListener struct{ net.Listener }
+
+var errDeaf = errors.New("the port is broken")
+
+func (deafNetwork) Listen(addr string) (net.Listener, error) {
+	l, err := net.Listen("tcp", addr)
+	return deafListener{l}, err
+}
+
+func (deafListener) Accept() (net.Conn, error) { return nil, errDeaf }
+
+// A node that waited for a cluster kept running after its HTTP server had failed.
+func TestFatalErrorEndsAWaitingNode(t *testing.T) {
+	home := t.TempDir()
+	c := &cluster{t: t, home: home, dir: filepath.Join(home, "data")}
+	cfg := c.config(1)
+	cfg.Init, cfg.AdminCredentialOut, cfg.Net = false, "", deafNetwork{}
+	if err := encryption.CreateKeyfile(cfg.Keyfile); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := node.Run(ctx, cfg); !errors.Is(err, errDeaf) {
+		t.Errorf("the node ends with %v", err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -108,7 +109,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer n.startHTTP()()
-	if err := n.identify(ctx); err != nil {
+	if err := n.unlessFatal(ctx, n.identify); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped while it waited for the cluster
 		}
@@ -176,6 +177,29 @@ func (n *Node) fail(err error) {
 	case n.fatal <- err:
 	default: // keep the first error
 	}
+}
+
+// awaitFatal returns the error that was passed to fail, or nil when ctx ends.
+func (n *Node) awaitFatal(ctx context.Context) error {
+	select {
+	case err := <-n.fatal:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// unlessFatal runs step. A fatal error cancels the step, and is returned in place of its result.
+func (n *Node) unlessFatal(ctx context.Context, step func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher errgroup.Group
+	watcher.Go(func() error {
+		defer cancel()
+		return n.awaitFatal(ctx)
+	})
+	err := step(ctx)
+	cancel()
+	return cmp.Or(watcher.Wait(), err)
 }
 
 // self describes this node for other nodes.
@@ -375,14 +399,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	n.clientDoor.open()
 	n.peerDoor.open()
 	n.serving.Store(true)
-	g.Go(func() error {
-		select {
-		case err := <-n.fatal:
-			return err
-		case <-ctx.Done():
-			return nil
-		}
-	})
+	g.Go(func() error { return n.awaitFatal(ctx) })
 	g.Go(func() error {
 		defer n.peerPipes.Drain()
 		defer peerS.Stop()
