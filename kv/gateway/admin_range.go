@@ -95,6 +95,14 @@ func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderR
 		if at < 0 {
 			return 0, nil, status.Errorf(codes.NotFound, "there is no range %d", req.RangeId)
 		}
+		if slices.ContainsFunc(v.Stores, func(s *internalpb.StoreStatus) bool {
+			down := s.State == vipkvpb.NodeState_NODE_STATE_UNREACHABLE ||
+				s.State == vipkvpb.NodeState_NODE_STATE_LOST
+			return down && s.Store.GetStoreId() == req.StoreId
+		}) {
+			return 0, nil, status.Errorf(codes.FailedPrecondition,
+				"store %d sends no heartbeats; start its node, or choose a live store", req.StoreId)
+		}
 		r := v.Ranges[at]
 		for _, p := range r.Range.Desc.Replicas {
 			role := p.Role

@@ -24,6 +24,7 @@ type steps struct {
 	answers []error
 	stores  []proto.StoreID
 	last    *internalpb.AdminRangeRequest
+	states  []*internalpb.StoreStatus // for View
 }
 
 func (s *steps) Step(_ context.Context, store proto.StoreID, req *internalpb.AdminRangeRequest) (
@@ -40,7 +41,7 @@ func (s *steps) Step(_ context.Context, store proto.StoreID, req *internalpb.Adm
 func (s *steps) View(context.Context) (*internalpb.ClusterViewResponse, error) {
 	d := routetest.Range(2, "a", "z", 1, 1).Desc
 	d.Replicas[2].Role = internalpb.ReplicaRole_LEARNER
-	return &internalpb.ClusterViewResponse{Ranges: []*internalpb.RangeStatus{
+	return &internalpb.ClusterViewResponse{Stores: s.states, Ranges: []*internalpb.RangeStatus{
 		{Range: &internalpb.RangeHeartbeat{Desc: d}, LeaderStore: 1}}}, nil
 }
 
@@ -163,6 +164,25 @@ func TestTransferLeaderChecksTheStore(t *testing.T) {
 		_, err := a.TransferLeader(t.Context(), &vipkvpb.TransferLeaderRequest{RangeId: bad.rng, StoreId: bad.store})
 		if status.Code(err) != bad.want {
 			t.Errorf("range %d to store %d: %v", bad.rng, bad.store, err)
+		}
+	}
+}
+
+// A transfer to a dead node ran until its timeout, and ended with an unknown outcome.
+func TestTransferToADeadNodeIsRefused(t *testing.T) {
+	for state, want := range map[vipkvpb.NodeState]codes.Code{
+		vipkvpb.NodeState_NODE_STATE_LIVE:        codes.OK,
+		vipkvpb.NodeState_NODE_STATE_UNKNOWN:     codes.OK,
+		vipkvpb.NodeState_NODE_STATE_UNREACHABLE: codes.FailedPrecondition,
+		vipkvpb.NodeState_NODE_STATE_LOST:        codes.FailedPrecondition,
+	} {
+		a, s := stepAdmin(nil)
+		s.states = []*internalpb.StoreStatus{
+			{Store: &internalpb.StoreInfo{StoreId: 2}, State: state},
+			{Store: &internalpb.StoreInfo{StoreId: 3}, State: vipkvpb.NodeState_NODE_STATE_LOST}}
+		_, err := a.TransferLeader(t.Context(), &vipkvpb.TransferLeaderRequest{RangeId: 2, StoreId: 2})
+		if status.Code(err) != want || (s.last != nil) != (want == codes.OK) {
+			t.Errorf("%v: %v after the step %v", state, err, s.last)
 		}
 	}
 }
