@@ -50,7 +50,7 @@ type state int
 const (
 	opening state = iota
 	open
-	closing // accepts no new calls, but still receives answers
+	closing // accepts no new calls, but still sends cancellations and receives answers
 	ended
 )
 
@@ -247,7 +247,7 @@ func (l *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 }
 
 // take empties the queue and returns the calls to send, leaving out abandoned calls. last is true if the pipe is
-// closing, so that no new calls will follow.
+// closing and all its calls are answered, so that neither calls nor cancellations will follow.
 func (l *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -265,7 +265,7 @@ func (l *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
 		}
 		return c == nil
 	})
-	return batch, l.mu.state == closing
+	return batch, l.mu.state == closing && len(l.mu.calls) == 0
 }
 
 // receive passes answers to their callers.
@@ -292,6 +292,8 @@ func (l *clientPipe) receive(in *vipkvpb.Answers) error {
 	}
 	if in.Closing && l.mu.state == open {
 		l.mu.state = closing
+	}
+	if l.mu.state == closing {
 		wait.Signal(l.wake)
 	}
 	return nil

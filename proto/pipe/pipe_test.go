@@ -340,6 +340,30 @@ func TestDrain(t *testing.T) {
 	})
 }
 
+// A call that was cancelled after Drain ran on in the server, and delayed its stop.
+func TestCancellationAfterDrain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t, itself)
+		n.open()
+		ended := make(chan error, 1)
+		n.kv.get = func(ctx context.Context, _ *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
+			<-ctx.Done()
+			ended <- ctx.Err()
+			return nil, ctx.Err()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		go func() { _, _ = n.get(ctx, nil) }()
+		synctest.Wait()
+		n.pipes.Drain()
+		synctest.Wait()
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("the call ends on the server with %v", err)
+		}
+		n.grpc.GracefulStop() // returns only if the pipe ends
+	})
+}
+
 // The server ends a pipe that had no call for a minute. The next call must open a new pipe.
 func TestIdlePipesEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
