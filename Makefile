@@ -99,6 +99,9 @@ chaos-short: ## each fault of networks and disks once, on real processes, as roo
 chaos: ## faults of networks and disks for 20 minutes, on real processes, as root
 	$(CHAOS) -rounds=2 -hold=15s
 
+chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on real processes, as root
+	$(CHAOS) -timeout=2h -rounds=15 -hold=30s -faults=kill,pause,isolate,cut-send,cut-pair,move-leaders
+
 failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/recovery.md)
 	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/recovery.md -figures=$(CURDIR)/docs/recovery.json)
 
@@ -194,6 +197,6 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help build run test test-all unit race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short failover \
-	neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
+.PHONY: help build run test test-all unit race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
+	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean

@@ -35,6 +35,7 @@ func Faults() []Fault {
 		{Name: "power-loss", aim: leader, run: losePower, mayExit: true},
 		{Name: "power-loss-all", aim: allNodes, run: losePower, mayExit: true, mayStall: true},
 		{Name: "rolling-restart", aim: allNodes, run: restartEach, mayExit: true},
+		{Name: "move-leaders", aim: allNodes, run: moveLeaders},
 		{Name: "isolate", aim: leader, run: isolate},
 		{Name: "cut-send", aim: leader, run: cutSend},
 		{Name: "cut-receive", aim: leader, run: cutReceive},
