@@ -96,7 +96,7 @@ const (
 
 // Each fault is injected under load. Writes must go on where a majority is healthy, the cluster must recover by
 // itself, and the clients' history must be consistent. All replicas must be equal, and no value may be in clear text
-// on a disk, in a log, or in a packet of a client.
+// on a disk, in a log, or in a packet.
 func TestChaos(t *testing.T) {
 	if *set.rounds == 0 {
 		t.Skip("needs -rounds=1 or more, and five minutes for each: make chaos-short")
@@ -122,11 +122,9 @@ func TestChaos(t *testing.T) {
 	}
 	audit(t, c, secret)
 	nodes, clients := c.MatchedPackets()
-	// A node forwards a misdirected request unchanged, and connections between nodes are not encrypted yet.
-	t.Logf("%d scenarios in %v; the secret was in %d packets between nodes", n,
-		time.Since(began).Round(time.Second), nodes)
-	if clients > 0 {
-		t.Errorf("%d packets to and from clients show the secret", clients)
+	t.Logf("%d scenarios in %v", n, time.Since(began).Round(time.Second))
+	if nodes > 0 || clients > 0 {
+		t.Errorf("the secret is in %d packets between nodes, and in %d of clients", nodes, clients)
 	}
 	sendInClear(t, c, secret)
 	if _, clients := c.MatchedPackets(); clients == 0 {
