@@ -65,6 +65,9 @@
 //	    removed only after the outcome is decided, so the next write gets a greater timestamp. The prewrite fails if
 //	    the value may expire within the time limit. For C1 to C5, a lock-only intent counts like any other, except
 //	    that reads do not wait for it.
+//	C7. A failed condition is reported only if no copy of the request had committed before it failed. The primary
+//	    key's prewrite checks for a duplicate, and its intent keeps other copies from committing. If recovery has
+//	    removed that intent meanwhile, the coordinator starts again instead of reporting the failure.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its

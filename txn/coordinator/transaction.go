@@ -206,7 +206,23 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	if version != 0 || known {
 		return t.committedResponse(ctx, version, true)
 	}
+	if rpcerr.RetryOf(err) == rpcerr.Final && t.lostPrimary(ctx, ended) {
+		return nil, t.c.conflict() // the next attempt repeats the check for a duplicate (C7)
+	}
 	return nil, err
+}
+
+// lostPrimary reports whether recovery may have removed the primary key's intent before the attempt's own abort, whose
+// response is ended. It is false if that does not matter: a one-round attempt, or one with a single intent, evaluates
+// its conditions only at timestamps before any recovery.
+func (t *transaction) lostPrimary(ctx context.Context, ended *internalpb.SettleResponse) bool {
+	locked := t.answers.notDuplicate && !t.answers.refusedByPrimary
+	if !locked || t.oneRound || len(t.others) == 0 || len(ended.Others) > 0 {
+		return false
+	}
+	// The intent was already gone. Within the time limit, only a copy of the abort can have removed it (C4).
+	now, err := t.c.cfg.Oracle.Timestamps(ctx, 1)
+	return err != nil || now.Physical() > t.start.Physical()+t.ttlMillis
 }
 
 // committedResponse returns the response of a request that turns out to be committed already, by an earlier attempt or
