@@ -101,6 +101,9 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 		return err
 	}
 	if commit < in.written {
+		if commit <= e.SafePoint {
+			return nil // the prewrite was late, and garbage collection has removed the versions since
+		}
 		return fmt.Errorf("%w: commit at %s, intent of %s", ErrTimestampOrder, commit, in.written)
 	}
 	h, rest, err := parseVersion(in.version)
