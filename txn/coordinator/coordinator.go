@@ -25,6 +25,7 @@ const (
 	oneRoundKeys  = 256
 	oneRoundBytes = 16 << 10
 	// Each intent stores a copy of the primary key. primaryBytesMax bounds the total size of a transaction's copies.
+	// Package mvcc applies the same bound to a Commit in one range (Command.Oversized).
 	primaryBytesMax = 12 << 20
 	// recordOverhead is the approximate size of a stored record without its key, client id and body.
 	recordOverhead = 80
@@ -135,7 +136,7 @@ func (c *Coordinator) Commit(
 		defer cancel()
 	}
 	if n := len(req.Mutations); n > 0 && n*len(req.Mutations[0].Key) > primaryBytesMax {
-		return nil, rpcerr.TooLarge("first key, times the number of mutations in several ranges",
+		return nil, rpcerr.TooLarge("first key, times the number of mutations",
 			n*len(req.Mutations[0].Key), primaryBytesMax)
 	}
 	pause, deferChecks := c.cfg.BackoffMin, false

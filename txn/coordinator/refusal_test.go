@@ -1,11 +1,14 @@
 package coordinator_test
 
 import (
+	"bytes"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -51,4 +54,28 @@ func TestCommittedRequestDoesNotFailItsOwnCondition(t *testing.T) {
 			})
 		})
 	}
+}
+
+// One range committed a request with a long first key, but its answer was lost. After a split, the coordinator refused
+// the retry as too large, which tells the client that the request has no effect.
+func TestCommittedRequestIsNotTooLargeAfterASplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, r := newWorld(t), write(1, "c", "1")
+		r.Mutations[0].Key = bytes.Repeat([]byte("c"), mvcc.MaxKeyBytes)
+		for i := range 5000 {
+			r.Mutations = append(r.Mutations, &vipkvpb.Mutation{Key: fmt.Appendf(nil, "d%d", i)})
+		}
+		cmd, err := mvcc.Parse(mvcc.Request{Tenant: tenant, Message: r})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if cmd.Oversized {
+			return // the router passes each attempt to a coordinator
+		}
+		w.execute(r)
+		w.split("d")
+		if _, err := w.whole.Commit(t.Context(), tenant, r); rpcerr.Settles(err, r) {
+			t.Errorf("the retry of a committed request: %v", err)
+		}
+	})
 }

@@ -180,8 +180,13 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 	return validRequestID(r.RequestId)
 }
 
-// fitsOneEntry reports whether a valid Commit is small enough to be one log entry.
+// fitsOneEntry reports whether a valid Commit is small enough to be one log entry. It is false if a coordinator would
+// refuse the Commit for the length of its first key. A TooLargeError says that no attempt has taken effect
+// (rpcerr.Settles), so it must not depend on splits.
 func fitsOneEntry(r *vipkvpb.CommitRequest) bool {
+	if n := len(r.Mutations); n > 0 && n*len(r.Mutations[0].Key) > maxBatchBytes {
+		return false
+	}
 	bytes := 0
 	for _, m := range r.Mutations {
 		bytes += len(m.Key) + len(m.Value)
