@@ -31,9 +31,11 @@ func retry[T any](ctx context.Context, read func() (T, error)) (result T, err er
 	return result, err
 }
 
-// ReadDump reads the final state of all tenants in a history, for check.Audit. stores has a store for each tenant.
-// All clients must have stopped, and no operation may be in progress. It reads all versions of the keys with the
-// prefix, so only the history's workloads may have written such keys, and no version may have been collected.
+// ReadDump reads the final state of all tenants in a history, for check.Audit. stores maps each
+// tenant to its store. The dump has the streams to which ops appended, and all versions of the
+// existing keys that start with prefix. The caller must ensure that all clients have stopped, that
+// no operation is in flight, that only the history's workloads wrote keys with this prefix, and
+// that no version has been garbage collected.
 func ReadDump(
 	ctx context.Context, stores map[string]workload.Store, ops []history.Op, prefix string,
 ) (*check.Dump, error) {

@@ -17,18 +17,21 @@ import (
 type Options struct {
 	// Level of isolation. Default cycle.StrictSerializable.
 	Level cycle.Level
-	// MinOK is the number of operations that must succeed for the verdicts to count. Default 1.
+	// MinOK is the minimum number of successful operations. With fewer, check.Guard returns a void
+	// verdict. Default 1.
 	MinOK int
 	// Dump is the final state of the store. judge.All compares the history with it and uses it to resolve unknown
 	// outcomes. nil: not known.
 	Dump *check.Dump
 	// RegisterLimit is the time limit for checking that one register is linearizable. Default 20 s.
 	RegisterLimit time.Duration
-	// HTML is a directory for pictures of registers that do not pass. Empty: none.
+	// HTML is the directory for HTML diagrams of the register histories that do not pass the check. If
+	// it is empty, no diagrams are written.
 	HTML string
 }
 
-// All judges a history: first with check.Guard, then all operations together, then each workload by itself.
+// All checks a history and returns the verdicts in this order: check.Guard, check.Audit if o.Dump
+// is set, the checkers that span all workloads, and the checkers of each workload.
 func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 	verdicts := []check.Verdict{check.Guard(ops, faults, max(1, o.MinOK))}
 	if o.Dump != nil {
@@ -91,12 +94,13 @@ func globalCheckers(ops []history.Op, o Options) (checkers []check.Checker) {
 	return checkers
 }
 
-// traits describe a workload's operations: their kinds, and whether it has transactions that add to several keys,
-// append to lists, or only read several keys.
+// traits summarizes a workload's operations, for choosing its checkers. transfers is true if a
+// transaction has several increments, lists if a transaction appends to a list, and multiKeyReads
+// if a read-only transaction has several reads.
 type traits struct {
 	kinds                           map[history.Kind]bool
 	transfers, lists, multiKeyReads bool
-	snapshot                        bool // some run under snapshot isolation
+	snapshot                        bool // a transaction uses snapshot isolation
 }
 
 func traitsOf(ops []history.Op) traits {
