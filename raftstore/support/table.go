@@ -64,7 +64,9 @@ type peer struct {
 
 // New returns the table of a process that has started at the given time.
 func New(cfg Config, now int64) *Table {
-	return &Table{cfg: cfg, epoch: Epoch(cfg.Boot >> 1), now: now} // halved, so it never wraps to 0
+	// Epochs count up from a random number, so a restarted store does not reuse one (I2). The number
+	// is halved so that the counter cannot overflow to 0, which means no support.
+	return &Table{cfg: cfg, epoch: Epoch(cfg.Boot >> 1), now: now}
 }
 
 // View returns the current state.
@@ -108,7 +110,8 @@ func (t *Table) Advance(now int64) (out []*internalpb.RaftMessage) {
 			p.Silent, p.answered, p.Received = true, false, 0
 			p.ignoreUpTo = p.lastSent
 		}
-		// A call that comes slightly early must not delay the heartbeat until the next call.
+		// A heartbeat is due after 7/8 of the interval. Otherwise a call of Advance that comes slightly
+		// early would leave the heartbeat to the next call.
 		if givesUp || now-p.lastSent >= t.cfg.Interval()/8*7 {
 			out = append(out, t.heartbeat(p))
 		}

@@ -14,7 +14,8 @@ type Pair struct {
 	Received Epoch
 	// Requested is true if this store sends heartbeats to the other.
 	Requested bool
-	// Silent is true while these heartbeats have had no answer for the length of a promise.
+	// Silent becomes true when the other store has not answered this store's heartbeats for
+	// Config.Promise. The next answer to a later heartbeat resets it.
 	Silent bool
 }
 
@@ -22,7 +23,8 @@ type Pair struct {
 type View struct {
 	// Starting is true while other stores may rely on promises of an earlier process of this store (I5).
 	Starting bool
-	// Pairs has the stores with which this one has exchanged heartbeats.
+	// Pairs has an entry for each store that this store has asked for support or has received a
+	// support message from.
 	Pairs map[proto.StoreID]Pair
 
 	validUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
