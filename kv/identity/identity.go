@@ -8,7 +8,7 @@
 // Files of the directory, all readable only by the owner:
 //
 //	member.pem   key, member certificate and the authority's certificate of a node that belongs to a cluster
-//	pending.pem  the same while the node is joining; the certificates are added later
+//	pending.pem  key of a joining node; Certify adds the two certificates once it is admitted
 //	generation   a copy of the data directory's generation
 //	order.json   an operator's order for a node without a cluster: make one, or join one
 //
@@ -17,7 +17,8 @@
 //	I1. Each file is replaced as a whole and durably.
 //	I2. member.pem is written last, by Confirm, once the node's ids are durable in the store. After a crash before
 //	    Confirm, the node joins again with the same key.
-//	I3. The generation here is never above that of the data directory, unless the data directory is an old copy.
+//	I3. The generation in the identity directory never exceeds the one in the data directory, unless
+//	    the data directory is an old copy.
 //
 // How to test it: go test ./kv/identity.
 //
