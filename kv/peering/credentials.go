@@ -32,7 +32,7 @@ func (h *Handshaker) Server() credentials.TransportCredentials { return transpor
 // Greet performs one handshake as the called node and closes the connection. It is for a node that does not serve
 // calls yet.
 func (h *Handshaker) Greet(raw net.Conn) {
-	_, _, _ = h.answer(raw) // the connection is closed before gRPC begins
+	_, _, _ = h.answer(raw) // the result does not matter: the connection is closed in any case
 	_ = raw.Close()
 }
 

@@ -14,10 +14,12 @@
 //     with a Welcome, which describes its own process or gives the reason for a refusal.
 //  5. The caller asks its own Gate to admit the called process. Only then does gRPC take over the connection.
 //
-// A joining node has no certificate. It checks the authority by the fingerprint in its join token, sends its request in
-// the Hello and gets its certificate in the Welcome. Then the connection ends. So a caller without a certificate never
-// reaches gRPC, and can only send one message of up to HelloBytesMax bytes. Config.JoinsMax bounds the concurrent
-// join requests, and handshakesMax the concurrent handshakes from one address.
+// A joining node has no member certificate, and presents a self-signed one. It checks the authority
+// against the fingerprint in its join token, sends its request in the Hello and gets its member
+// certificate in the Welcome. Then the connection ends. So a caller without a member certificate
+// never reaches gRPC, and can only send one message of up to HelloBytesMax bytes. Config.JoinsMax
+// bounds the concurrent join requests, and handshakesMax the concurrent handshakes from one
+// address.
 //
 // Invariants:
 //

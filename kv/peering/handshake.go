@@ -71,8 +71,8 @@ type Process struct {
 	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
-// Follows reports whether p is the process identified by bootID, or a later process on the same data directory. It
-// returns false if p runs on a copy of the directory that was made before that process reached the given generation.
+// Follows reports whether p is the process bootID, or a later process on the same data directory.
+// If p's directory was copied before process bootID reached generation, Follows returns false.
 func (p Process) Follows(bootID []byte, generation uint64) bool {
 	if string(p.Boot[:]) == string(bootID) {
 		return true
@@ -93,10 +93,11 @@ const (
 	historyBytesMax = 512 * entryLen
 )
 
-// AddToHistory appends a new process, with its boot id and first generation, to a data directory's history. It also
-// updates the entry of the previous process. If that process may have sent a heartbeat (its id is heartbeatBootID), the
-// entry gets its final generation, prevGeneration. Otherwise no other node remembers the process, and its entry is
-// dropped. This keeps a node that crashes at every start from pushing the useful entries out of the bounded history.
+// AddToHistory returns a data directory's history with an entry for a new process appended.
+// heartbeatBootID identifies the last process that may have sent a heartbeat. If that is the
+// previous process, its entry gets its final generation, prevGeneration. Otherwise no other node
+// remembers the previous process, and its entry is dropped. This keeps a node that crashes at every
+// start from pushing the useful entries out of the bounded history.
 func AddToHistory(
 	history []byte, prevGeneration uint64, heartbeatBootID []byte, bootID [16]byte, generation uint64,
 ) []byte {
@@ -130,15 +131,14 @@ type Config struct {
 	// Join checks the token of a node that has no certificate yet, and answers its request.
 	Join func(ctx context.Context, token string, r *internalpb.JoinRequest) (*internalpb.JoinResponse,
 		error)
-	// JoinsMax bounds the concurrent join requests. Further ones are refused. (A stranger is a caller that has the
-	// keyfile, but no member certificate yet.)
+	// JoinsMax bounds the concurrent join requests. Further ones are refused.
 	JoinsMax int
 }
 
 // Handshaker performs the handshakes of a node, and makes its gRPC transport credentials.
 type Handshaker struct {
 	cfg        Config
-	strangers  chan struct{}
+	strangers  chan struct{} // semaphore for join requests, with capacity JoinsMax
 	handshakes handshakes
 }
 
@@ -179,8 +179,8 @@ func (i *Identity) tlsConfig() *tls.Config {
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, ClientAuth: tls.RequestClientCert,
 		Certificates: []tls.Certificate{{
 			Certificate: [][]byte{i.Certificate.Raw, i.Authority.Raw}, PrivateKey: i.Key}},
-		// memberOf verifies the certificate instead, against the cluster's authority and without relying on a clock.
-		// TLS still proves that the other side has the certificate's private key.
+		// Standard verification is off. memberOf checks the certificate against the cluster's authority,
+		// without a clock. TLS still proves that the other side has the private key.
 		InsecureSkipVerify:     true,
 		SessionTicketsDisabled: true,
 		CurvePreferences:       []tls.CurveID{tls.X25519},
@@ -256,9 +256,10 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 	return m, nil
 }
 
-// Call performs the handshake on a new connection to the given node. Node id 0 accepts any member. Call returns the
-// process that answered. Errors: *RefusedError from either side, and those of the network. If the called node refuses,
-// the result's Member field still identifies that node.
+// Call performs the caller's side of the handshake on a new connection to the given node, and
+// returns the process that answered. Node id 0 accepts any member. Unless purpose is TALK, Call
+// skips the Gate and the called node closes the connection. If either side refuses, the error is a
+// *RefusedError. If the called node refuses, the result's Member field still identifies that node.
 func (h *Handshaker) Call(
 	ctx context.Context, raw net.Conn, node proto.NodeID, purpose internalpb.Purpose,
 ) (net.Conn, Peer, error) {
@@ -336,7 +337,7 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	}
 	if hello.Join != nil {
 		if certs := conn.ConnectionState().PeerCertificates; len(certs) > 0 {
-			// TLS has proved that the caller has the private key.
+			// Certify the key from the TLS handshake: the caller has proved that it owns that key.
 			hello.Join.PublicKey = certs[0].RawSubjectPublicKeyInfo
 		}
 		return nil, Peer{}, h.admitStranger(ctx, conn, hello)
