@@ -42,7 +42,7 @@ func (v *View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([
 	})
 }
 
-// fullKey returns a tenant's key with the tenant's prefix, as in the bounds of ranges.
+// fullKey prepends the tenant's prefix to key. The bounds of ranges are keys of this form.
 func (v *View) fullKey(ctx context.Context, tenant string, key []byte) ([]byte, error) {
 	a, err := v.Admin(ctx)
 	if err != nil {

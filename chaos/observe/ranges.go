@@ -112,7 +112,7 @@ func (v *View) WaitRanges(ctx context.Context, limit time.Duration, what string,
 	})
 }
 
-// WaitLeaders waits until every range has a leader that runs, and lists all ranges.
+// WaitLeaders waits until every range has a leader on a running node, and returns all ranges.
 func (v *View) WaitLeaders(ctx context.Context) (led Ranges, err error) {
 	err = v.WaitRanges(ctx, v.timeout, "all ranges have leaders", func(ranges Ranges) string {
 		for _, r := range ranges {
@@ -126,7 +126,8 @@ func (v *View) WaitLeaders(ctx context.Context) (led Ranges, err error) {
 	return led, err
 }
 
-// WaitCaughtUp waits until every replica has synced all that its leader had synced at the time of the call.
+// WaitCaughtUp waits until every replica is live and has synced the log entries that its leader had
+// synced before the call. It first sleeps for ReportAgeMax, so that the reports are not stale.
 func (v *View) WaitCaughtUp(ctx context.Context) error {
 	return v.WaitCaughtUpWhile(ctx, func() error { return nil })
 }

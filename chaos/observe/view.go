@@ -21,7 +21,8 @@ const (
 	statusTimeout = 10 * time.Second // for one poll of the status
 )
 
-// Cluster tells a View how to connect and which nodes are running. Nodes count from 1, and node n has the store n.
+// Cluster tells a View how to connect and which nodes are running. Nodes are numbered from 1, and a
+// node's number is also the id of its store.
 type Cluster interface {
 	// ClientOptions returns the options of a client that knows all nodes, without a credential.
 	ClientOptions() client.Options
@@ -40,7 +41,8 @@ type View struct {
 	tenants map[string]*client.Client // by name
 }
 
-// New returns a view of a cluster whose files are in dir. limit is the timeout for methods that take none.
+// New returns a view of a cluster whose files are in dir. limit is the timeout of the waiting
+// methods that have no limit parameter.
 func New(s Cluster, dir string, limit time.Duration) *View {
 	return &View{AdminFile: filepath.Join(dir, "admin.credential"), cluster: s, timeout: limit,
 		tenants: map[string]*client.Client{}}
