@@ -45,7 +45,7 @@ func (t *Turns[User]) Acquire(ctx context.Context, u User) error {
 	t.mu.Unlock()
 	err := t.wait.Await(ctx, turn)
 	if err != nil && !t.leave(q, turn) {
-		t.Release(u) // the turn came at the same moment: pass it on
+		t.Release(u) // the turn was granted just as ctx ended: pass it to the next task
 	}
 	return err
 }

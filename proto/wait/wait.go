@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// Scheduler implements all ways of waiting. Its methods may be called concurrently.
+// Scheduler provides sleeping, blocking, timeouts and goroutines. Its methods may be called
+// concurrently.
 type Scheduler interface {
-	// Sleep returns nil after d, or the context's error as soon as it ends.
+	// Sleep blocks for d and returns nil. If ctx ends first, Sleep returns the context's error.
 	Sleep(ctx context.Context, d time.Duration) error
 	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error.
 	// If both have happened, it returns nil.
@@ -69,9 +70,10 @@ func (Real) Go(f func()) {
 	}()
 }
 
-// growStack grows the goroutine's stack to 16 KiB, which is enough to evaluate a command. Growing an empty stack is
-// cheap. Otherwise the runtime doubles the stack several times in deep calls, and adjusts every frame each time. The
-// parameter and the result keep the compiler from removing the array.
+// growStack declares a 10 KiB array, which makes the runtime grow the goroutine's stack to 16 KiB.
+// That is enough to evaluate a command. Growing the stack once, while it is empty, is cheap.
+// Without growStack, the runtime would double the stack several times during deep calls, and adjust
+// every frame each time. The parameter and the result keep the compiler from removing the array.
 //
 //go:noinline
 func growStack(i int) byte {
