@@ -33,8 +33,9 @@ func NewOverlay(base Reader) *Overlay {
 // ErrRangeDelete is returned by Apply for a batch with a range delete.
 var ErrRangeDelete = errors.New("an overlay does not support range deletes")
 
-// Apply adds the writes of b to the overlay, which keeps references to b's memory. b may set only keys that do not
-// exist yet. The overlay relies on this: if a key is set and later deleted, it drops both writes.
+// Apply adds the writes of b to the overlay, which keeps references to b's memory. b must not set a
+// key that exists in the base, unless the overlay has deleted it. The overlay relies on this: if a
+// new key is set and later deleted, the overlay drops both writes.
 func (o *Overlay) Apply(b *Batch) error {
 	for op := range b.Ops {
 		before, changed := o.changes.Get(overlayChange{key: op.Key})
@@ -145,8 +146,8 @@ func (i *overlayIter) changeBefore(key []byte) {
 	})
 }
 
-// selectCurrent makes the cursor that comes first in the direction of iteration the current item, skipping deleted
-// keys. It returns false if both cursors are exhausted.
+// selectCurrent takes the current item from whichever cursor is first in the direction of
+// iteration. It skips deleted keys, and returns false if both cursors are exhausted.
 func (i *overlayIter) selectCurrent() bool {
 	for i.changeOK {
 		order := -1
