@@ -154,7 +154,8 @@ func testNextPrefix(t *testing.T, h *Harness) {
 		commit(t, h, batch(version("a", ts), nil, version("b", ts), nil), false)
 	}
 	commit(t, h, batch(bare("b"), nil, version("b\x00", 1), nil, bare("c"), nil), false)
-	for _, upper := range [][]byte{nil, bare("z"), version("c", 1)} { // the last one has a suffix
+	// The last bound has a timestamp suffix, which Pebble's own NextPrefix refuses.
+	for _, upper := range [][]byte{nil, bare("z"), version("c", 1)} {
 		it, err := h.Engine.NewIter(storage.IterOptions{Upper: upper})
 		noError(t, err)
 		ok := it.SeekGE(version("a", 30))
@@ -184,7 +185,8 @@ func currentKey(it storage.Iter) []byte {
 func testTimeBounds(t *testing.T, h *Harness) {
 	const newest = uint64(keys.NewestVersion)
 	value := bytes.Repeat([]byte("v"), 1000)
-	timed := func(i uint64) []byte { // a key with timestamp 1000+i; made by keys.Mark if i >= 300
+	// timed returns key number i, with timestamp 1000+i: a version if i < 300, otherwise a mark.
+	timed := func(i uint64) []byte {
 		if i < 300 {
 			return version(fmt.Sprintf("k%03d", i), 1000+i)
 		}
@@ -195,7 +197,8 @@ func testTimeBounds(t *testing.T, h *Harness) {
 	}
 	commit(t, h, batch(bare("k100"), value, version("old", 1), value, version("new", newest), value), false)
 	noError(t, h.Churn())
-	// This tombstone hides the old version of k200. A filter must not skip one without the other.
+	// Delete the version of k200. If the time filter skipped the tombstone but not the version, the
+	// version would reappear.
 	var b storage.Batch
 	b.Delete(version("k200", 1200))
 	commit(t, h, &b, false)

@@ -17,10 +17,11 @@ type Harness struct {
 	Dir    string    // an existing directory in FS
 	// Reopen closes the engine and opens it again.
 	Reopen func() error
-	// Crash cuts the power, opens the engine again, and sets Engine and FS. All synced batches survive. The argument,
-	// which may be any number >= 0, selects how many unsynced batches survive as well, if the engine supports that.
+	// Crash simulates a power loss, opens the engine again, and sets Engine and FS. All synced batches
+	// survive. keep (>= 0) selects how many unsynced batches survive too. An implementation may ignore
+	// keep, or map it to the number of batches that it has.
 	Crash func(keep int) error
-	// Churn lets the engine move its data from memory to files, and between files.
+	// Churn makes the engine flush or compact its data. It does nothing for an engine without files.
 	Churn func() error
 	// Close closes the engine and frees its resources.
 	Close func() error

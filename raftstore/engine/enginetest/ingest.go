@@ -29,7 +29,7 @@ func testIngest(t *testing.T, h *Harness) {
 	expect(t, want, h.Engine)
 	noError(t, h.Churn())
 	expect(t, want, h.Engine)
-	noError(t, h.Ingest(dataSpan("", ""), nil, nil)) // only the excise
+	noError(t, h.Ingest(dataSpan("", ""), nil, nil)) // no keys to ingest: deletes all data
 	expect(t, nil, h.Engine)
 	names, err := h.FS.List(h.Dir)
 	noError(t, err)

@@ -87,7 +87,7 @@ func genBatch(key *rapid.Generator[[]byte]) *rapid.Generator[*storage.Batch] {
 			case 1:
 				b.DeleteRange(k, key.Draw(t, "end"))
 			default:
-				// Some values are large, so that memtables fill and batches do not fit.
+				// Some values are large, to fill memtables and to make batches too big for one.
 				n := rapid.SampledFrom([]int{0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 40_000, 140_000}).Draw(t, "size")
 				b.Set(k, bytes.Repeat([]byte{byte(rapid.IntRange('a', 'z').Draw(t, "value"))}, n))
 			}
@@ -118,7 +118,7 @@ func (m *machine) ingest(t *rapid.T) {
 		}
 	}
 	outside := genKey().Filter(func(k []byte) bool { return keys.Compare(k, span.Start) < 0 })
-	if span.Start[1] == 0 { // no data key lies below the span
+	if span.Start[1] == 0 { // the span starts at the first data key, so draw only non-data keys
 		outside = outside.Filter(func(k []byte) bool { return k[0] < span.Start[0] })
 	}
 	local := genBatch(outside).Draw(t, "local")
@@ -181,7 +181,8 @@ func (m *machine) scan(t *rapid.T) {
 	check(t, it.Close())
 }
 
-// positionAfter returns the position after a step. An invalid iterator stays invalid, at position -1.
+// positionAfter returns the expected position of an iterator over n items after a step. It returns
+// to, or -1 if the old position at was invalid: an exhausted iterator does not move.
 func positionAfter(at, n, to int) int {
 	if at < 0 || at >= n {
 		return -1
