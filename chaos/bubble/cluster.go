@@ -36,8 +36,8 @@ type Options struct {
 	Seed uint64
 	// Tune changes the tunables of each node before it starts.
 	Tune func(*node.Tunables)
-	// EndpointCount is the number of addresses that clients get. Set it when nodes are added later. Default: the number
-	// of nodes when the client is opened.
+	// EndpointCount is the minimum number of node addresses that a client gets. By default, a client
+	// knows only the nodes that exist when it is opened. Set it if nodes will be added later.
 	EndpointCount int
 	// UntrackedDisks selects faster disks that do not track synced data, and so do not support PowerLoss or Copy.
 	UntrackedDisks bool
@@ -77,7 +77,8 @@ type process struct {
 	ready  chan node.Addresses // capacity 1
 }
 
-// New starts a cluster of nodes, the first alone and the others joining it, and waits until it is healthy.
+// New starts a cluster with the given number of nodes, and waits until it is healthy. Node 1
+// creates the cluster, and the other nodes join it.
 func New(ctx context.Context, nodes int, o Options) (*Cluster, error) {
 	c, err := NewEmpty(o)
 	if err != nil {
@@ -170,7 +171,7 @@ func (c *Cluster) launch(n int, bootstrap bool) *process {
 	cfg := c.config(n)
 	cfg.Ready = func(a node.Addresses) { l.ready <- a }
 	cfg.Init = bootstrap
-	// If the credential file exists, the cluster has been created already.
+	// Ask for the admin credential only if no earlier start has written it.
 	if _, err := os.Stat(c.AdminFile); bootstrap && errors.Is(err, os.ErrNotExist) {
 		cfg.AdminCredentialOut = c.AdminFile
 	}

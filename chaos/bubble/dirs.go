@@ -21,8 +21,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// Dirs are the two directories of a node: the data directory, on a disk in memory, and the identity, a real
-// directory.
+// Dirs holds the two directories of a node. The data directory is on Disk, an in-memory file
+// system. The identity directory is on the real file system.
 type Dirs struct {
 	Disk     engine.FS
 	Identity identity.Dir

@@ -1,18 +1,23 @@
-// Package bubble runs a cluster of real nodes (kv/node.Run with all its goroutines, gRPC and Pebble) in one process,
-// in virtual time (testing/synctest), with an in-memory network and disks. synctest calls such an isolated group of
-// goroutines a bubble. It finds data races, deadlocks, and leaked timers and goroutines. Minutes take seconds.
+// Package bubble runs a cluster of real nodes (kv/node.Run with all its goroutines, gRPC and
+// Pebble) in one process, in virtual time (testing/synctest), with an in-memory network and disks.
+// synctest calls such an isolated group of goroutines a bubble. The package's tests find data
+// races, deadlocks, and leaked timers and goroutines. Minutes of virtual time pass in seconds.
 //
 // A run cannot be repeated exactly: Go chooses which goroutine runs next and which of two timers due at the same time
 // fires first. A failure leaves only its log and its goroutine dump. Package sim repeats a run from its seed; package
 // proc runs real processes with real clocks.
 //
-// The life of a scenario. (1) Each test runs in a process of its own, a second run of the test binary, because some
-// libraries keep channels that outlive their bubble. (2) In the bubble, New starts the nodes of a Cluster, each with a
-// Host on the Network and a crashable file system. (3) Package load runs workloads, whose clients share one more
-// host. Meanwhile the scenario cuts links, takes power away, stops and starts nodes, replaces a node's directories,
-// sets clocks wrong, or runs other clusters on the same network. (4) The scenario ends all faults, the load reads
-// everything back, and the checkers judge. (5) Close stops all clients and nodes; synctest fails the test if a
-// goroutine is left.
+// The life of a scenario:
+//  1. Each test runs the test binary again, to get a process of its own, because some libraries
+//     keep channels that outlive their bubble.
+//  2. In the bubble, New starts the nodes of a Cluster, each with a Host on the Network and a
+//     crashable file system.
+//  3. Package load runs workloads, whose clients share one more host. Meanwhile the scenario cuts
+//     links, cuts the power, stops and starts nodes, replaces a node's directories, skews clocks,
+//     or runs other clusters on the same network.
+//  4. The scenario ends all faults, package load reads all data back, and the checkers check the
+//     history.
+//  5. Close stops all clients and nodes. synctest fails the test if a goroutine is left.
 //
 // Invariants.
 //   - I1. A node that loses power cannot acknowledge a write after its disk was copied: its host leaves the

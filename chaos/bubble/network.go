@@ -26,7 +26,7 @@ const (
 	// latency is the default time that a segment takes one way. A random delay of up to latencyJitter is added.
 	latency       = 200 * time.Microsecond
 	latencyJitter = 100 * time.Microsecond
-	// portsFrom is the port above which the network assigns ports itself.
+	// Ports that the network assigns automatically start at portsFrom+1.
 	portsFrom = 20000
 )
 
@@ -54,7 +54,8 @@ func NewNetwork(seed uint64) *Network {
 		hosts: map[string]*Host{}, links: map[[2]string]*link{}, conns: map[*conn]struct{}{}}
 }
 
-// Host is one run of a machine on a network, until a power loss. It implements node.Network.
+// Host is a machine on a Network, from power-on until PowerLoss. A machine that starts again gets a
+// new Host. Host implements node.Network.
 type Host struct {
 	net  *Network
 	addr string
@@ -63,8 +64,9 @@ type Host struct {
 	listeners map[int]*listener // by port
 }
 
-// AddHost adds a host under an address that no running host has. Connections of an earlier host with this address are
-// dead: the far end gets a reset when it sends, or has sent, data.
+// AddHost adds a host at addr, and panics if a running host has that address. Connections to an
+// earlier host at addr stay broken. Their other end is reset at once if it has unacknowledged data,
+// and otherwise after its next write.
 func (n *Network) AddHost(addr string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
