@@ -111,7 +111,8 @@ func within(txns, componentOf []int32, component int32) bool {
 	return true
 }
 
-// twoOf returns two transactions of a component. In findings.covered they make milder classes skip the component.
+// twoOf returns two transactions of a component. The caller adds them to findings.covered, so that
+// the searches for milder classes skip the component.
 func (s *cycleSearch) twoOf(set []int32) []int32 {
 	var out []int32
 	for _, state := range set {

@@ -4,8 +4,10 @@
 // idea is that of the paper "Elle: Inferring Isolation Anomalies from Experimental Observations" (VLDB 2020); the
 // names are those of Adya's thesis.
 //
-// It reads operations of kind Txn: their append and read steps. A key is a list if some transaction of the history
-// appends to it and none writes or increments it. Steps on other keys are ignored. The edges of the graph are:
+// The checker uses the append and read steps of operations of kind Txn. A key is a list if some
+// transaction of the history appends to it and none writes or increments it. Steps on other keys
+// are ignored. The checker builds a graph in which an edge from transaction a to transaction b
+// means that a must come before b. The kinds of edges are:
 //
 //	ww  a appended just before b did
 //	wr  b read a list that ends with an append by a
@@ -13,9 +15,10 @@
 //	process   one client ended a, then began b
 //	realtime  a ended, then b began
 //
-// The anomalies, worst first. Every level forbids the first group. An anomaly of the second group is forbidden by the
-// level beside it and by all stronger levels. A cycle that needs a process or realtime edge gets that suffix, as in
-// G1c-realtime. Only strict serializability forbids it.
+// The two tables below list the anomalies, worst first. Every level forbids those in the first
+// table. An anomaly in the second table is forbidden by the level beside it and by all stronger
+// levels. If a cycle needs a process or realtime edge, its name gets that suffix, as in
+// G1c-realtime. Only strict serializability forbids such cycles.
 //
 //	internal            a transaction contradicts itself
 //	duplicate-elements  a list holds one element twice
@@ -25,16 +28,17 @@
 //	G1a                 a read saw an append of a failed transaction
 //	G1b                 a read saw some appends of a transaction, but not its last one
 //
-//	G0             snapshot isolation  a cycle of ww
-//	G1c            snapshot isolation  of ww and wr
+//	G0             snapshot isolation  a cycle of ww edges
+//	G1c            snapshot isolation  a cycle of ww and wr edges
 //	lost-update    snapshot isolation  two transactions read the same list and appended to it
-//	G-single       snapshot isolation  a cycle with one rw
-//	G-nonadjacent  snapshot isolation  with several rw, no two of them in a row
-//	G2-item        serializable        with rw in a row
+//	G-single       snapshot isolation  a cycle with one rw edge
+//	G-nonadjacent  snapshot isolation  a cycle with several rw edges, no two of them in a row
+//	G2-item        serializable        a cycle with two rw edges in a row
 //
-// Soundness: it never fails a history that some order explains. Completeness: for serializable and strict-serializable,
-// such an order exists for every history that passes. For snapshot isolation that holds if each list has at most one
-// acknowledged append that no read shows; a final read of every list ensures it.
+// Soundness: the checker never fails a history that the level permits. Completeness: at the levels
+// serializable and strict-serializable, a history passes only if some order of its transactions
+// explains it. At snapshot isolation, the checker is complete only if each list has at most one
+// acknowledged append that no read shows. A final read of every list ensures this condition.
 //
 // It reports one cycle for each strongly connected set of transactions, under the worst name found there. The cycle
 // is the shortest one unless effortMax ran out. A transaction of unknown outcome counts as committed once a read

@@ -7,7 +7,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// kind is the reason why one transaction must come before another. Its values are bits of a set.
+// kind is the reason why one transaction must come before another. Each kind is one bit, so a kind
+// value can also hold a set of kinds.
 type kind uint8
 
 const (
@@ -17,7 +18,8 @@ const (
 	rw
 	process
 	realtime
-	// auxiliary marks edges from auxiliary nodes. A path through such nodes is one edge, of its first edge's kind.
+	// auxiliary marks edges that start at an auxiliary node (see graph). A path between two
+	// transactions through auxiliary nodes counts as one edge, with the kind of its first edge.
 	auxiliary
 )
 
@@ -28,12 +30,13 @@ const dataKinds = ww | wwUnshown | wr | rw
 type edge struct {
 	to   int32
 	key  int32 // the list, for dataKinds
-	at   int32 // index in list.order of the later append; len(order) if no read shows it
+	at   int32 // index in list.order of to's append (wr: of the append read); unshown: len(order)
 	kind kind
 }
 
-// graph holds the order constraints between transactions. Auxiliary nodes keep its size linear in that of the
-// history where many transactions precede many others.
+// graph holds the order constraints between transactions. If many transactions precede many others,
+// their edges go through auxiliary nodes, which are not transactions. This keeps the size of the
+// graph linear in the size of the history.
 type graph struct {
 	txns  int32    // number of transactions
 	edges [][]edge // by the node at which they start

@@ -115,8 +115,9 @@ func (h *transactions) firstImpossible(l *list, got []string) (value, name strin
 	return "", ""
 }
 
-// locateAppends fills in l.appendIndex, and marks transactions of unknown outcome as committed if a read shows them.
-// A read that contradicts list.order shows its elements too, but not their place.
+// locateAppends fills in l.appendIndex, and marks transactions of unknown outcome as committed if a
+// read shows one of their appends. A read that contradicts list.order also proves that its elements
+// were appended, but does not give their positions. Those elements are marked stray.
 func (l *list) locateAppends(h *transactions) {
 	l.appendIndex = make([]int32, len(l.order))
 	for i, v := range l.order {

@@ -99,8 +99,8 @@ func (h *transactions) checkLists(f *findings) {
 	}
 }
 
-// reportMisordered finds transactions with appends to one list that are out of order, or lack an earlier one, and
-// returns them.
+// reportMisordered reports and returns each transaction whose appends to l appear in l.order in the
+// wrong order, or of which l.order has a later append but not an earlier one.
 func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 	reported := map[int32]bool{}
 	for i := 1; i < len(l.appends); i++ {

@@ -5,9 +5,10 @@ import (
 	"slices"
 )
 
-// view is the part of a graph in which to search for cycles. If noAdjacentRW is set, a path must not have one rw edge
-// directly after another. So a search state is a node and whether it was reached by rw: 2*node, or 2*node+1.
-// Without noAdjacentRW, only even states are used.
+// view is the part of a graph in which to search for cycles. If noAdjacentRW is set, a path must
+// not have one rw edge directly after another. The search therefore visits states, not nodes: the
+// state is 2*node+1 if an rw edge led to the node, and 2*node otherwise. Without noAdjacentRW, only
+// even states are used.
 type view struct {
 	g            *graph
 	kinds        kind
@@ -35,7 +36,7 @@ func (v *view) step(s int32, e *edge) (int32, bool) {
 func (v *view) components() (sets [][]int32, componentOf []int32) {
 	const closed = math.MaxInt32
 	var open []int32                         // visited, and not yet in a component
-	depth := make([]int32, 2*len(v.g.edges)) // position in open, from 1; 0: not visited; or closed
+	depth := make([]int32, 2*len(v.g.edges)) // 0 until visited, then 1 + index in open, then closed
 	componentOf = slices.Repeat([]int32{-1}, len(depth))
 	var visit func(s int32) (low int32) // returns the least depth of the open states that s reaches
 	visit = func(s int32) (low int32) {
