@@ -42,12 +42,13 @@
 // group by itself. On a busy store, the writes of multi-range transactions are briefly held back to form larger groups
 // (write.deferrable).
 //
-// A read of the newest state (Get, Head, Read; command.readLatest) calls Begin and Confirm, takes a view, calls Begin
-// again, and is evaluated. For a Get of a key that was read before, a cached version (newest.go) is used instead of a
-// view. If the read meets a value with an expiry, it takes a timestamp and starts again.
+// A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
+// latches in its spans (Latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
+// Get of a key that was read before, a cached version (newest.go) is used instead of a view. If the read meets a value
+// with an expiry, it takes a timestamp and starts again.
 //
-// A read at a timestamp (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. Before Confirm, it
-// chooses its timestamp and waits for the writers that hold latches in its spans (Latches.Wait).
+// A read at a timestamp (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. It chooses its
+// timestamp before it waits for the writers.
 //
 // If a command meets an intent whose transaction may have committed (mvcc.LockedError), the command releases its
 // latches, waits in the key's queue, and starts again (locks.go). If the transaction's coordinator seems to have
@@ -94,6 +95,8 @@
 //	    applied. The leader closes a timestamp by performing a read at that timestamp. By I3, the view therefore
 //	    contains every write up to the timestamp, as a version or as an intent. The range's span and safe point are
 //	    read from the same view.
+//	I12. A read of the newest state sees all writes whose timestamps were handed out before it began, because it waits
+//	    for writers as in I3. So it agrees with the order of timestamps, which transactions and snapshots follow.
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. Executor.Drain waits for these
 // goroutines. No mutex is held while waiting. Executor.mu guards the map of lanes, and Latches.mu guards one lane's
@@ -104,5 +107,6 @@
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the
 // conformance suite for implementations of Engine.
 //
-// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory), 0034 (follower reads).
+// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory), 0034 (follower reads),
+// 0040 (reads wait for writes).
 package txn

@@ -428,6 +428,9 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 // must be taken after the timestamp: in an older view, a value could seem expired although it was replaced before its
 // expiry.
 func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
+	if err := c.awaitWriters(ctx); err != nil {
+		return nil, err
+	}
 	now := proto.Timestamp(0)
 	for {
 		if err := c.confirm(ctx); err != nil {
@@ -444,6 +447,17 @@ func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
 	}
 }
 
+// awaitWriters waits for the writes in the command's spans that may already have a timestamp (I3, I12). Such a write
+// holds its latches until it is applied. All other writes will get a timestamp above those handed out so far.
+func (c *command) awaitWriters(ctx context.Context) error {
+	if c.e.groups.Load() == 0 { // only groups in flight have timestamps
+		return nil
+	}
+	l := c.e.lane(laneID{c.Range, c.Tenant})
+	defer c.e.releaseLane(l, 1)
+	return l.Wait(ctx, c.Spans)
+}
+
 // confirm returns nil if this store has applied all entries that were committed before the call.
 func (c *command) confirm(ctx context.Context) error {
 	return c.e.cfg.Engine.Confirm(ctx, c.Range, c.state.Term)
@@ -457,12 +471,7 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 			return nil, err
 		}
 	}
-	// A write that already has its timestamp may commit at or below c.readTS. Such a write holds its latches until it
-	// is applied, so wait for the current holders. All other writes will get a timestamp above c.readTS.
-	l := c.e.lane(laneID{c.Range, c.Tenant})
-	err := l.Wait(ctx, c.Spans)
-	c.e.releaseLane(l, 1)
-	if err != nil {
+	if err := c.awaitWriters(ctx); err != nil {
 		return nil, err
 	}
 	if err := c.confirm(ctx); err != nil {

@@ -53,7 +53,7 @@ func TestScansLeaveProcessorsToOtherTenants(t *testing.T) {
 			begin(scan, min(i+1, 3))
 		}
 		begin(func() error { _, err := execute(t.Context(), b.exec, putRequest("k", "v")); return err }, 4)
-		begin(func() error { _, err := execute(t.Context(), b.exec, getRequest("k", 0)); return err }, 5)
+		begin(func() error { _, err := execute(t.Context(), b.exec, getRequest("l", 0)); return err }, 5)
 		other := scanRequest()
 		other.Tenant++
 		begin(func() error { _, err := execute(t.Context(), b.exec, other); return err }, 6)

@@ -28,7 +28,7 @@ type TimestampOptions struct {
 // Anomalies of writes and of order: duplicate-version, double-apply (one write at two versions), lost-update (another
 // write came between the version that a conditional write found and its own), write-skew (like lost-update, on a key
 // that the transaction only read), commit-order (a commit timestamp is not above a timestamp known before the write
-// began), read-order (a read timestamp is below a timestamp known before the read began), early-commit (a commit
+// began), read-order (a read shows the state before a timestamp that was known when it began), early-commit (a commit
 // timestamp is not above the transaction's read timestamp), stream-order (the versions of records do not increase with
 // their numbers).
 func NewTimestamps(o TimestampOptions) Checker {

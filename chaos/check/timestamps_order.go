@@ -47,6 +47,21 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			t.f.report("read-order", evidence(by, o),
 				"A read took place at timestamp %d, and %d was known before it began", o.At, newest)
 		}
+		if o.Type == history.OK && o.At == 0 {
+			t.checkNewestReads(o, newest, by)
+		}
+	}
+}
+
+// checkNewestReads checks that an operation without a read timestamp sees all versions at or below known. That is the
+// greatest timestamp of the operations that ended before it began, and by is the operation that had it.
+func (t *timestamps) checkNewestReads(o *history.Op, known uint64, by *history.Op) {
+	for _, s := range observedBy(o) {
+		if n := t.timeline(s.key).newestUpTo(known, o); s.hasVersion && n != nil && n.version > s.version {
+			t.f.report("read-order", evidence(n.op, by, o),
+				"%s: a read missed version %d, and timestamp %d was known before it began",
+				s.key, n.version, known)
+		}
 	}
 }
 

@@ -52,8 +52,19 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "fork",
 			Edits: []Edit{
-				{"txn.command.readAt", "err := l.Wait(ctx, c.Spans)",
-					"err := error(nil); if !MUTANT { err = l.Wait(ctx, c.Spans) }"},
+				{"txn.command.readAt", "c.awaitWriters(ctx); err != nil",
+					"func() error { if MUTANT { return nil }; return c.awaitWriters(ctx) }(); err != nil"},
+			},
+		},
+		{
+			Name:    "get-overtakes-write",
+			Does:    "reads the newest state without waiting for writers that have their timestamps",
+			Breaks:  "txn I12: a read of the newest state agrees with the order of timestamps",
+			Killers: []string{history},
+			Focus:   "register",
+			Edits: []Edit{
+				{"txn.command.readLatest", "c.awaitWriters(ctx); err != nil",
+					"func() error { if MUTANT { return nil }; return c.awaitWriters(ctx) }(); err != nil"},
 			},
 		},
 		{

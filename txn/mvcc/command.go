@@ -125,7 +125,7 @@ type Kind int
 
 // The kinds of commands.
 const (
-	// KindLatest reads the newest state. It needs no timestamp and no latch.
+	// KindLatest reads the newest state. It needs no timestamp, but first waits for the writes in flight in its spans.
 	KindLatest Kind = iota
 	// KindSnapshot reads at a timestamp. It first waits for the writes in flight that may commit at or below it.
 	KindSnapshot
