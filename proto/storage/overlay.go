@@ -197,7 +197,13 @@ func (i *overlayIter) stepChange() {
 	})
 }
 
+// exhausted reports whether the iterator is at no item. Only a seek moves it then.
+func (i *overlayIter) exhausted() bool { return !i.atChange && !i.baseOK }
+
 func (i *overlayIter) step(reverse bool) bool {
+	if i.exhausted() {
+		return false
+	}
 	if i.reverse != reverse {
 		key, _ := i.Item()
 		key = bytes.Clone(key)
@@ -219,6 +225,9 @@ func (i *overlayIter) Next() bool { return i.step(false) }
 func (i *overlayIter) Prev() bool { return i.step(true) }
 
 func (i *overlayIter) NextPrefix() bool {
+	if i.exhausted() {
+		return false
+	}
 	k, _ := i.Item()
 	return i.SeekGE(append(bytes.Clone(k[:keys.Split(k)]), 0))
 }

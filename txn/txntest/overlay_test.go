@@ -134,3 +134,21 @@ func TestOverlay(t *testing.T) {
 		}
 	})
 }
+
+// An iterator that had passed its last item began again at the first one.
+func TestExhaustedOverlayIteratorStays(t *testing.T) {
+	overlay, b := storage.NewOverlay(txntest.NewStore().NewView()), &storage.Batch{}
+	key := rapid.Custom(drawEngineKey).Example(1)
+	b.Set(key, []byte("v"))
+	if err := overlay.Apply(b); err != nil {
+		t.Fatal(err)
+	}
+	it, err := overlay.NewIter(storage.IterOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer it.Close()
+	if !it.SeekGE(key) || it.Prev() || it.Next() || it.NextPrefix() || it.Prev() {
+		t.Error("the iterator misses its only item, or moves after it was exhausted")
+	}
+}
