@@ -28,7 +28,7 @@ type benchOp func(ctx context.Context, c *benchCaller) error
 // benchCaller holds the state and results of one caller. Only the caller's goroutine uses it.
 type benchCaller struct {
 	rand     *rand.Rand
-	noise    []byte                  // random bytes from which values are copied
+	source   *rand.ChaCha8           // the source of rand; it also fills values
 	latency  *hdrhistogram.Histogram // microseconds
 	begun    int64                   // operations started; all three counts include the warm-up
 	refused  int64                   // failed with ThrottledError or TailFullError
@@ -47,17 +47,14 @@ func newBenchCaller() *benchCaller {
 func newUntimedCaller() *benchCaller {
 	var seed [32]byte
 	crand.Read(seed[:])
-	c := &benchCaller{rand: rand.New(rand.NewChaCha8(seed)), noise: make([]byte, 4096)}
-	crand.Read(c.noise)
-	return c
+	source := rand.NewChaCha8(seed)
+	return &benchCaller{rand: rand.New(source), source: source}
 }
 
-// value returns n random bytes that hardly compress.
+// value returns n random bytes, which nodes cannot compress.
 func (c *benchCaller) value(n int) []byte {
 	b := make([]byte, n)
-	for at := 0; at < n; {
-		at += copy(b[at:], c.noise[c.rand.IntN(len(c.noise)):])
-	}
+	_, _ = c.source.Read(b) // never fails
 	return b
 }
 
