@@ -96,7 +96,8 @@
 //	    contains every write up to the timestamp, as a version or as an intent. The range's span and safe point are
 //	    read from the same view.
 //	I12. A read of the newest state sees all writes whose timestamps were handed out before it began, because it waits
-//	    for writers as in I3. So it agrees with the order of timestamps, which transactions and snapshots follow.
+//	    for writers as in I3. So it agrees with the order of timestamps, which transactions and snapshots follow. If
+//	    the read takes a timestamp to judge an expiry, it waits again, and so sees all writes below that timestamp.
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. Executor.Drain waits for these
 // goroutines. No mutex is held while waiting. Executor.mu guards the map of lanes, and Latches.mu guards one lane's

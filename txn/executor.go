@@ -424,15 +424,15 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	return res, err
 }
 
-// readLatest reads the newest state. If the response depends on the time, it starts again with a timestamp. The view
-// must be taken after the timestamp: in an older view, a value could seem expired although it was replaced before its
-// expiry.
+// readLatest reads the newest state. If the response depends on the time, it starts again with a timestamp. It must
+// wait for writers and take its view after the timestamp. Otherwise a value could seem expired although it was replaced
+// before its expiry.
 func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
-	if err := c.awaitWriters(ctx); err != nil {
-		return nil, err
-	}
 	now := proto.Timestamp(0)
 	for {
+		if err := c.awaitWriters(ctx); err != nil {
+			return nil, err
+		}
 		if err := c.confirm(ctx); err != nil {
 			return nil, err
 		}

@@ -1,13 +1,16 @@
 package coordinator_test
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn"
 )
 
 // Key b is deleted slowly. Meanwhile c is created, and a Get after that still finds b. So there is no moment at which
@@ -54,4 +57,35 @@ func TestGetDoesNotContradictASnapshot(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowConfirm is an engine whose leader has no lease, so that Confirm takes a round of 20 ms.
+type slowConfirm struct{ txn.Engine }
+
+func (e slowConfirm) Confirm(ctx context.Context, id proto.RangeID, term uint64) error {
+	time.Sleep(20 * time.Millisecond)
+	return e.Engine.Confirm(ctx, id, term)
+}
+
+// A value is renewed just before it expires, and the renewal is replicated slowly. A Get had looked for writers before
+// the renewal began, and took its timestamp after the expiry. It found no value, although the key always had one.
+func TestGetDoesNotMissARenewedValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, key := newWorld(t), []byte("b")
+		first := w.execute(&vipkvpb.PutRequest{Key: key, Value: key, TtlMs: 15})
+		w.counting.Engine = slowConfirm{watchedLog{w.engine, func(*internalpb.Command) {
+			time.Sleep(50 * time.Millisecond) // the replication of the renewal
+		}}}
+		var renewal sync.WaitGroup
+		renewal.Go(func() {
+			time.Sleep(10 * time.Millisecond)
+			version := first.Message.(*vipkvpb.PutResponse).Version
+			w.execute(&vipkvpb.PutRequest{Key: key, Value: key, IfVersion: version, TtlMs: 1000})
+		})
+		if w.read("b") == "" {
+			t.Error("the value was renewed in time, but a Get found it expired")
+		}
+		renewal.Wait()
+		w.checkClean()
+	})
 }
