@@ -57,7 +57,8 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 // greatest timestamp of the operations that ended before it began, and by is the operation that had it.
 func (t *timestamps) checkNewestReads(o *history.Op, known uint64, by *history.Op) {
 	for _, s := range observedBy(o) {
-		if n := t.timeline(s.key).newestUpTo(known, o); s.hasVersion && n != nil && n.version > s.version {
+		n := t.timeline(s.key).newestUpTo(known, o)
+		if s.hasVersion && n != nil && n.version > s.version {
 			t.f.report("read-order", evidence(n.op, by, o),
 				"%s: a read missed version %d, and timestamp %d was known before it began",
 				s.key, n.version, known)
