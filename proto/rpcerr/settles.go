@@ -29,6 +29,9 @@ func Settles(err error, request any) bool {
 				return bytes.Equal(a.Stream, conflict.Stream) && Settles(err, a)
 			})
 		}
+		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged) > 0 {
+			return false // the spans may have too many keys now, and fewer later
+		}
 		return settlesWrite(err, func(index uint32) bool {
 			i := int(index)
 			if i < len(r.Conditions) {

@@ -15,6 +15,7 @@ func TestSettles(t *testing.T) {
 	conflict := &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{LastSeq: 5}}
 	expect := func(seq uint64) *vipkvpb.AppendRequest { return &vipkvpb.AppendRequest{ExpectLastSeq: &seq} }
 	conditions := &vipkvpb.CommitRequest{Conditions: []*vipkvpb.Condition{{Version: 3}, {Version: 0}}}
+	spans := &vipkvpb.CommitRequest{Unchanged: []*vipkvpb.Unchanged{{}}}
 	for name, c := range map[string]struct {
 		err     error
 		request any
@@ -27,6 +28,7 @@ func TestSettles(t *testing.T) {
 		"a stream before the expected number": {conflict, expect(6), false},
 		"no expected number":                  {conflict, &vipkvpb.AppendRequest{}, true},
 		"too large":                           {rpcerr.TooLarge("value", 2, 1), &vipkvpb.PutRequest{}, true},
+		"spans may get smaller":               {rpcerr.TooLarge("keys", 2, 1), spans, false},
 		"an error outside the table":          {errors.New("?"), &vipkvpb.TruncateRequest{}, false},
 		"a kind of write without a case":      {errors.New("?"), struct{}{}, false},
 	} {
