@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // ErrNotFound is returned by Reader.Get for a key that does not exist.
@@ -94,6 +95,7 @@ func (b *Batch) Delete(key []byte) { b.add(OpDelete, key, nil) }
 func (b *Batch) DeleteRange(start, end []byte) { b.add(OpDeleteRange, start, end) }
 
 func (b *Batch) add(kind OpKind, key, value []byte) {
+	b.grow(1 + 2*binary.MaxVarintLen32 + len(key) + len(value))
 	b.data = append(b.data, byte(kind))
 	b.data = binary.AppendUvarint(b.data, uint64(len(key)))
 	b.data = append(b.data, key...)
@@ -103,8 +105,17 @@ func (b *Batch) add(kind OpKind, key, value []byte) {
 	}
 }
 
+// grow makes room for n more bytes, and at least doubles the capacity if it has to allocate. Go's append grows a large
+// slice by only a quarter, which leaves four times the batch's size as garbage.
+func (b *Batch) grow(n int) {
+	if len(b.data)+n > cap(b.data) {
+		b.data = slices.Grow(b.data, max(n, 2*cap(b.data)-len(b.data)))
+	}
+}
+
 // Append adds all of o's writes after b's.
 func (b *Batch) Append(o *Batch) {
+	b.grow(len(o.data))
 	b.data = append(b.data, o.data...)
 }
 
