@@ -147,10 +147,13 @@ func decode(
 	if !ok {
 		return fmt.Errorf("a request is a %T, not a message", into)
 	}
-	if err := s.WaitForTurn(ctx); err != nil {
+	if err := s.WaitForTurn(ctx, 0); err != nil { // counting the parts of a large message is work, too
 		return err
 	}
 	parts := countParts(encoded, known.of(message.ProtoReflect().Descriptor()))
+	if err := s.WaitForTurn(ctx, parts); err != nil {
+		return err
+	}
 	if err := s.ChargeDecoding(parts); err != nil {
 		return err
 	}

@@ -456,7 +456,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 			go func() {
 				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: tenant}
 				err := c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
-					if err := errors.Join(s.Receive(size), s.WaitForTurn(ctx)); err != nil {
+					if err := errors.Join(s.Receive(size), s.WaitForTurn(ctx, 0)); err != nil {
 						return err
 					}
 					begun[tenant].Add(1)
@@ -481,6 +481,34 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 		synctest.Wait()
 		if n := begun["tenant 1"].Load(); n != 6 {
 			t.Errorf("%d requests were executed, want 6", n)
+		}
+	})
+}
+
+// An Append of 10,000 empty records has only 21 KB, so it needed no turn. A node worked on 25 of them at a time.
+func TestRequestsWithManyPartsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, gate := newControl(nil), make(chan struct{})
+		var begun atomic.Int32
+		for _, size := range []int{largeBytes, 100, 100, 100} {
+			go func() {
+				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: "tenant 1"}
+				_ = c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
+					err := errors.Join(s.Receive(size), s.WaitForTurn(ctx, 0), s.WaitForTurn(ctx, largeParts))
+					if err == nil {
+						begun.Add(1)
+					}
+					<-gate
+					return err
+				})
+			}()
+			synctest.Wait()
+		}
+		atOnce := begun.Load()
+		close(gate)
+		synctest.Wait()
+		if atOnce != largeRequestsMax || begun.Load() != 4 {
+			t.Errorf("%d requests ran at a time, and %d in all", atOnce, begun.Load())
 		}
 	})
 }

@@ -30,10 +30,12 @@ const (
 	// records. The charge for that Commit, commitBytesMax plus partBytes for each part, still fits into one tenant's
 	// half of the default ReceivedBytesMax.
 	partsMax = 1 << 17
-	// A request is large if its encoded size is at least largeBytes. The node executes at most largeRequestsMax large
-	// requests of one party at a time. The others wait, which leaves CPU, disk and network capacity to other parties.
+	// A request is large if its encoded size is at least largeBytes, or if it has at least largeParts parts. The node
+	// executes at most largeRequestsMax large requests of one party at a time. The others wait, which leaves CPU,
+	// memory, disk and network capacity to other parties.
 	largeRequestsMax = 2
 	largeBytes       = 128 << 10
+	largeParts       = 4096
 	// ReceiveTimeout bounds the time that one message may take to arrive.
 	ReceiveTimeout = 20 * time.Second
 	// pipeCallsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024

@@ -176,9 +176,11 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 
 // WaitForTurn must be called before a message is processed. If the message is large, it waits for a turn: each party
 // may have only largeRequestsMax large messages in progress. The turn ends when the message's charge is released. A
-// pipe's messages need no turn.
-func (s *Share) WaitForTurn(ctx context.Context) error {
-	if s.requestCharge < largeBytes || s.Rule.OpensPipe {
+// pipe's messages need no turn. parts is the number of the message's parts, or 0 if they are not counted yet; a second
+// call may then follow.
+func (s *Share) WaitForTurn(ctx context.Context, parts int) error {
+	large := s.requestCharge >= largeBytes || parts >= largeParts
+	if !large || s.holdsTurn || s.Rule.OpensPipe {
 		return nil
 	}
 	if err := s.control.turns.Acquire(ctx, s.party); err != nil {
