@@ -73,5 +73,11 @@ func (s *store) leaseClock() func() time.Duration {
 // tickRateMax limits how much a fast clock speeds up ticks, as a factor.
 const tickRateMax = 1.5
 
+// tickRateMin is the lowest rate at which a store ticks. Overlapping faults multiply their factors, and a tick that is
+// scheduled at such a rate could come hours after the faults have ended.
+const tickRateMin = 0.02
+
 // trueInterval converts a duration on this clock to true time.
-func (c *clock) trueInterval(d int64) int64 { return int64(float64(d) / min(c.rate, tickRateMax)) }
+func (c *clock) trueInterval(d int64) int64 {
+	return int64(float64(d) / max(tickRateMin, min(c.rate, tickRateMax)))
+}
