@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// lockMillis is the time in which a coordinator must commit or send a heartbeat. After it, any node may commit or
-	// abort the transaction.
+	// lockMillis is a transaction's time limit: its coordinator must commit or send a heartbeat within this time.
+	// Afterwards, any node may commit or abort the transaction.
 	lockMillis = 3000
 	// oneRoundKeys and oneRoundBytes limit the number and total size of the keys of a transaction that commits in one
 	// round. Recovery must check every key of such a transaction.
@@ -31,11 +31,13 @@ const (
 	recordOverhead = 80
 	// drainTimeout is how long Drain lets background work run before cancelling it.
 	drainTimeout = time.Second
-	// settlingMax bounds the transactions that are settled in the background. A tenant gets another slot only while it
-	// uses fewer slots than remain free. Transactions without a slot are settled before their callers get the answer.
+	// settlingMax is the number of slots for settling transactions in the background; each transaction takes one. For
+	// fairness, a tenant gets another slot only while it uses fewer slots than remain free. Transactions without a slot
+	// are settled before their callers get the answer.
 	settlingMax = 1000
-	// Each attempt writes all intents anew. A Commit gives up once it has made at least attemptsMin attempts and they
-	// have written at least attemptsBytes. The caller may retry, and is then charged for a new request.
+	// Each attempt writes all intents again, at no extra charge to the tenant. To bound this cost, a Commit gives up
+	// once it has made at least attemptsMin attempts and they have written at least attemptsBytes. The caller may
+	// retry, and is then charged for a new request.
 	attemptsMin   = 4
 	attemptsBytes = 1 << 20
 )
@@ -68,8 +70,9 @@ type Coordinator struct {
 	cancel     context.CancelFunc // cancels the lifetime context
 	draining   chan struct{}      // closed by Drain
 
-	// contended has the keys of the attempts that prewrite in key order. A new transaction on such a key skips its
-	// parallel attempt, which would probably be aborted. This is only a hint: both kinds of attempt are always safe.
+	// contended holds the keys of the attempts that are currently prewriting in key order. A new transaction on such a
+	// key skips its parallel attempt, which would probably be aborted. This is only a hint: both kinds of attempt are
+	// always safe.
 	contended wait.Keys
 
 	recentReads recentReads
@@ -77,10 +80,10 @@ type Coordinator struct {
 	mu struct {
 		sync.Mutex
 		recovering map[transactionID]bool   // transactions that Recover is working on
-		slots      map[proto.TenantID]int   // transactions that are settled in the background
+		slots      map[proto.TenantID]int   // slots in use (see settlingMax)
 		slotsTotal int                      // the sum over all tenants in slots
-		large      map[requestKey]*progress // large transactions whose callers wait
-		stalled    int                      // large transactions that are settled in the background
+		large      map[requestKey]*progress // large transactions whose Commit has not returned
+		stalled    int                      // number of stalled transactions (see stalledMax)
 
 		finished map[proto.TenantID]*forgetBatch // the batch that forgetLater adds to
 		stopped  bool                            // Drain was called
@@ -114,7 +117,7 @@ func (c *Coordinator) Drain() {
 	c.goroutines.Wait()
 }
 
-// detach returns a context that ends with the coordinator instead of the caller.
+// detach returns a context that keeps the values of ctx, but ends when c.lifetime ends instead of when ctx ends.
 func (c *Coordinator) detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(c.lifetime, cancel)
@@ -136,7 +139,7 @@ func (c *Coordinator) Commit(
 		defer cancel()
 	}
 	if n := len(req.Mutations); n > 0 && n*len(req.Mutations[0].Key) > primaryBytesMax {
-		return nil, rpcerr.TooLarge("first key, times the number of mutations",
+		return nil, rpcerr.TooLarge("length of the first key times the number of mutations",
 			n*len(req.Mutations[0].Key), primaryBytesMax)
 	}
 	pause, deferChecks := c.cfg.BackoffMin, false
@@ -179,7 +182,8 @@ func (c *Coordinator) Commit(
 }
 
 // inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax). A large
-// transaction never gets a slot, because its memory is charged to the tenant only until the call returns.
+// transaction never gets a slot, because it holds much memory, which counts against the tenant's limits only until
+// Commit returns.
 func (t *transaction) inBackground(ctx context.Context, f func(context.Context)) {
 	c, tenant := t.c, t.tenant
 	ctx, cancel := c.detach(ctx)

@@ -8,33 +8,36 @@
 //   - A lock-only intent blocks writes to a key that the transaction has only read. It never becomes a version.
 //   - The primary key is the one key of a transaction on which its outcome is decided. Every other intent points to it.
 //   - A mark is the record of that outcome, stored with the primary key.
+//   - A condition requires a key to have a certain version. The transaction commits only if all its conditions hold.
+//   - A transaction's part is the subset of its keys that lie in one range.
 //   - To settle a transaction is to turn its intents into versions after a commit, or to remove them after an abort.
 //   - A one-round transaction is committed as soon as all its intents are written. A two-round transaction needs a
 //     second round of replication, which commits the primary key.
 //
 // The life of a commit (Coordinator.Commit):
 //
-//  1. The coordinator takes a start timestamp from the oracle. It also serves as the transaction's id.
+//  1. The coordinator takes a start timestamp from the oracle. The timestamp also serves as the transaction's id.
 //  2. It sends a prewrite to each range, in parallel. The range checks the conditions on the keys that it will change,
-//     and writes their intents. In the first attempt of a small transaction, keys that have only conditions are checked
-//     too, and get lock-only intents, unless other transactions use them (transaction.lockReads).
+//     and writes their intents. In the first attempt of a small transaction, the range also checks the keys that have a
+//     condition but no mutation, and gives them lock-only intents. This is skipped if other transactions are using
+//     those keys (transaction.lockReads).
 //  3. If the transaction is small and has no conditions left to check, it is now committed, in one round. Otherwise the
 //     coordinator checks the remaining conditions by reading at the commit timestamp, and commits the primary key in a
 //     second round.
-//  4. The transaction is settled in the background, starting with the primary key. The mark preserves the outcome until
-//     no intents are left. A later command, shared by many transactions, updates the marks to say that no intents are
-//     left (forget.go).
+//  4. The transaction is settled in the background, starting with the primary key. The mark must be kept as long as any
+//     intent is left. Afterwards, one command for many transactions flags their marks as no longer needed, so that
+//     garbage collection can remove them (forget.go).
 //
-// An append is a mutation of its stream's head. The primary key is that of the first mutation or, without mutations,
-// the head of the first stream. Only the primary key's range decides whether the request is a duplicate. For a
-// duplicate, the coordinator reads the sequence numbers of the records from the streams
-// (transaction.committedResponse).
+// An append to a stream counts as a mutation of the stream's head, the row that holds the stream's state. The primary
+// key is that of the first mutation or, without mutations, the head of the first stream. Only the primary key's range
+// decides whether the request is a duplicate, that is, a retry of a request that has committed. For a duplicate, the
+// coordinator reads the sequence numbers of the records from the streams (transaction.committedResponse).
 //
-// If a range refuses its part, the transaction is aborted, first on the primary key. If the cause is the intent of
-// another transaction, the coordinator starts again, this time range by range in the order of the keys, and waits for
-// other transactions. A transaction on keys that are known to be contended begins in this way. A parallel attempt never
-// waits while it holds intents, and an ordered one waits only for keys greater than those it has locked. So there is no
-// deadlock.
+// If a range refuses its part, the coordinator aborts the transaction, starting with the primary key. If the cause is
+// the intent of another transaction, the coordinator starts again, this time range by range in the order of the keys,
+// and waits for other transactions. A transaction on keys that are known to be contended uses this ordered mode from
+// its first attempt. A parallel attempt never waits while it holds intents, and an ordered one waits only for keys
+// greater than those it has locked. So there is no deadlock.
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
 // two rounds, and is settled before Commit returns, unless a range stalls (transaction.commitLarge). Until its primary
@@ -42,22 +45,23 @@
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
 // node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round transaction
-// extends its limit by sending heartbeats. If a request is still being retried after the limit of its first attempt,
-// further attempts use two rounds so that they can send heartbeats.
+// extends its limit by sending heartbeats. If the coordinator is still retrying a request after the time limit of its
+// first attempt, further attempts use two rounds so that they can send heartbeats.
 //
 // Invariants:
 //
 //	C1. The commit timestamp is the greatest timestamp of the intents. A prewrite takes its timestamp while holding
 //	    its latches, like every write, and a read waits for all intents at or below its read timestamp. A read
-//	    therefore sees the whole transaction if it is at or above the commit timestamp, and none of it otherwise.
-//	C2. The outcome is decided on the primary key, and never changes: its intent is replaced by a mark in the same log
-//	    entry. While the primary key has its intent, no other intent of the transaction has become a version.
-//	C3. A committed transaction keeps its mark until all its intents are gone. So an intent is aborted if its primary
-//	    key has neither an intent nor such a mark.
+//	    therefore sees the whole transaction if the read timestamp is at or above the commit timestamp, and none of the
+//	    transaction otherwise.
+//	C2. The outcome is decided on the primary key, and never changes. A single log entry removes that key's intent and
+//	    writes the mark. While the primary key has its intent, no other intent of the transaction has become a version.
+//	C3. A committed transaction keeps its mark until all its intents are gone. So if the primary key has neither an
+//	    intent nor a commit mark, any other intent of the transaction can be aborted.
 //	C4. Other nodes recover a transaction only after its time limit (lockMillis). Ranges reject the prewrites of a
 //	    one-round transaction after that limit, so an intent that is missing during recovery can never appear later.
-//	    The prewrites of a two-round transaction are still accepted. If recovery finds neither an intent nor a mark on
-//	    the primary key, it therefore writes an abort mark, which prevents a later commit.
+//	    The prewrites of a two-round transaction are accepted even after the limit. So if recovery finds neither an
+//	    intent nor a mark on the primary key, it writes an abort mark, which makes a later prewrite of that key fail.
 //	C5. Prewrite and settle commands are idempotent, and may be delivered late. A late prewrite of the primary key is
 //	    rejected because of the mark. A late prewrite of another key may leave a stray intent. That intent never
 //	    becomes a version, and is removed when a command meets it.
@@ -65,9 +69,10 @@
 //	    removed only after the outcome is decided, so the next write gets a greater timestamp. The prewrite fails if
 //	    the value may expire within the time limit. For C1 to C5, a lock-only intent counts like any other, except
 //	    that reads do not wait for it.
-//	C7. A failed condition is reported only if no copy of the request had committed before it failed. The primary
-//	    key's prewrite checks for a duplicate, and its intent keeps other copies from committing. If recovery has
-//	    removed that intent meanwhile, the coordinator starts again instead of reporting the failure.
+//	C7. A failed condition is reported only if no other attempt of the same request had committed when the condition was
+//	    checked. Otherwise the request's own writes could be the cause of the failure. The primary key's prewrite checks
+//	    for an earlier commit, and from then on its intent keeps other attempts from committing. If recovery has removed
+//	    that intent meanwhile, the coordinator starts again instead of reporting the failure.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its

@@ -26,8 +26,8 @@ type forgetBatch struct {
 }
 
 // forgetLater arranges for the transaction's mark to record that no intents are left, which allows garbage collection
-// to remove the mark (C3). No command waits for this step, so many transactions share its log entry. If the step is
-// lost, garbage collection finds the mark and starts the transaction's recovery.
+// to remove the mark (C3). No command waits for this update, so it can be delayed until many transactions share one log
+// entry. If the update is lost, garbage collection finds the mark and starts the transaction's recovery.
 func (s *settler) forgetLater(ctx context.Context) {
 	c := s.c
 	c.mu.Lock()
@@ -36,7 +36,7 @@ func (s *settler) forgetLater(ctx context.Context) {
 	if b == nil || b.bytes >= forgetBytes {
 		b = &forgetBatch{}
 		c.mu.finished[s.tenant] = b
-		sender := &settler{c: c, tenant: s.tenant} // s would keep the whole request in memory
+		sender := &settler{c: c, tenant: s.tenant} // using s would keep its request in memory
 		ctx, cancel := c.detach(ctx)
 		c.goroutines.Add(1)
 		c.cfg.Wait.Go(func() {

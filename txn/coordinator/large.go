@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// A transaction has one batch of prewrites in flight at a time. A batch ends when it has batchKeys keys or
-	// batchBytes. A transaction with several batches is large.
+	// A transaction has one batch of prewrites in flight at a time. A batch is full when it has batchKeys keys or
+	// reaches batchBytes. A transaction with several batches is large.
 	batchKeys  = 2048
 	batchBytes = 1 << 20
 	// A committed transaction has stalled if none of its intents has become a version for stallTime. Up to stalledMax
@@ -24,8 +24,8 @@ const (
 	stalledMax = 8
 )
 
-// makeBatches divides the indexes of t.locks into batches, in the order of the keys. sizes has the bytes of each
-// intent.
+// makeBatches divides the indexes of t.locks into batches, in the order of the keys. sizes[i] is the approximate size
+// in bytes of the intent for t.locks[i].
 func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
 	keysMax := batchKeys
 	if fault.Buggify("small-batches") {
@@ -70,8 +70,9 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 }
 
 // commitLarge turns the other intents of a large transaction into versions, after the commit of its primary key. It
-// waits for that to finish, so that a caller cannot write intents faster than they are settled. If the work stalls,
-// it goes on in the background: the caller must learn of the commit even if a range has become unavailable.
+// waits for this work to finish, so that a caller cannot write intents faster than they are settled. If the work stalls
+// (see stallTime), commitLarge returns and leaves it running in the background, because the caller must learn of the
+// commit even if a range has become unavailable.
 func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 	c, s, others := t.c, t.settler, t.others // the goroutine must not keep t and its values in memory
 	ctx, cancel := c.detach(ctx)

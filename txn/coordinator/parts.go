@@ -20,7 +20,7 @@ type Ranges interface {
 
 // PerRange calls send for the items in each range, one range after the other in the order of their keys. It stops at
 // the first error. key returns the replicated key of an item. If send returns mvcc.ErrMultiRange because the range was
-// split meanwhile, PerRange calls it again for smaller parts.
+// split meanwhile, PerRange divides these items among the new ranges and calls send again.
 func PerRange[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte, send func([]T) error,
 ) error {
@@ -72,8 +72,8 @@ func sendPart[T any](
 	return err
 }
 
-// group groups items by the range that holds their keys, in the order of the ranges. Items keep their order in a
-// group.
+// group groups items by the range that holds their keys, in the order of the ranges. Within a group, items keep their
+// original order.
 func group[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte,
 ) (groups [][]T, err error) {

@@ -7,9 +7,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// progress counts the keys of one attempt at a large transaction.
+// progress counts the intents that one attempt of a large transaction has written and committed.
 type progress struct {
-	total     uint32
+	total     uint32        // intents that the transaction needs
 	prepared  atomic.Uint32 // intents that are written
 	committed atomic.Uint32 // intents that have become versions; after a split, some count twice
 }

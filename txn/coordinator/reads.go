@@ -11,26 +11,27 @@ import (
 const (
 	// lockedReadsMax is the greatest number of conditions that a transaction protects by lock-only intents.
 	lockedReadsMax = 16
-	// A key is hot for hotMillis after a transaction has read it. That is usually enough to settle the transaction.
+	// A key counts as hot for hotMillis after a transaction has read it, because it may still have that transaction's
+	// lock-only intent. Most transactions are settled within this time.
 	hotMillis = 100
 )
 
-// recentReads remembers when this coordinator's transactions last read a key without writing it. A slot has the key's
-// hash in its upper half, and the time in milliseconds in its lower half. Keys that share a slot evict each other.
-// This is only a hint: a transaction is safe with and without lock-only intents.
+// recentReads remembers when this coordinator's transactions last read a key without writing it. It is a hash table.
+// Each slot has the key's hash in its upper 32 bits, and the time in milliseconds in its lower 32 bits. Keys that share
+// a slot evict each other. This is only a hint: a transaction is safe with and without lock-only intents.
 type recentReads [4096]atomic.Uint64
 
 // note records a read of a replicated key, and reports whether the key was hot.
 func (r *recentReads) note(key []byte, millis int64) (hot bool) {
 	hash := crc32.ChecksumIEEE(key)
 	last := r[hash%uint32(len(r))].Swap(uint64(hash)<<32 | uint64(uint32(millis)))
-	age := int32(uint32(millis) - uint32(last)) // negative if transactions overtake each other
+	age := int32(uint32(millis) - uint32(last)) // negative if a newer transaction came first
 	return uint32(last>>32) == hash && -hotMillis < age && age < hotMillis
 }
 
 // lockReads adds the keys that the transaction has only read to t.locks, if that lets it commit in one round (C6). It
-// does nothing if one of them is hot or contended: a key has at most one intent, so the attempt would probably be
-// aborted. It must only be called for a first, parallel attempt.
+// does nothing if one of these keys is hot or contended. Such a key probably has another transaction's intent, which
+// would abort the attempt. lockReads must only be called for a first, parallel attempt.
 func (t *transaction) lockReads() {
 	if n := len(t.deferred); n == 0 || n > lockedReadsMax || len(t.locks) == 0 {
 		return

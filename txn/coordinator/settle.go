@@ -39,8 +39,8 @@ func (s *settler) send(
 	return s.c.cfg.Ranges.Send(ctx, cmd)
 }
 
-// duplicate is used for fault injection. It sends one copy of a command now and another after a random delay, and
-// ignores the answers (C5).
+// duplicate is fault injection that tests C5. It sends one copy of a command now and another after a random delay, and
+// ignores the responses.
 func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
 	cfg, late := &s.c.cfg, cmd
 	cfg.Wait.Go(func() {
@@ -122,9 +122,9 @@ type transactionID struct {
 	start  proto.Timestamp
 }
 
-// Recover commits or aborts the transaction of an intent that a command has met, if the transaction's time limit has
-// passed. The recovery runs in the background, because the command may give up before it is done. The Coordinator runs
-// at most one recovery of a transaction at a time.
+// Recover is called when a command has met an intent. It commits or aborts the intent's transaction if that
+// transaction's time limit has passed. The recovery runs in the background, because the command may give up before it
+// is done. The Coordinator runs at most one recovery of a transaction at a time.
 func (c *Coordinator) Recover(
 	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError,
 ) {
@@ -140,7 +140,7 @@ func (c *Coordinator) Recover(
 	c.cfg.Wait.Go(func() {
 		defer c.goroutines.Done()
 		defer cancel()
-		_ = c.recover(ctx, tenant, locked) // the commands that still wait call Recover again
+		_ = c.recover(ctx, tenant, locked) // on failure, waiting commands call Recover again
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.mu.recovering, id)
@@ -160,7 +160,7 @@ func (c *Coordinator) recover(
 	s := &settler{c: c, tenant: tenant, start: locked.Start, primary: locked.Primary}
 	until, err := s.keepAlive(ctx, 0)
 	if err != nil {
-		return fmt.Errorf("ask for the heartbeats of a transaction: %w", err)
+		return fmt.Errorf("query the time limit of a transaction: %w", err)
 	}
 	if now.Physical() <= until {
 		fault.Reached("transaction-kept-alive")
@@ -169,14 +169,14 @@ func (c *Coordinator) recover(
 	fault.Reached("transaction-recovered")
 	ended, err := s.decide(ctx)
 	if err != nil {
-		return fmt.Errorf("end a transaction: %w", err)
+		return fmt.Errorf("decide the outcome of a transaction: %w", err)
 	}
 	left := ended.Others
 	here := keys.Routing(locked.Key)
 	if !slices.ContainsFunc(left, func(k []byte) bool { return bytes.Equal(k, here) }) {
-		left = append(left, here) // a late prewrite has left this intent
+		left = append(left, here) // not listed by the primary key, for example after a late prewrite
 	}
-	// Settle the key that the command is waiting for first, so that the other batches of its range do not delay it.
+	// If settling takes several batches, start with the key that the command is waiting for.
 	if len(left) > batchKeys {
 		step := internalpb.SettleRequest_STEP_ABORT
 		if ended.Committed != 0 {
@@ -195,8 +195,9 @@ func (c *Coordinator) recover(
 	return s.abortRange(ctx, locked.Key)
 }
 
-// abortRange removes all intents of an aborted transaction from the range that holds a key. It is for a transaction
-// whose list of keys is gone or was never written. Otherwise a scan would wait for each of its intents in turn.
+// abortRange removes all intents of an aborted transaction from the range that holds a key. It is used when the primary
+// key's list of the other keys is gone or was never written. Without it, a scan would have to wait and start a recovery
+// for each of these intents in turn.
 func (s *settler) abortRange(ctx context.Context, key []byte) error {
 	d, err := s.c.cfg.Ranges.Range(ctx, key)
 	if err != nil {
@@ -221,7 +222,7 @@ func (s *settler) abortRange(ctx context.Context, key []byte) error {
 	}
 }
 
-// ownKeys returns the keys of those locks that belong to the transaction, without the tenant prefix.
+// ownKeys selects the locks that belong to the transaction, and returns their keys without the tenant prefix.
 func (s *settler) ownKeys(locks []*vipkvpb.Lock) (own [][]byte) {
 	for _, l := range locks {
 		switch {

@@ -25,8 +25,8 @@ type transaction struct {
 	settler
 	req     *vipkvpb.CommitRequest
 	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
-	// locks are the replicated keys that get intents: those of the mutations, then the heads of the streams, then
-	// those that lockReads adds. The first is the primary key.
+	// locks are the replicated keys that get intents: first the mutations' keys, then the heads of the streams, then
+	// the keys that lockReads adds. The first is the primary key.
 	locks   [][]byte
 	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
 	batches [][]int  // indexes into locks: see makeBatches
@@ -51,12 +51,12 @@ type answers struct {
 	hasRecords       bool
 	notDuplicate     bool        // the primary key's range found no earlier commit
 	refusal          error       // an error that no retry can fix
-	refusedByPrimary bool        // refusal is from the range of the primary key
+	refusedByPrimary bool        // the refusal came from the primary key's range
 	retry            *retryError // another attempt may succeed
 	expiring         bool        // a value that the attempt relies on may expire before the commit
-	expires          int64       // earliest expiry of such values; 0: none expires
+	expires          int64       // earliest expiry of such values, in Unix ms; 0: none expires
 
-	appended []*vipkvpb.AppendResponse // for each append, without a version
+	appended []*vipkvpb.AppendResponse // one per append; Version is set after the commit
 }
 
 // retryError is returned when an attempt was aborted, and another one may succeed.
@@ -65,15 +65,15 @@ type retryError struct{ cause error }
 func (e *retryError) Error() string { return "the transaction was aborted: " + e.cause.Error() }
 func (e *retryError) Unwrap() error { return e.cause }
 
-// conflict returns the retryError of a transaction that met another one.
+// conflict returns the retryError for an attempt that has conflicted with another transaction.
 func (c *Coordinator) conflict() *retryError {
 	reason := "other transactions change the same keys"
 	return &retryError{rpcerr.Throttled(reason, c.cfg.BackoffMax)}
 }
 
-// newTransaction returns an attempt. If deferChecks is true, all conditions are checked at the commit timestamp instead
-// of in the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit sets deferChecks
-// after an attempt has failed because such a value might expire before the commit.
+// newTransaction prepares one attempt to commit req. If deferChecks is true, all conditions are checked at the commit
+// timestamp instead of in the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit
+// sets deferChecks after an attempt has failed because such a value might expire before the commit.
 func newTransaction(
 	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, start proto.Timestamp,
 	deferChecks bool,
@@ -113,8 +113,8 @@ func newTransaction(
 	return t
 }
 
-// fitsOneRound reports whether the transaction has no spans to check, and is small enough for one round even with n
-// more keys of the given total size.
+// fitsOneRound reports whether the transaction has no spans to check (CommitRequest.Unchanged), and is small enough for
+// one round even with n more keys of the given total size.
 func (t *transaction) fitsOneRound(n, size int) bool {
 	return len(t.req.Unchanged) == 0 && !t.large() &&
 		len(t.others)+n < oneRoundKeys && t.keyBytes+size <= oneRoundBytes
@@ -212,22 +212,26 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	return nil, err
 }
 
-// lostPrimary reports whether recovery may have removed the primary key's intent before the attempt's own abort, whose
-// response is ended. It is false if that does not matter: a one-round attempt, or one with a single intent, evaluates
-// its conditions only at timestamps before any recovery.
+// lostPrimary reports whether recovery may have removed the primary key's intent before the attempt aborted itself. If
+// so, another attempt of the request may have committed and caused a condition to fail (C7). The parameter ended is the
+// response to the abort.
+//
+// lostPrimary returns false for a one-round attempt and for an attempt with a single intent. Both evaluate their
+// conditions only at timestamps before any recovery.
 func (t *transaction) lostPrimary(ctx context.Context, ended *internalpb.SettleResponse) bool {
 	locked := t.answers.notDuplicate && !t.answers.refusedByPrimary
 	if !locked || t.oneRound || len(t.others) == 0 || len(ended.Others) > 0 {
 		return false
 	}
-	// The intent was already gone. Within the time limit, only a copy of the abort can have removed it (C4).
+	// The abort found no intent. Recovery cannot run within the time limit (C4), so until then the only explanation is
+	// that the abort was delivered twice.
 	now, err := t.c.cfg.Oracle.Timestamps(ctx, 1)
 	return err != nil || now.Physical() > t.start.Physical()+t.ttlMillis
 }
 
 // committedResponse returns the response of a request that turns out to be committed already, by an earlier attempt or
-// despite an error in this one. It asks the streams for the numbers of the records. version is the commit timestamp, or
-// 0 if only the first stream is known to have its records.
+// despite an error in this one. It reads the sequence numbers of the appended records from the streams. version is the
+// commit timestamp, or 0 if only the first stream is known to have its records.
 func (t *transaction) committedResponse(
 	ctx context.Context, version uint64, duplicate bool,
 ) (*vipkvpb.CommitResponse, error) {
@@ -251,7 +255,7 @@ func (t *transaction) committedResponse(
 	case version == 0 && (errors.As(err, &conflict) || errors.As(err, &reused)):
 		return nil, err // another request has appended to the first stream
 	case err != nil: // returning err itself would tell the caller that nothing was written
-		return nil, rpcerr.Ambiguous("the numbers of the appended records could not be read")
+		return nil, rpcerr.Ambiguous("the sequence numbers of the appended records could not be read")
 	case version == 0:
 		version = appended[0].Version
 	}
@@ -319,7 +323,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	case err != nil && retry == rpcerr.Final:
 		a.refuse(renumber(err, conditions), primary)
 		a.notDuplicate = a.notDuplicate || primary
-		if !primary { // the primary's refusal takes precedence, so only that one ends the attempt
+		if !primary { // go on: the primary key's range may still report a duplicate (see refuse)
 			return nil
 		}
 	case err != nil && retry == rpcerr.Later:
@@ -345,6 +349,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	return errStop
 }
 
+// errStop makes prewriteBatches stop sending. The reason is in transaction.answers.
 var errStop = errors.New("the transaction cannot be committed")
 
 // refuse records that a range has refused the request, and chooses which refusal to report. Among failed conditions,
@@ -369,7 +374,8 @@ func (t *transaction) pick(indexes []int) (out []*vipkvpb.Condition) {
 	return out
 }
 
-// renumber makes a ConditionFailedError name the index that the condition has in the client's request.
+// renumber translates the index in a ConditionFailedError from a command's list of conditions to the client's list.
+// conditions[i] is the client's index of the command's condition i. Other errors are returned unchanged.
 func renumber(err error, conditions []int) error {
 	var failed *rpcerr.ConditionFailedError
 	if errors.As(err, &failed) && int(failed.Index) < len(conditions) {
@@ -436,7 +442,8 @@ func (t *transaction) checkPart(
 	return err
 }
 
-// commitPrimary makes the commit final.
+// commitPrimary commits the primary key, which makes the outcome final (C2). It fails with a retryError if the
+// transaction has been aborted meanwhile.
 func (t *transaction) commitPrimary(ctx context.Context, commit proto.Timestamp) error {
 	if fault.Buggify("coordinator-sleeps") {
 		_ = t.c.cfg.Wait.Sleep(ctx, 2*lockMillis*time.Millisecond)
