@@ -17,7 +17,7 @@ import (
 type appender struct {
 	*eval
 	keys   streamKeys
-	h      headRow
+	h      headRow // the stream's head; evaluation updates it before writing it back
 	window *Window // if the leader has no cached window, nil until loadWindow is called
 }
 
@@ -94,13 +94,13 @@ func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
 type matchedRecord struct {
 	seq     uint64
 	version proto.Timestamp // of its append; 0 if the record was truncated or lies in another range
-	same    bool            // its body equals the request's, or cannot be compared
+	same    bool            // its body equals the request's, or the original body is unavailable
 }
 
-// duplicate looks up the ids of the request's records. If the stream has all of them, in a row and with the same
-// bodies, it returns the response of a duplicate. If it has none, the request is new and duplicate returns nil.
-// Anything else is a conflict. duplicate stops at the first difference, so the amount that it decrypts is limited to
-// the size of the request plus one record.
+// duplicate looks up the ids of the request's records. If the stream has all of them, with consecutive sequence numbers
+// and the same bodies, the request is a retry and duplicate returns its response. If the stream has none of them, the
+// request is new and duplicate returns nil. Anything else is a conflict. duplicate stops at the first difference, so
+// the amount that it decrypts is limited to the size of the request plus one record.
 func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	var first *matchedRecord
 	for i := range r.Records {
@@ -144,7 +144,8 @@ func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
 	return a.window.find(id.hash(a.h.epoch), a.Now)
 }
 
-// find returns the record with an id, or nil if the stream has none or has forgotten it.
+// find returns the record that has the given id, and compares its body with body. It returns nil if the stream has no
+// such record or the id has expired.
 func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 	seq, ok := a.seqOf(id)
 	if !ok {
@@ -233,9 +234,9 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 	return a.finish(added, false)
 }
 
-// finish writes the head. Before that it saves the ids of the open records (those in no id block yet) in an id block if
-// there are enough of them or saveAll is set, and deletes expired id blocks. It changes the window last, when no step
-// can fail any more.
+// finish updates the tail block. added has the ids of the records that this command appends. If there are enough open
+// records, or saveAll is set, finish saves their ids in an id block. Then it deletes expired id blocks and writes the
+// head. It changes the window last, when no step can fail any more.
 func (a *appender) finish(added []windowID, saveAll bool) error {
 	w := a.window
 	open := len(w.from(a.h.savedSeq+1)) + len(added)
@@ -276,8 +277,8 @@ func (a *appender) finish(added []windowID, saveAll bool) error {
 }
 
 // saveIDs makes an id block of the open records, except for expired ids. If the newest stored block is small, saveIDs
-// merges it into the new one, since each block repeats the stream's name. It returns the new block and the remaining
-// ones.
+// merges it into the new one. That saves space, because the key of each block repeats the stream's name. It returns the
+// new block, and the stored blocks that remain.
 func (a *appender) saveIDs(added []windowID) (b *idBlock, others []idBlock) {
 	first, others := a.h.savedSeq+1, a.window.blocks
 	if n := len(others); n > 0 && others[n-1].count < idBlockRecords &&
@@ -302,7 +303,7 @@ func (a *appender) deleteIDs(b *idBlock) {
 }
 
 // evict deletes expired id blocks and returns the remaining blocks. It stops after evictBlocks deletions, unless more
-// are required to make room for a new block, whose size is given by need.
+// are required to make room for a new block of need bytes.
 func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
 	for n := 0; len(blocks) > 0 && !remembered(blocks[0].newest, a.Now); n++ {
 		if n >= evictBlocks && a.h.blockBytes+need <= TailBytesMax {
@@ -314,8 +315,8 @@ func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
 	return blocks
 }
 
-// tailFullError returns the error for a command with an id block that does not fit into the tail block. It says when
-// the oldest ids expire.
+// tailFullError returns the error for a command whose new id block would exceed TailBytesMax. The error tells the
+// client to retry when the oldest block has expired.
 func (a *appender) tailFullError(blocks []idBlock) error {
 	wait := int64(1)
 	if len(blocks) > 0 {

@@ -31,8 +31,9 @@ func (c *Command) batchAppend(r *vipkvpb.BatchAppendRequest) error {
 	return cmp.Or(validWithoutIDs(r.Appends), validRequestID(r.RequestId))
 }
 
-// batchAppend carries out the appends of a batch whose streams all have their tails in this range. A locked stream must
-// not hold up the others, so it gets the outcome Throttled. Only a batch of one append waits for the intent.
+// batchAppend carries out the appends of a batch whose streams all have their tails in this range. A stream that a
+// transaction has locked must not delay the other streams, so its append gets the outcome Throttled. Only a batch of
+// one append waits for the intent.
 func (e *eval) batchAppend(r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendResponse, error) {
 	if err := e.checkIssued(r.RequestId); err != nil {
 		return nil, err
@@ -61,7 +62,8 @@ func (e *eval) batchAppend(r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendR
 }
 
 // Detecting a conflict can require decrypting a large stored record, and the tenant is not charged for that work. Once
-// a batch has decrypted wastedMax bytes of conflicting records, its remaining appends are throttled for wastedPauseMs.
+// a batch has decrypted wastedMax bytes of conflicting records, its remaining appends are refused, and may be retried
+// after wastedPauseMs.
 const (
 	wastedMax     = 1 << 20
 	wastedPauseMs = 100
@@ -90,7 +92,9 @@ func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendRespons
 }
 
 // AfterAmbiguous returns the response for the caller if an earlier attempt of the command got no answer. That attempt
-// may still take effect, so the refusals in the response to a BatchAppend become Ambiguous, unless they are permanent.
+// may still take effect, so an append of a BatchAppend that was refused now may succeed after all. AfterAmbiguous
+// replaces each such refusal by an AmbiguousError, unless the refusal proves that the earlier attempt fails too
+// (rpcerr.Settles). Responses to other commands are returned unchanged.
 func (c *Command) AfterAmbiguous(resp *Response) *Response {
 	r, ok := c.Message.(*vipkvpb.BatchAppendRequest)
 	if !ok {

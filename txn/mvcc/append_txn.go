@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"fmt"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -14,12 +13,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// pendingAppend is an append whose records have their numbers and are sealed, but are not in the stream yet. A
-// transaction keeps it in its intent on the stream's head (I9).
+// pendingAppend is an append whose records have been numbered and sealed, but are not in the stream yet. A transaction
+// keeps it in its intent on the stream's head (I9).
 type pendingAppend struct {
 	first   uint64 // sequence number of the first record
 	epoch   [epochBytes]byte
-	records [][]byte // stored versions
+	records [][]byte // each record, encoded as a stored version
 }
 
 func (p *pendingAppend) append(b []byte) []byte {
@@ -57,7 +56,7 @@ func WithID(appends []*vipkvpb.AppendRequest, id *vipkvpb.RequestId) []*vipkvpb.
 }
 
 // loadOneOf is like load, for a command that appends to several streams. It takes the stream's window from Env.Streams
-// and fills it.
+// and brings the window up to date.
 func (e *eval) loadOneOf(name []byte) (*appender, error) {
 	a, err := e.load(name)
 	if err != nil {
@@ -93,7 +92,7 @@ func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse,
 }
 
 // appendedBefore reports whether the stream has the records of an append. A Commit without mutations writes no version
-// that could store its request id, so its first append says whether it is a duplicate.
+// that could store its request id, so the records of its first append are used to detect a retry.
 func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
 	a, err := e.loadOneOf(r.Stream)
 	if err != nil {
@@ -199,15 +198,15 @@ func (e *eval) lockStream(
 	return nil
 }
 
-// reserve returns the stored form of a pending append. It makes every check that could refuse the append, since the
-// commit must succeed.
+// reserve returns the stored form of a pending append. It runs every check that could refuse the append, because the
+// transaction's commit must not fail later.
 func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
 	a, err := e.checkNew(r)
 	if err != nil {
 		return nil, err
 	}
 	if a.h.version >= e.Now {
-		return nil, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, a.h.version)
+		return nil, errTimestampOrder(e.Now, a.h.version)
 	}
 	if err := a.checkRoom(len(r.Records)); err != nil {
 		return nil, err
@@ -217,7 +216,8 @@ func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
 }
 
 // checkRoom fails unless the tail block has room for the largest id block that an append of count records can write.
-// That block also has the ids of the open records and of a small block before them (saveIDs).
+// Besides the new ids, that block can hold the ids of the open records, and the ids of a small previous block that
+// saveIDs merges into it.
 func (a *appender) checkRoom(count int) error {
 	const idBytesMax = 8 + binary.MaxVarintLen64
 	size := a.h.blockBytes +
@@ -233,10 +233,10 @@ func (a *appender) checkRoom(count int) error {
 
 // commitStream appends the records in the intent on a stream's head. The records get the commit timestamp. The rows of
 // the tail block get Env.Now instead. A cached Window is matched to the stream by the head's version, so that version
-// must be unique to this evaluation. The commit timestamp is not: a retry uses it again.
+// must be unique to this evaluation. The commit timestamp is not unique, because a retry of the command uses it again.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
 	a, err := e.loadOneOf(streamName(prefix))
-	if err != nil || a.h.lastVersion >= commit { // see commitIntent
+	if err != nil || a.h.lastVersion >= commit { // already committed; see commitIntent
 		return err
 	}
 	p, err := parsePending(in.version)

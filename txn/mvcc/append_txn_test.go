@@ -94,7 +94,7 @@ func TestLimitsOfAppendsInACommit(t *testing.T) {
 		"records":  {records("s", 6000), records("t", 6000)},
 		"twice":    {records("s", 1), records("s", 1)},
 		"empty":    {nil},
-		"left out": mvcc.WithID(many[:1], requestID(1, baseMillis)),
+		"unset":    mvcc.WithID(many[:1], requestID(1, baseMillis)),
 	} {
 		_, err := mvcc.Parse(mvcc.Request{Message: &vipkvpb.CommitRequest{Appends: appends}})
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -20,11 +20,12 @@ const BarriersPrefix = "barriers/"
 const (
 	maxBarriers       = 16 // of one tenant
 	maxOwnerBytes     = 64
-	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // from a barrier's timestamp to its expiry
+	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // limit from a barrier's timestamp to its expiry
 	barrierGapMillis  = 250                  // minimum time between changes to a tenant's barriers
 	barrierRetryNanos = barrierGapMillis * 1e6
-	// maxReleased bounds the released barriers that a record remembers. With at most one release per barrierGapMillis,
-	// each is remembered for over a minute. That is longer than a delayed SetBarrier call can stay in flight.
+	// maxReleased limits the released barriers that a BarriersRecord remembers, so that a delayed SetBarrier cannot
+	// restore them. With at most one release per barrierGapMillis, each is remembered for over a minute. That is longer
+	// than a delayed SetBarrier call can stay in flight.
 	maxReleased = 256
 )
 
@@ -44,7 +45,7 @@ func SafePoint(
 func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	switch s := r.Set; {
 	case c.Tenant != proto.SystemTenant:
-		return rpcerr.Invalid("barriers", "are records of tenant 0")
+		return rpcerr.Invalid("barriers", "can be accessed only as the system tenant")
 	case s == nil:
 	case s.Owner == "" || len(s.Owner) > maxOwnerBytes:
 		return rpcerr.Invalid("owner", "must have 1 to 64 bytes")
@@ -64,7 +65,8 @@ func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	return nil
 }
 
-// barriers makes the requested change in the record at key, and returns the result.
+// barriers makes the requested change in the record at key, and returns the tenant's barriers and safe point after the
+// change.
 func (e *eval) barriers(
 	key []byte, r *internalpb.TenantBarriersRequest,
 ) (*vipkvpb.BarriersResponse, error) {
@@ -109,7 +111,7 @@ func barrierHash(owner string, at uint64) uint64 {
 }
 
 // releaseBarrier removes a barrier from the record and remembers the release. It also remembers the release of a
-// barrier that does not exist, because the first SetBarrier may still be on its way.
+// barrier that does not exist, because the SetBarrier that creates it may still be in flight.
 func releaseBarrier(record *internalpb.BarriersRecord, r *vipkvpb.ReleaseBarrierRequest) {
 	record.Barriers = slices.DeleteFunc(record.Barriers, isBarrier(r.Owner, r.At))
 	if hash := barrierHash(r.Owner, r.At); !slices.Contains(record.Released, hash) {
@@ -132,7 +134,7 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 	case i >= 0:
 		record.Barriers[i].ExpiresMs = max(record.Barriers[i].ExpiresMs, now+r.TtlMs)
 	case slices.Contains(record.Released, barrierHash(r.Owner, r.At)):
-		return rpcerr.Invalid("owner", "has released its barrier at this timestamp; use another name")
+		return rpcerr.Invalid("owner", "already released a barrier at this timestamp; use another owner")
 	case len(record.Barriers) >= maxBarriers:
 		return rpcerr.TooLarge("list of barriers", len(record.Barriers)+1, maxBarriers)
 	default:
@@ -142,15 +144,16 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 	return nil
 }
 
-// writeBarriers stores record as the new version of key; last is the current version. The record expires together with
-// its last barrier, so a deleted tenant leaves nothing behind.
+// writeBarriers stores record as the new version of key; last is the current version. The record has an expiry, so a
+// deleted tenant leaves nothing behind.
 func (e *eval) writeBarriers(
 	key []byte, last *foundVersion, record *internalpb.BarriersRecord,
 ) error {
 	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
 		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
 	}
-	// When the record expires, all released barriers are below the safe point.
+	// Keep the record until all its barriers have expired, and at least for HistoryMillis. By then the released
+	// barriers are below the safe point, so they cannot be set again and need not be remembered.
 	h := header{kind: kindPut, start: e.Now, expiry: e.Now.Physical() + e.HistoryMillis + 1}
 	for _, b := range record.Barriers {
 		h.expiry = max(h.expiry, b.ExpiresMs)

@@ -17,16 +17,17 @@ type Request struct {
 	// prefix.
 	Message gproto.Message
 	Tenant  proto.TenantID // the authenticated tenant
-	// Range and Epoch are the range that gets the command, and the version of its epoch that the sender knows. The router
-	// sets them.
+	// Range is the range that gets the command. Epoch is the version of the range's epoch that the sender knows; it
+	// changes with each split or merge. The router sets both.
 	Range proto.RangeID
 	Epoch uint64
-	// Continued marks the second and later commands of a plan for a Read, Truncate or List. The range then answers for its
-	// own records or streams alone, and a Read or Truncate does not read the head.
+	// Continued marks the second and later commands of a plan for a Read, Truncate or List. The range then handles only
+	// the records or streams that it holds, and a Read or Truncate does not read the head.
 	Continued bool
 	// NoWait makes a command that meets the intent of a transaction return an internalpb.Locked. Otherwise it waits.
 	NoWait bool
-	// KeptMs, if not 0, makes a Truncate fail if the stream's retention time (KeepMs) no longer equals KeptMs.
+	// KeptMs, if not 0, is the stream's retention time in milliseconds on which the sender based a Truncate. The
+	// Truncate fails if the retention time has changed since.
 	KeptMs int64
 }
 
@@ -58,18 +59,19 @@ type Command struct {
 	Kind Kind
 	// ReadAt is the timestamp at which a command of KindSnapshot reads; 0: a fresh one.
 	ReadAt uint64
-	// Follower is set if any replica may answer the read. The router first sends such a read to its own node with Local
-	// set, which makes the local replica serve it at a closed timestamp (see package txn).
+	// Follower is set if the read may be answered by a follower as well as by the leader. The router first sends such a
+	// read to its own node with Local set, which makes the local replica serve it at a closed timestamp (see package
+	// txn).
 	Follower *vipkvpb.FollowerRead
 	Local    bool
 	// AddsData is true if the command stores new values or records. It is refused while the range has no disk space for
 	// new data. Deletions and truncations write too, but they free space.
 	AddsData bool
-	// OwnEntry is true if no other write to the same keys may be in the same log entry. The command deletes spans of keys,
-	// and a storage.Overlay cannot show such a deletion to the other write.
+	// OwnEntry is true if no other write to the same keys may be in the same log entry. Writes in one entry see each
+	// other's effects through a storage.Overlay, which cannot represent the span deletions that this command makes.
 	OwnEntry bool
-	// NeedsNoSealer is true if the command neither encrypts nor decrypts values. It also works after the tenant's
-	// encryption keys were destroyed.
+	// NeedsNoSealer is true if the command neither encrypts nor decrypts values. Such a command works even after the
+	// tenant's encryption keys were destroyed.
 	NeedsNoSealer bool
 	// HasTimestamp is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one
 	// from the oracle.
@@ -81,8 +83,8 @@ type Command struct {
 	// PointRead is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
 	PointRead bool
 	// Spans are the spans that the command latches: the written spans in key order, then the read spans in key order.
-	// They are never changed, since earlier attempts may still use them. All writes to one stream latch the key of its
-	// head, wherever the changed records lie.
+	// The slice must not be changed, because earlier attempts of the command may still use it. All writes to one stream
+	// latch the key of its head, wherever the changed records lie.
 	Spans []Span
 	// Route selects the range that evaluates the command. By default this is the range of the first span. Replace and
 	// Redact go to the range of their record, and plans set their own routes.
@@ -98,15 +100,16 @@ type Command struct {
 	// version will store the request id. It is nil if the command uses none. That includes a continued Truncate, which
 	// runs in ranges without the stream's tail.
 	Window []byte
-	// Streams are the prefixes of the streams that a transaction or a batch appends to. It uses the Window of each.
+	// Streams are the prefixes of the streams that a transaction or a batch appends to. The evaluation uses the Window
+	// of each of these streams.
 	Streams []string
 	// Written is the client's message if the command writes for a client, else nil.
 	Written gproto.Message
-	// RequestID points to the request id in a write that can have one, else it is nil.
+	// RequestID points to the request id field of Message. It is nil if this type of message has no such field.
 	RequestID **vipkvpb.RequestId
 	// Term, if not 0, restricts evaluation to that Raft term. At, if not 0, is used as the write timestamp instead of a
-	// fresh one. It must be above all versions of the keys. Because it may be below the timestamp of an earlier read,
-	// reads of those keys are not repeatable.
+	// fresh one. At must be above all versions of the keys. It may be below the timestamp of an earlier read, so
+	// repeating a read of these keys at the same timestamp can give a different result.
 	//
 	// Parse leaves both fields 0. Only the leader of the system range sets them, for its own records, so they are never
 	// sent to other nodes.
@@ -136,7 +139,7 @@ const (
 	KindLock
 )
 
-// Span is a part of the replicated keys, [Start, End), that a command reads or writes.
+// Span is an interval of replicated keys, [Start, End), that a command reads or writes.
 type Span struct {
 	Start, End []byte
 	Write      bool
@@ -171,8 +174,8 @@ func (c *Command) initRead(kind Kind, key []byte) {
 	c.Kind, c.Spans = kind, []Span{pointSpan(key, false)}
 }
 
-// initWrite makes the command a write of r for a client, to one plain key or to the tail of a stream. id is nil if r
-// can have no request id.
+// initWrite makes the command a write that latches one key: a plain key or the head of a stream. r is the client's
+// message, or nil for an internal write. id points to r's request id field, or is nil if there is no such field.
 func (c *Command) initWrite(r gproto.Message, id **vipkvpb.RequestId, key []byte) {
 	c.Kind, c.Spans = KindWrite, []Span{pointSpan(key, true)}
 	c.Written, c.RequestID = r, id

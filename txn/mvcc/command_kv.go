@@ -152,7 +152,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	return nil
 }
 
-// initCommit sets the spans and the price of a command that makes the mutations and appends of r under its conditions.
+// initCommit makes the command a write, and derives its spans and price from r's mutations, appends and conditions.
 func (c *Command) initCommit(r *vipkvpb.CommitRequest) {
 	c.Kind, c.OneRange, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
 	c.Spans = make([]Span, 0, len(r.Mutations)+len(r.Conditions)+len(r.Unchanged))

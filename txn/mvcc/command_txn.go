@@ -12,8 +12,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ownEntryPrice is the price of a command whose cost is not known. It is high enough that the command gets a log entry
-// of its own.
+// ownEntryPrice is the Command.Price, in bytes, of a command whose size is not known. It is high enough that the
+// command gets a log entry of its own.
 const ownEntryPrice = 1 << 20
 
 // parseTxn parses an internal request of the transaction protocol. It passes other requests to parseHistory.
@@ -41,6 +41,7 @@ func (c *Command) parseTxn() error {
 	return c.parseHistory()
 }
 
+// commitOf converts a Commit to the form that it shares with Put and Delete.
 func commitOf(r *vipkvpb.CommitRequest) change {
 	c := change{conditions: r.Conditions, unchanged: r.Unchanged, mutations: r.Mutations,
 		appends: r.Appends, id: r.RequestId, op: 'c'}
@@ -58,7 +59,7 @@ func Digest(r *vipkvpb.CommitRequest) []byte {
 
 func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 	if r.Start == 0 || len(r.Primary) == 0 || r.Part == nil || len(r.Part.Unchanged) > 0 {
-		return rpcerr.Invalid("prewrite", "needs a start, a primary key, and a part without spans")
+		return rpcerr.Invalid("prewrite", "needs start, primary, and a part without unchanged spans")
 	}
 	if err := validCommit(r.Part); err != nil {
 		return err
@@ -102,7 +103,7 @@ func (c *Command) check(r *internalpb.CheckRequest) error {
 
 func (c *Command) push(r *internalpb.PushRequest) error {
 	if r.Start == 0 || r.At == 0 || len(r.Primary) == 0 {
-		return rpcerr.Invalid("push", "needs a start, a timestamp and a primary key")
+		return rpcerr.Invalid("push", "needs a start timestamp, a read timestamp and a primary key")
 	}
 	primary := keys.FromRouting(c.Tenant, r.Primary)
 	c.initRead(KindSnapshot, primary)
@@ -117,7 +118,7 @@ func (c *Command) push(r *internalpb.PushRequest) error {
 
 func (c *Command) settle(r *internalpb.SettleRequest) error {
 	if r.Start == 0 || len(r.Keys) == 0 || r.Primary && len(r.Keys) != 1 {
-		return rpcerr.Invalid("settle", "needs a start, and keys; with primary, one key")
+		return rpcerr.Invalid("settle", "needs start and keys, and exactly one key if primary is set")
 	}
 	commits := r.Step == internalpb.SettleRequest_STEP_COMMIT
 	if commits != (r.Version != 0) {

@@ -14,7 +14,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// maxLocksBytes is the size at which a page of locks ends.
+// maxLocksBytes limits the size of one page of the response to a LocksRequest.
 const maxLocksBytes = 256 << 10
 
 func (c *Command) versions(r *vipkvpb.VersionsRequest) error {
@@ -70,7 +70,7 @@ func (e *eval) describe(locked *LockedError) *vipkvpb.Lock {
 		On: lockable(locked.Key), Primary: lockable(keys.FromRouting(e.Tenant, locked.Primary))}
 }
 
-// locks parses a request whose resume token is a key in routing form.
+// locks parses a request to list the tenant's intents. The resume token is a key in routing form.
 func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	s := span{keys.Plain(c.Tenant, nil), keys.Replicated(c.Tenant, keys.SpaceStreams+1, nil)}
 	if len(r.ResumeToken) > 0 {
@@ -85,8 +85,8 @@ func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	return nil
 }
 
-// locks returns the first intents of a span. The iterator's timestamp filter matches no version but never excludes
-// intents, so the engine skips all blocks without intents.
+// locks returns the first intents of a span. The iterator's timestamp filter is set so that no version matches it. Such
+// a filter never excludes intents, so the storage engine can skip every block that has no intent.
 func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
 	if err := e.checkHolds(s.lo); err != nil {
 		return nil, err

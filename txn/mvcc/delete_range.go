@@ -27,7 +27,7 @@ func (c *Command) deleteRange(r *vipkvpb.DeleteRangeRequest) error {
 		return rpcerr.Invalid("end", "must be after start")
 	}
 	if r.At == 0 {
-		return rpcerr.Invalid("at", "must be a timestamp; Begin returns the present one")
+		return rpcerr.Invalid("at", "is required; call Begin to get the current timestamp")
 	}
 	start, end := plainSpan(c.Tenant, r.Start, r.End)
 	c.Kind, c.Written, c.Price = KindWrite, r, maxDeleteBytes
@@ -62,7 +62,7 @@ func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResp
 		}
 		last, err := e.lookup(key, 0)
 		if _, locked := errors.AsType[*LockedError](err); locked && visits > 0 {
-			break // the next command waits for the intent; this one commits its tombstones
+			break // keep the tombstones so far; the next command will wait for the intent
 		}
 		if err == nil && last.ts <= at && last.exists(e.Now.Physical()) {
 			resp.Deleted++

@@ -1,31 +1,36 @@
 // Package mvcc evaluates one command on one range: it reads a storage.Reader and returns the response and a
 // storage.Batch with the writes. It is pure: it has no clock, goroutines or I/O of its own.
 //
-// Package txn calls it: that package orders the commands, takes latches and timestamps, and has the results replicated.
-// Env.Sealer encrypts the values.
+// Its caller, package txn, orders the commands, takes latches (in-memory locks on keys) and timestamps, and replicates
+// the writes. Env.Sealer encrypts the values.
 //
 // Terms:
 //
 //   - A plain key is a key of the KV API. A stream is an append-only sequence of records, numbered from 1.
-//   - A stream's head is the row that holds its state. Its floor is the first sequence number that has not been
-//     truncated. Its epoch is a random id chosen when the stream is created.
+//   - A stream's head is the row that holds its state. The stream's floor is the first sequence number that has not
+//     been truncated. The stream's epoch is a random id chosen when the stream is created.
 //   - A replicated key is a key with its tenant prefix, as shown below. The routing form of a key omits the tenant. An
 //     engine key is the encoding of a replicated key on disk, usually with a timestamp.
 //   - To seal a value is to encrypt and authenticate it. The result is an envelope.
 //   - A request id lets a range recognise a retried write. It contains the time at which the client issued it.
-//   - An intent is a transaction's provisional version of a key, and locks the key. A mark records the transaction's
-//     outcome on one designated key, its primary key.
-//   - The safe point is the oldest timestamp that can be read. A barrier temporarily keeps it from advancing.
+//   - A client id does the same for one record of a stream. The application chooses it.
+//   - An intent is a transaction's provisional version of a key, and locks the key. A prewrite is the command that
+//     writes intents. To settle a transaction is to turn its intents into versions, or to remove them.
+//   - Each transaction designates one of its keys as its primary key. A mark on that key records the outcome.
+//   - The safe point is the oldest timestamp that can be read. A barrier temporarily keeps the safe point from
+//     advancing.
 //   - A plan turns a request that spans several ranges into a sequence of commands.
+//   - The price of a command is an estimate of its size in bytes, made before evaluation (Command.Price).
 //
-// The life of a command: Parse checks its limits, and says whether it needs a timestamp and which keys to latch.
-// Evaluate carries it out, by get, batchGet (read.go), scan (scan.go), commit (Put, Delete and Commit: write.go),
-// append, retain (append.go), read, truncate (stream_read.go), head, batchHead, list (rows.go), replace, redact
-// (record.go), batchAppend (append_batch.go), deleteRange (delete_range.go) and erase (erase.go). They add their writes
-// to eval.batch, and the change of the stored bytes to eval.delta.
+// The life of a command: Parse validates the request, and determines whether it needs a timestamp and which keys to
+// latch. Evaluate then calls the method of type eval that implements the command, such as get, batchGet (read.go), scan
+// (scan.go), commit (Put, Delete and Commit: write.go), append, retain (append.go), read, truncate (stream_read.go),
+// head, batchHead, list (rows.go), replace, redact (record.go), batchAppend (append_batch.go), deleteRange
+// (delete_range.go) or eraseTenant (erase.go). These methods add their writes to eval.batch, and the change in stored
+// bytes to eval.delta.
 //
-// A Walk (gc.go) removes old versions. It is not a command of a client: package txn runs it in the background and
-// proposes the commands that it returns.
+// A Walk (gc.go) removes old versions. Clients do not start it: package txn runs it in the background and proposes the
+// commands that it returns.
 //
 // # Replicated keys
 //
@@ -36,8 +41,8 @@
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
 //
 // Each byte 0x00 in a stream's name is stored as 0x00 0xFF. The rows under P|'z' are the stream's tail block. The open
-// records are the newest ones, whose ids are in no id block yet. A range is never split between the first open record
-// and the end of the tail block (SplitPoint).
+// records are the stream's newest records, whose ids have not been saved in an id block yet. A range is never split
+// between the first open record and the end of the tail block (SplitPoint).
 //
 // # Stored values
 //
@@ -49,7 +54,7 @@
 //	2       8     start timestamp of the transaction; without a transaction, the commit timestamp
 //	        8     flag 1: expiry, ms since 1970
 //	        16    flag 2: request id, a UUIDv7: its first 48 bits are the time of issue (proto/reqid)
-//	        4     flag 4: ahead (I6)
+//	        4     flag 4: ahead, how far the clocks of the key's writers were ahead of the oracle (I6)
 //	        ...   put: envelope. tombstone: envelope if flag 2, else nothing. row: payload.
 //	              record: the fields of the next table. mark: see "Transactions over several ranges"
 //
@@ -65,7 +70,7 @@
 // The plaintext in an envelope has these fields: 1 byte with the kind, in which bit 7 says that a digest follows; the
 // digest (8, the first bytes of a SHA-256 over the request), if flag 2 is set; the value. Because the kind is also
 // encrypted, a change of the kind on the disk is detected. Because the digest is encrypted, the disk has no hash of a
-// value in clear. Envelopes are bound to storage.Meta.
+// value in clear. An envelope also authenticates the key, expiry and start timestamp of its version (storage.Meta).
 //
 // The payload of a head row:
 //
@@ -84,8 +89,9 @@
 // The payload of an id block has two fields per record: the hash of the record's id (8 bytes; 0 if it has no id), and
 // the milliseconds since the previous record (a uvarint).
 //
-// Tail rows and records have one version: a new one replaces the old one. Nothing in a tail block is sealed: stream
-// names, ids, sequence numbers and times are metadata that the envelope does not cover.
+// Records and the rows of a tail block have only one version each: writing a new version deletes the old one. Nothing
+// in a tail block is sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
+// cover.
 //
 // # How a stream detects duplicate records
 //
@@ -93,8 +99,9 @@
 // looks up the ids of its records in the stream's Window: a table from hashes of ids to sequence numbers, for the last
 // 10 minutes. The leader keeps windows between evaluations (Env.Window). If the window is not cached, the Append
 // rebuilds it from the id blocks and the open records. The ids of the open records are saved in a new block when there
-// are enough of them, and before a Truncate removes the records. When a hash matches, the Append compares the id with
-// the record's, unless the record was truncated or lies in another range.
+// are enough of them (idBlockRecords, idBlockBytes), and before a Truncate removes the records. When a hash matches,
+// the Append compares the full id with the id in the stored record, unless the record was truncated or lies in another
+// range.
 //
 // For a plain key, each version stores the id of the request that wrote it. If the key is written often (a busy key), a
 // Window caches the ids of its newest versions (recent.go).
@@ -115,16 +122,17 @@
 //	      intent lists all other keys of the transaction; every other intent lists only the primary key
 //	...   the stored version that a commit writes, without the "ahead" field
 //
-// A lock-only intent lies on a key that the transaction has only read (lock_only.go). It has no version, and settling
-// just removes it. It blocks writes and prewrites. Reads and conditions ignore it.
+// A lock-only intent lies on a key that the transaction has only read (lock_only.go). It has no version, and is simply
+// removed when the transaction is settled. It blocks writes and prewrites, but not reads or the checks of conditions.
 //
 // The intent of an append lies on the stream's head row (append_txn.go). Instead of a version, it holds the first
 // sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys.
 //
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
-// and before all versions. It is stored like a version. The mark of a committed transaction continues with the
-// commit timestamp (8) and, while intents may be left, its other keys, as in an intent. Garbage collection removes
-// neither intents nor marks that still list keys. It reports their transactions for recovery (Walk.UnsettledTxns).
+// and before all versions. It is stored like a version. In the mark of a committed transaction, the header is followed
+// by the commit timestamp (8). As long as the transaction may have intents left, the mark also lists the transaction's
+// other keys, encoded as in an intent. Garbage collection removes neither intents nor marks that still list keys. It
+// reports their transactions for recovery (Walk.UnsettledTxns).
 //
 // # Streams over several ranges
 //
@@ -135,10 +143,11 @@
 // ends the sequence.
 //
 //   - Read. The first response has the head, and the records of the tail range if the page begins with them. ResumeKey
-//     is the first sequence number that is missing in the page; in a reverse read, the number after it. The next
-//     command goes to the range that holds this record. Its after_seq and before_seq enclose the rest of the page, up
-//     to the newest record in the first response's head. If a Truncate removed records between two commands, ReadPlan
-//     finds a gap. It then returns the records before the gap with more = true, or starts again when there are none.
+//     is the first sequence number that the page still lacks; in a reverse read, it is that number plus 1. The next
+//     command goes to the range that holds this record. That command's after_seq and before_seq select the rest of the
+//     page, excluding records that were appended after the first response. If a Truncate removed records between two
+//     commands, ReadPlan finds a gap. It then returns the records before the gap with more = true, or starts again when
+//     there are none.
 //
 //   - The floor in a Read. A forward Read with after_seq = 0 begins at the floor. With a greater after_seq, it fails
 //     with a BelowFloorError if the next record is below the floor. A reverse Read ends at the floor.
@@ -148,8 +157,8 @@
 //     ResumeKey, and goes to the range that holds the keys just before the record with this number. If the caller
 //     stops, records remain below the floor. They are never visible, and garbage collection deletes them.
 //
-//   - Replace and Redact go to the range of their record. If the head lies in another range, the caller must have
-//     compared the record with the floor before.
+//   - Replace and Redact go to the range of their record. If the head lies in another range, the caller must first
+//     check that the record is not below the floor.
 //
 //   - List. Each range returns the streams that have their tail blocks in it.
 //
@@ -159,31 +168,33 @@
 // # Invariants
 //
 //	I1. The result of Evaluate depends on Env (with the bytes from Draw) and the command alone. Evaluate changes
-//	    neither the reader nor the command. It changes the Window, which never changes a response.
-//	I2. A batch writes only keys of the env's tenant in the env's span; DeltaBytes is exactly the difference that a
-//	    recount would show.
+//	    neither the reader nor the command. It does update the Window, but that is only a cache and never affects a
+//	    response.
+//	I2. A batch writes only keys of Env.Tenant in [Env.Start, Env.End). DeltaBytes is exactly the resulting change in the
+//	    total size of the stored keys and values.
 //	I3. A new version's timestamp is above all versions of its key (ErrTimestampOrder).
-//	I4. Sequence numbers of a stream are dense: head.last+1 is the next, and all records in [floor, last] exist. A Read
-//	    that misses one of them in the range of the tail fails as corruption.
+//	I4. Sequence numbers of a stream are dense: head.last+1 is the next, and all records in [floor, last] exist. If a
+//	    Read finds one of them missing in the tail range, it reports corruption.
 //	I5. The key of a stream's next record, its open records and its whole tail block are in the same range.
 //	I6. A request normally commits after the time in its id, so the search for a duplicate can stop at the first
 //	    version older than that time. But a client's clock may be fast: an id stamped 1000 ms may commit at 900 ms.
 //	    The "ahead" field of a key's newest version is an upper bound on this lead (here 100 ms) for all of the key's
 //	    ids that are still accepted, and the search goes back further by that amount. For the first attempt of a
 //	    request, it usually stops at the newest version.
-//	I7. The effect of a request id or client id is remembered as long as the id is accepted. An id is forgotten when
-//	    RequestWindowMillis and the allowed clock skew (RequestAheadMillis) have passed since the commit; older ids
-//	    are refused.
+//	I7. A request id or client id is remembered for as long as a request with that id is accepted. An id is forgotten
+//	    once RequestWindowMillis plus the allowed clock skew (RequestAheadMillis) have passed since the commit. By then,
+//	    requests with that id are refused as too old.
 //	I8. Garbage collection (Walk) does not change the result of any read at or above the range's safe point. For each
 //	    plain key, it keeps the newest version at or below the safe point. If that version is a tombstone or has
-//	    expired, it may be removed, but only together with all older versions. Reads below the safe point are refused,
-//	    as is any request id old enough to have been committed below it. The safe point is older than every version
-//	    that I6 and I7 need.
+//	    expired, it may be removed, but only together with all older versions. Reads below the safe point are refused. So
+//	    is any request whose id is so old that an earlier attempt could have committed below the safe point. The safe
+//	    point is older than every version that I6 and I7 need.
 //	I9. While the head of a stream has an intent, the stream's tail block does not change, and the new records are only
-//	    in the intent. So an abort leaves no gap, no read finds a record before its commit, and the commit succeeds
-//	    with the numbers of the prewrite.
-//	I10. A tenant's safe point (SafePoint) never decreases: a barrier is accepted only at or above the safe point at the
-//	    barrier's commit. So a safe point that was computed before that commit does not pass the barrier either.
+//	    in the intent. So an abort leaves no gap in the sequence numbers, no read finds an uncommitted record, and the
+//	    commit can always use the sequence numbers that the prewrite reserved.
+//	I10. A tenant's safe point (SafePoint) never decreases. A new barrier is accepted only if it is at or above the safe
+//	    point at the time of the barrier's commit. Safe points that were computed earlier, without the barrier, are
+//	    therefore not above it either.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

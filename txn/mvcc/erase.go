@@ -13,14 +13,14 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// The limits of one EraseTenant or EraseHistory command. It may exceed eraseBytesMax by one version.
+// The limits of one EraseTenant or EraseHistory command. A command may exceed eraseBytesMax by one version.
 const (
 	eraseBytesMax = 4 << 20
 	eraseKeysMax  = 50_000
 )
 
-// tenantLimit returns a key above all other keys of a tenant. It begins with the tenant's prefix, because a command may
-// delete only spans that end at a key of its tenant.
+// tenantLimit returns a key above all other keys of a tenant. The next tenant's prefix cannot serve as this limit,
+// because both bounds of a deleted span must have the prefix of the command's tenant.
 func tenantLimit(tenant proto.TenantID) []byte { return append(keys.TenantPrefix(tenant), 0xFF) }
 
 // parseErasure parses an internal request that deletes data.
@@ -36,7 +36,7 @@ func (c *Command) parseErasure() error {
 
 func (c *Command) eraseTenant(r *internalpb.EraseTenantRequest) error {
 	if c.Tenant == proto.SystemTenant || !bytes.HasPrefix(r.From, keys.TenantPrefix(c.Tenant)) {
-		return rpcerr.Invalid("erase_tenant", "must begin at a key of its tenant, not of tenant 0")
+		return rpcerr.Invalid("erase_tenant", "from must be a key of the tenant; tenant must not be 0")
 	}
 	c.Kind, c.OwnEntry, c.NeedsNoSealer = KindWrite, true, true
 	c.Spans = []Span{{Start: r.From, End: tenantLimit(c.Tenant), Write: true}}
@@ -64,8 +64,8 @@ func (c *Command) eraseHistory(r *internalpb.EraseHistoryRequest) error {
 }
 
 // eraseTenant deletes all versions and intents of the tenant in this range, from r.From on, up to eraseBytesMax or
-// eraseKeysMax. resume is the key to continue from, in this range or the next; it is empty if the tenant has no keys
-// after it.
+// eraseKeysMax. resume is the key to continue from, in this range or the next; it is empty if the command has reached
+// the end of the tenant's keys.
 func (e *eval) eraseTenant(
 	r *internalpb.EraseTenantRequest,
 ) (resp *internalpb.EraseResponse, resume []byte, err error) {
@@ -109,8 +109,9 @@ func (e *eval) eraseHistory(
 	return &internalpb.EraseResponse{Bytes: n}, resume, nil
 }
 
-// eraseSpan deletes the engine keys in [lower, upper) after the first skip ones, up to the limits. stopped is the first
-// key beyond the limits, or nil.
+// eraseSpan deletes the engine keys in [lower, upper), except for the first few, whose number is given by skip. If it
+// reaches eraseKeysMax or eraseBytesMax, stopped is the first key that it did not get to. Otherwise stopped is nil.
+// size is the number of bytes deleted.
 func (e *eval) eraseSpan(lower, upper []byte, skip int) (stopped []byte, size uint64, err error) {
 	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {

@@ -20,6 +20,11 @@ var ErrNeedTimestamp = errors.New("the command needs a timestamp")
 // went backwards. Nothing is written.
 var ErrTimestampOrder = errors.New("the write's timestamp is not above the key's newest version")
 
+// errTimestampOrder wraps ErrTimestampOrder with the timestamps of the write and of the key's newest version.
+func errTimestampOrder(write, newest proto.Timestamp) error {
+	return fmt.Errorf("%w: write at %s, version at %s", ErrTimestampOrder, write, newest)
+}
+
 // Sealer encrypts and decrypts values with the tenant's data key. Both methods append to dst. Open fails with an
 // *rpcerr.IntegrityError when the envelope was not sealed with the same meta.
 type Sealer interface {
@@ -29,8 +34,8 @@ type Sealer interface {
 
 // Queues gives access to the leader's queues of commands that are waiting for locked keys.
 type Queues interface {
-	// MayLock reports whether the transaction may lock a replicated key, which it may unless another command is ahead
-	// of it in the key's queue.
+	// MayLock reports whether the transaction with the given start timestamp may lock a replicated key. It returns
+	// false if another command is ahead of the transaction in the key's queue.
 	MayLock(key []byte, start proto.Timestamp) bool
 }
 
@@ -42,18 +47,20 @@ type Env struct {
 	// Start and End are the span of the range, as replicated keys; an empty End is the end of all data.
 	Start, End []byte
 	// Now is the timestamp of the command. For a write it is fresh: above all versions of the keys. For a Scan or
-	// BatchGet it is the read timestamp. A Get of the latest version uses it to judge expiry; it may be 0 until
-	// Evaluate returns ErrNeedTimestamp.
+	// BatchGet it is the read timestamp. A Get of the latest version needs it only to check whether the value has
+	// expired. For such a Get, Now may be 0 until Evaluate returns ErrNeedTimestamp.
 	Now proto.Timestamp
 	// SafePoint is the range's safe point in Reader, or a later one. Versions that are visible only to reads below it
 	// may have been removed.
 	SafePoint proto.Timestamp
-	// HistoryMillis is how far the safe point of a tenant without barriers lies in the past.
+	// HistoryMillis is how long old versions are kept: without barriers, a tenant's safe point lies this far in the
+	// past.
 	HistoryMillis int64
-	// Applied is a log index that covers every write that had released its latches when Reader was created.
+	// Applied is a log index at or above the entry of every write that had released its latches when Reader was
+	// created.
 	Applied uint64
 	// RequestWindow says how old, and how far in the future, an accepted request id may be. The versions that hold the
-	// ids are kept for longer.
+	// ids are kept for longer than the ids are accepted.
 	RequestWindow reqid.Window
 	// Draw fills b with random bytes. Only an Append that creates a stream calls it.
 	Draw func(b []byte)
@@ -61,7 +68,7 @@ type Env struct {
 	// there is none. Windows are the only parts of Env that an evaluation changes. If Window is nil and the key is busy
 	// (it has versions recent enough to hold the request's id), the evaluation creates a Window.
 	Window *Window
-	// Streams has the windows of Command.Streams, by prefix. A missing one is read from the range.
+	// Streams has the windows of Command.Streams, by prefix. A missing window is rebuilt from the stored rows.
 	Streams map[string]*Window
 	// Queues, if not nil, is asked before a prewrite writes an intent.
 	Queues Queues
@@ -71,7 +78,8 @@ type Env struct {
 	// Pushed lists, by start timestamp, transactions that can only commit after the read timestamp (or after
 	// IntentCutoff, if that is set). The read ignores their intents.
 	Pushed []proto.Timestamp
-	// Newest is the newest version of Command.Newest if it is known. Then Reader is not used and may be nil.
+	// Newest is the newest version of Command.Newest if the caller has it cached. In that case Reader is not used and
+	// may be nil.
 	Newest Version
 }
 
@@ -84,8 +92,8 @@ type Version struct {
 // Result is the outcome of an evaluation.
 type Result struct {
 	Response *Response
-	// Newest is a copy of the newest version of Command.Newest. Its At is 0 if there is no version, or if the version
-	// expires.
+	// Newest is a copy of the newest version of Command.Newest, for the caller to cache. Its At is 0 if there is no
+	// version, or if the version has an expiry.
 	Newest Version
 	// Batch holds the writes; it is empty if there are none.
 	Batch *storage.Batch
@@ -107,7 +115,7 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 	e := &eval{Env: env}
 	answer, err := c.run(e)
 	if closeErr := e.close(); err == nil && closeErr != nil {
-		err = fmt.Errorf("read: %w", closeErr)
+		err = fmt.Errorf("close the range's iterator: %w", closeErr)
 	}
 	if err != nil {
 		return nil, err
@@ -122,10 +130,10 @@ type eval struct {
 	batch        storage.Batch       // Result.Batch
 	delta        int64               // Result.DeltaBytes
 	txnStart     proto.Timestamp     // start timestamp of the command's transaction; 0: none
-	expires      int64               // earliest expiry of the values that the command needs; 0: none
+	expires      int64               // earliest expiry passed to trackExpiry, in Unix ms; 0: none
 	block        []byte              // memory for alloc; its length is the part that is in use
 	dropped      map[string]struct{} // engine keys that the batch deletes
-	checked      int                 // keys visited in spans that must be unchanged
+	checked      int                 // number of keys that checkUnchanged has visited
 	wasted       int                 // bytes of decrypted bodies that differed from the request
 	it           storage.Iter        // over the range's span, made on first use
 	resume       []byte              // Response.ResumeKey
@@ -135,6 +143,7 @@ type eval struct {
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup
 }
 
+// errStale returns the error for a command that was sent to the wrong range. Package txn adds the range's span.
 func errStale() error { return &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}} }
 
 // checkHolds fails unless a replicated key lies in the range.
@@ -151,7 +160,7 @@ func (e *eval) iter() (storage.Iter, error) {
 		lower, upper := keys.DataSpan(e.Start, e.End)
 		it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 		if err != nil {
-			return nil, fmt.Errorf("read: %w", err)
+			return nil, fmt.Errorf("open an iterator over the range: %w", err)
 		}
 		e.it = it
 	}
@@ -175,8 +184,8 @@ func (e *eval) set(key, value []byte) int64 {
 	return n
 }
 
-// drop deletes an engine key with a value of valueLen bytes and returns the bytes that this frees: 0 if the batch
-// deletes the key already.
+// drop deletes an engine key with a value of valueLen bytes and returns the number of bytes freed. If the batch already
+// deletes the key, drop does nothing and returns 0.
 func (e *eval) drop(key []byte, valueLen int) int64 {
 	if _, gone := e.dropped[string(key)]; gone {
 		return 0

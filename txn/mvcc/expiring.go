@@ -7,19 +7,21 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// expiring says how many bytes of values expire at which times, sorted by time. It is stored as Past.expiring. A value
-// expires without a write, so a Walk uses these counters to decide when to scan the whole range. They are estimates: a
-// value may be replaced or deleted before it expires, and both sides of a split keep all counters.
+// expiring is a histogram of the bytes of values by their expiry time, sorted by time. It is stored in the range's
+// state, as Past.expiring. A Walk normally visits only recently written keys, so it would miss values that have expired
+// since. It uses these counters to decide when to scan the whole range instead. The counters are estimates: a value may
+// be replaced or deleted before it expires, and both sides of a split keep all counters.
 type expiring []*internalpb.Expiring
 
 const (
-	expiringMax = 16
+	expiringMax = 16 // maximum number of entries
 	// A walk scans the whole range when 1/expiredShare of its bytes has expired, or when any value expired a day ago.
 	expiredShare      = 8
 	expiredWaitMillis = 24 * 3600 * 1000
 )
 
-// needsFullScan reports whether enough of a range of size bytes has expired by now to scan all of it.
+// needsFullScan reports whether enough has expired by now (Unix milliseconds) to justify a scan of the whole range.
+// size is the range's size in bytes.
 func (x expiring) needsFullScan(now int64, size uint64) bool {
 	gone := uint64(0)
 	for _, e := range x {
@@ -30,7 +32,8 @@ func (x expiring) needsFullScan(now int64, size uint64) bool {
 	return gone > 0 && (gone >= size/expiredShare || now-int64(x[0].UntilMs) >= expiredWaitMillis)
 }
 
-// add counts size bytes that expire at a time after now. It rounds the time up by at most an eighth of the time left.
+// add records a value of the given size in bytes. The parameter at is its expiry, which must be after now; both are in
+// Unix milliseconds. So that values can share entries, add rounds the expiry up by at most an eighth of the time left.
 // If there are more than expiringMax entries, it merges the two neighbours with the fewest bytes.
 func (x expiring) add(at, now int64, size uint64) expiring {
 	grain := int64(1) << max(0, bits.Len64(uint64(at-now))-4)

@@ -44,23 +44,24 @@ func belowSafePoint(at, safe proto.Timestamp) error {
 	}}
 }
 
-// Walk scans a range once and removes the versions of plain keys that no read at or above a safe point sees (I8). Each
-// Step returns one command. The first walk of a range, and a walk for expired values, visits all versions; other walks
-// visit only keys that were written after the previous walk.
+// Walk scans a range once and removes the versions of plain keys that are invisible to all reads at or above a safe
+// point (I8). Each Step returns one command. A walk normally visits only the keys that were written after the previous
+// walk. It visits all keys if it is the range's first walk, or if enough values have expired (see expiring).
 //
-// A Walk takes no latches. No other command's outcome depends on the versions that it removes. If two commands that
-// remove versions are evaluated on the same state, the second is refused when it is applied (Past.removals).
+// A Walk takes no latches, because no other command's outcome depends on the versions that it removes. Commands that
+// remove versions are numbered (Past.removals). If two of them are evaluated on the same state, they get the same
+// number, and the second is refused when it is applied.
 type Walk struct {
 	safe      proto.Timestamp // the new safe point
 	stepLimit int             // limit of keys and versions in one step
 
-	begun        bool
+	begun        bool            // the first step has called begin
 	since        proto.Timestamp // the previous walk left no garbage up to this timestamp
 	next         []byte          // replicated key where the next step begins
 	expiring     expiring        // see Past.expiring
 	versionsSeen int             // versions visited, in all steps
 	removed      int64           // bytes removed, in all steps
-	changed      bool            // Past must be written at the end even if nothing more is removed
+	changed      bool            // the last step must update RangeState.Past even without garbage
 	unsettled    []*LockedError  // see UnsettledTxns
 	streams      []*TruncatePlan // see Truncations
 	// cleanUpTo is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
@@ -79,9 +80,8 @@ func (w *Walk) Removed() int64 { return w.removed }
 // forever.
 func (w *Walk) UnsettledTxns() []*LockedError { return w.unsettled }
 
-// Step scans the next part of the range. r must show the range as state describes it. The caller proposes cmd before
-// the next step; nil means that there is nothing to propose. If cmd does not take effect, the caller must give up the
-// walk.
+// Step scans the next part of the range. state must be the range's state in r. Unless cmd is nil, the caller must
+// propose it before the next step. If cmd does not take effect, the caller must give up the walk.
 func (w *Walk) Step(
 	r storage.Reader, state *internalpb.RangeState,
 ) (cmd *internalpb.CollectCommand, done bool, err error) {
@@ -108,7 +108,7 @@ func (w *Walk) Step(
 		return nil, false, fmt.Errorf("look for garbage: %w", err)
 	}
 	w.removed -= s.delta
-	done = done && len(w.streams) == 0 // progress is recorded only after the truncations
+	done = done && len(w.streams) == 0 // the caller must run the Truncations before the last step
 	return s.command(state.Past, done), done, nil
 }
 
@@ -142,9 +142,9 @@ func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCom
 // sweep is one step of a walk.
 type sweep struct {
 	*Walk
-	start []byte       // of the range
+	start []byte       // the range's start key
 	all   storage.Iter // every version
-	fresh storage.Iter // skips blocks without a version in (since, safe] where it can
+	fresh storage.Iter // may skip storage blocks that have no version in (since, safe]
 
 	batch storage.Batch
 	delta int64
@@ -219,8 +219,8 @@ func (s *sweep) candidate() ([]byte, error) {
 	return nil, nil
 }
 
-// nextPlainSpace returns the position after key, which must not be a plain key, at which the next span of plain keys
-// begins. more is false if there is none.
+// nextPlainSpace returns the start of the next span of plain keys after key: that of key's own tenant, or of the next
+// tenant. key must not be a plain key. more is false if there is no such span.
 func nextPlainSpace(key []byte) (start []byte, more bool) {
 	tenant := keys.TenantOf(key)
 	if len(key) <= keys.TenantLength || key[keys.TenantLength] < byte(keys.SpacePlain) {
@@ -237,13 +237,13 @@ type versionRef struct {
 
 // keyHistory holds the versions of one key at or below the safe point.
 type keyHistory struct {
-	key     []byte       // replicated
+	key     []byte       // replicated key
 	newest  bool         // no version lies above the safe point
 	marks   []versionRef // marks of transactions that have ended
 	visible versionRef   // the version that a read at the safe point finds, if any
 	dead    bool         // visible is a tombstone or has expired: for reads, the key does not exist
-	expiry  int64        // of visible
-	older   []versionRef
+	expiry  int64        // expiry of visible, in Unix milliseconds; 0: never
+	older   []versionRef // the versions before visible, newest first
 }
 
 // gather collects the versions of a key. complete is false if the step reached a limit before the last version.
@@ -332,8 +332,8 @@ func (p *keyHistory) add(one versionRef, f *foundVersion, safeMillis int64) {
 // end returns the first engine key after all versions of p.key.
 func (p *keyHistory) end() []byte { return keys.Data(append(bytes.Clone(p.key), 0)) }
 
-// remove deletes all versions in p except for the one that a read at the safe point returns. A tombstone or expired
-// value is deleted only together with all older versions, which would become visible again otherwise.
+// remove deletes all versions in p except for the value that a read at the safe point returns. A tombstone or expired
+// value is deleted only together with all older versions. Otherwise an older version would become visible again.
 func (s *sweep) remove(p *keyHistory) {
 	s.drop(p.marks)
 	if p.visible.key == nil {
@@ -363,8 +363,9 @@ func (s *sweep) drop(list []versionRef) {
 	}
 }
 
-// removeOldest removes versions of a key that has too many for one step, the oldest first. The version that a read
-// at the safe point finds stays until a later step can handle all remaining versions at once.
+// removeOldest handles a key with too many versions for one step. It removes as many as the step's limits allow, oldest
+// first. The version that a read at the safe point finds stays until a later step can handle all remaining versions at
+// once.
 func (s *sweep) removeOldest(p *keyHistory) {
 	if p.visible.key == nil {
 		s.drop(p.marks)

@@ -47,7 +47,8 @@ func (s *sweep) stream(k streamKeys) error {
 	return nil
 }
 
-// mayHaveBelow reports whether this range has records of the stream below the floor, or other ranges may have some.
+// mayHaveBelow reports whether the stream may still have records below the floor. If the stream begins in an earlier
+// range, which this walk cannot read, it assumes that such records exist.
 func (s *sweep) mayHaveBelow(k streamKeys, floor uint64) bool {
 	if floor <= 1 {
 		return false

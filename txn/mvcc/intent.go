@@ -21,10 +21,10 @@ import (
 type intent struct {
 	start       proto.Timestamp // of the transaction, which is also its id
 	written     proto.Timestamp // of the prewrite: the transaction commits at this timestamp or later
-	untilMillis int64           // from this time on, other callers may abort the transaction
+	untilMillis int64           // the transaction's time limit; after it, any node may end it
 	primary     bool            // this is the transaction's primary key
-	oneRound    bool            // only with primary: see PrewriteRequest.one_round
-	large       bool            // see PrewriteRequest.large
+	oneRound    bool            // primary key only: committed once all intents are written
+	large       bool            // the transaction writes its intents in several batches
 	lockOnly    bool            // the transaction has only read the key, and version is empty
 	// keys holds just the transaction's primary key, except in the primary key's own intent, where it lists all the
 	// other keys. The keys have no tenant prefix.
@@ -53,7 +53,7 @@ type LockedError struct {
 	Primary     []byte          // the transaction's primary key, without the tenant prefix
 	Start       proto.Timestamp // the transaction's start timestamp
 	UntilMillis int64           // the transaction's time limit, in milliseconds since 1970
-	Large       bool            // the transaction may take seconds, so a read should try to push it
+	Large       bool            // the transaction may take seconds; reads try a PushRequest first
 	LockOnly    bool            // the transaction has only read the key
 }
 
@@ -64,6 +64,7 @@ func (e *LockedError) Error() string {
 // errEnded is returned for a prewrite whose transaction has already ended or has to abort.
 var errEnded = errors.New("the transaction has ended")
 
+// appendKeys appends the length of list to b, and then each element, prefixed by its length.
 func appendKeys(b []byte, list [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, k := range list {
@@ -139,7 +140,8 @@ func badIntent(b []byte) error {
 // the read timestamp, or 0 for a read of the newest version. An intent is ignored if it belongs to the command's own
 // transaction or to one in Env.Pushed, or if it is newer than the read timestamp or Env.IntentCutoff.
 //
-// Reads and conditions also ignore a lock-only intent. Writes do not, because they look up the newest version.
+// Reads and conditions also ignore a lock-only intent: they pass a read timestamp or set e.getsNewest. Writes do
+// neither, so a lock-only intent blocks them.
 func (e *eval) checkIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
@@ -244,8 +246,10 @@ func (e *eval) readMark(key []byte) (o txnMark, ok bool, err error) {
 	return o, true, nil
 }
 
-// writeMark writes the mark with the outcome of the command's transaction on a key. If no intents need the mark and the
-// transaction is older than the safe point, it writes nothing: late prewrites are refused anyway.
+// writeMark writes the mark with the outcome of the command's transaction on a key. A mark has two purposes: to give
+// the outcome for the remaining intents of a committed transaction, and to reject a late prewrite. If there are no such
+// intents and the transaction started at or below the safe point, writeMark writes nothing, because prewrite rejects so
+// old a transaction anyway.
 func (e *eval) writeMark(key []byte, o txnMark) {
 	if o.committed != 0 && !o.settled || e.txnStart > e.SafePoint {
 		e.set(keys.Mark(key, e.txnStart), o.append(e.txnStart))
@@ -334,7 +338,7 @@ func (e *eval) lock(
 		return 0, errEnded
 	}
 	if last.ts >= e.Now {
-		return 0, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, last.ts)
+		return 0, errTimestampOrder(e.Now, last.ts)
 	}
 	h, value := e.header(m, id, e.txnStart), m.Value
 	if m.Number != nil {
@@ -351,7 +355,7 @@ func (e *eval) lock(
 }
 
 // newIntent returns the transaction's intent for a key, without a version. It fails with errEnded if the key has the
-// transaction's mark, and with a *LockedError if it is not the transaction's turn.
+// transaction's mark, and with a *LockedError if another command is ahead in the key's queue.
 func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, error) {
 	if e.Queues != nil && !e.Queues.MayLock(key, e.txnStart) {
 		fault.Reached("prewrite-queued")
@@ -372,8 +376,8 @@ func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, err
 }
 
 // push reports whether the command's transaction is certain not to commit at or below Env.Now. If its primary key has
-// neither an intent nor a mark, the prewrite is still to come. It will get a timestamp above Env.Now, as does every
-// write that follows a read at that timestamp.
+// neither an intent nor a mark, the key has not been prewritten yet. This command is a read at Env.Now, so any later
+// prewrite of the key gets a timestamp above Env.Now, and so does the commit.
 func (e *eval) push(primary []byte) (bool, error) {
 	if err := e.checkHolds(primary); err != nil {
 		return false, err

@@ -15,7 +15,8 @@ import (
 
 const seqBytes = 8 // of a record's sequence number in its key
 
-// plainSpan returns the span of replicated keys for plain keys in [start, end); an empty end is the end of the space.
+// plainSpan returns the span of replicated keys for plain keys in [start, end); an empty end includes all of the
+// tenant's remaining plain keys.
 func plainSpan(tenant proto.TenantID, start, end []byte) (from, to []byte) {
 	from = keys.Plain(tenant, start)
 	if len(end) == 0 {
@@ -104,9 +105,9 @@ func streamPart(key []byte) (prefix, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// SplitPoint returns the first key at or after the candidate at which a range may be split, or nil if there is none. A
-// range is never split inside the system tenant, nor between a stream's first open record and the end of its tail block
-// (I5). Earlier parts of a stream are split only at existing records.
+// SplitPoint returns the first valid split point at or after key, or nil if there is none. A range is never split
+// inside the system tenant, nor between a stream's first open record and the end of its tail block (I5). Earlier parts
+// of a stream are split only at existing records.
 func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	if len(key) < keys.TenantLength || keys.TenantOf(key) == proto.SystemTenant {
 		return nil, nil
@@ -129,6 +130,8 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	return at, nil
 }
 
+// splitPoint is SplitPoint for the key of record seq. It returns key if the record exists and is not after the first
+// open record. Otherwise it returns the end of the stream.
 func (e *eval) splitPoint(s streamKeys, key []byte, seq uint64) ([]byte, error) {
 	h, err := e.readHead(s)
 	if err != nil {

@@ -13,24 +13,24 @@ const (
 	MaxPageBytes       = 4 << 20  // of a Scan, Read or BatchGet answer: keys, client ids and values
 	maxRequestBytes    = 4 << 20  // of all records of an Append; of all keys and records of a Commit
 	maxCommitBytes     = 16 << 20 // of all keys, values and records of a Commit
-	maxCommitMutations = 100_000  // conditions count too
+	maxCommitMutations = 100_000  // mutations plus conditions
 	maxCommitAppends   = 128
-	maxHeldLocks       = 100
-	maxBatchKeys       = 1000
-	maxUnchanged       = 1000    // spans of one Commit
+	maxHeldLocks       = 100     // keys in LockRequest.Holds
+	maxBatchKeys       = 1000    // of a BatchGet
+	maxUnchanged       = 1000    // spans in CommitRequest.Unchanged
 	maxUnchangedKeys   = 1 << 18 // keys that one command visits in all of these spans
 	maxPageItems       = 10_000
 	MaxAppendRecords   = 10_000
 	maxClientIDBytes   = 256
 	maxStreamNameBytes = 1024
 	maxListItems       = 1000 // of a List, and of a BatchHead
-	// TailBytesMax bounds the id blocks of one stream, engine keys and values: room for the ids of some 2,500 records a
-	// second.
+	// TailBytesMax limits the total size of one stream's id blocks, counting engine keys and values. That is enough for
+	// a stream that gets about 2,500 records a second.
 	TailBytesMax = 16 << 20
 	// maxBatchBytes bounds the bytes that one command writes, as priceMutations estimates them.
 	maxBatchBytes = 12 << 20
-	// settleBytes is the amount of writes after which a SettleRequest stops. The coordinator sends the remaining keys
-	// in another request.
+	// settleBytes is the size of the write batch at which a SettleRequest stops. The coordinator sends the remaining
+	// keys in another request.
 	settleBytes = 1 << 20
 	// RequestWindowMillis is how long a request id or client id is remembered.
 	RequestWindowMillis = reqid.WindowMillis
@@ -50,8 +50,8 @@ const (
 	defaultListItems = 100
 	idBlockRecords   = 128      // an id block is written once there are this many open records
 	idBlockBytes     = 16 << 10 // or once the open records reach this size
-	evictBlocks      = 16       // expired id blocks that one command normally deletes at most
-	minKeepMillis    = 60_000
+	evictBlocks      = 16       // usual limit of expired id blocks deleted per command
+	minKeepMillis    = 60_000   // shortest retention time of a stream
 	maxTTLMillis     = 100 * 366 * 24 * 3600 * 1000
 )
 
@@ -99,7 +99,7 @@ func validBatchGet(r *vipkvpb.BatchGetRequest) error {
 	return nil
 }
 
-// validScan allows bounds one byte longer than a key: a page resumes after a key by adding a zero byte.
+// validScan allows bounds one byte longer than a key: the next page starts at the last key followed by a zero byte.
 func validScan(r *vipkvpb.ScanRequest) error {
 	if n := max(len(r.Start), len(r.End)); n > MaxKeyBytes+1 {
 		return rpcerr.TooLarge("key", n, MaxKeyBytes)
@@ -133,7 +133,7 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 	if n := len(r.Mutations) + len(r.Conditions); n > maxCommitMutations {
 		return rpcerr.TooLarge("mutations", n, maxCommitMutations)
 	} else if n+len(r.Unchanged)+len(r.Appends) == 0 {
-		return rpcerr.Invalid("mutations", "no condition and no mutation")
+		return rpcerr.Invalid("mutations", "must not be empty in a Commit without conditions or appends")
 	}
 	bytes, err := validAppends(r.Appends, maxCommitAppends)
 	if err != nil {
@@ -180,9 +180,11 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 	return validRequestID(r.RequestId)
 }
 
-// fitsOneEntry reports whether a valid Commit is small enough to be one log entry. It is false if a coordinator would
-// refuse the Commit for the length of its first key. A TooLargeError says that no attempt has taken effect
-// (rpcerr.Settles), so it must not depend on splits.
+// fitsOneEntry reports whether a valid Commit is small enough to be one log entry. It also returns false if the length
+// of the first key times the number of mutations is over the coordinator's limit. Such a Commit then goes to the
+// coordinator and is refused, even if its keys lie in one range. Otherwise one attempt could succeed, and a retry after
+// a split could fail with a TooLargeError. That error would wrongly tell the client that no attempt has taken effect
+// (rpcerr.Settles).
 func fitsOneEntry(r *vipkvpb.CommitRequest) bool {
 	if n := len(r.Mutations); n > 0 && n*len(r.Mutations[0].Key) > maxBatchBytes {
 		return false
@@ -205,7 +207,7 @@ func validMutation(m *vipkvpb.Mutation) error {
 		return rpcerr.Invalid("mutations.delete", "must not have a value or a time to live")
 	}
 	if m.Number != nil && (m.Delete || len(m.Value) > 0 || m.TtlMs != 0) {
-		return rpcerr.Invalid("mutations.number", "must not have a value, a time to live or delete")
+		return rpcerr.Invalid("mutations.number", "cannot be combined with value, ttl_ms or delete")
 	}
 	return validTTL(m.TtlMs)
 }
@@ -288,7 +290,7 @@ func validAppends(appends []*vipkvpb.AppendRequest, limit int) (bytes int, err e
 func validWithoutIDs(appends []*vipkvpb.AppendRequest) error {
 	for _, r := range appends {
 		if r.RequestId != nil {
-			return rpcerr.Invalid("appends.request_id", "must be left out: the whole request has one")
+			return rpcerr.Invalid("appends.request_id", "must be unset; set it on the enclosing request")
 		}
 	}
 	return nil
@@ -303,7 +305,7 @@ func validRecord(stream []byte, seq uint64) error {
 
 func validRetain(r *vipkvpb.RetainRequest) error {
 	if r.KeepMs != 0 && (r.KeepMs < minKeepMillis || r.KeepMs > maxTTLMillis) {
-		return rpcerr.Invalid("keep_ms", "must be between a minute and 100 years, or 0 for ever")
+		return rpcerr.Invalid("keep_ms", "must be between a minute and 100 years, or 0 for no limit")
 	}
 	if err := validStream(r.Stream); err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 )
 
 // latchReads returns the replicated keys that have a condition but no mutation in a prewrite. They get lock-only
-// intents, so latchReads turns their read latches into write latches. It leaves AddsData unchanged: the intents are
-// small and temporary, and a range with a full disk must not refuse a transaction that only reads from that range.
+// intents, so latchReads turns their read latches into write latches. It does not set AddsData: the intents are small
+// and temporary, and a range with a full disk must not refuse a transaction that only reads from that range.
 func (c *Command) latchReads() (read [][]byte) {
 	latched := make(map[string]bool, len(c.Spans))
 	for i, s := range c.Spans { // Command.initCommit puts the write latches first

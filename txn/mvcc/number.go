@@ -11,7 +11,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// numberBytes is the largest length of a whole number in decimal digits.
+// numberBytes is the maximum length of an int64 in decimal notation.
 const numberBytes = len("-9223372036854775808")
 
 // numberChange describes an Add or SetMax on a key whose value is a decimal integer. A key without a value counts as 0.
@@ -20,7 +20,7 @@ type numberChange struct {
 	id     **vipkvpb.RequestId
 	digest []byte
 	// change returns the new number. ok is false if it does not fit into 64 bits.
-	change func(was int64) (now int64, ok bool)
+	change func(was int64) (next int64, ok bool)
 }
 
 func numberDigest(op byte, key []byte, operand int64) []byte {
@@ -30,15 +30,17 @@ func numberDigest(op byte, key []byte, operand int64) []byte {
 	return d.sum()
 }
 
+// adding returns the numberChange.change function of an Add.
 func adding(by int64) func(int64) (int64, bool) {
-	return func(was int64) (now int64, ok bool) {
-		now = was + by
-		return now, (now >= was) == (by >= 0)
+	return func(was int64) (next int64, ok bool) {
+		next = was + by
+		return next, (next >= was) == (by >= 0)
 	}
 }
 
+// raising returns the numberChange.change function of a SetMax.
 func raising(to int64) func(int64) (int64, bool) {
-	return func(was int64) (now int64, ok bool) { return max(was, to), true }
+	return func(was int64) (next int64, ok bool) { return max(was, to), true }
 }
 
 func (c *Command) add(r *vipkvpb.AddRequest) error {
@@ -85,9 +87,9 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 		}
 		resp.Version = uint64(last.ts)
 	}
-	now, ok := n.change(resp.Value)
+	next, ok := n.change(resp.Value)
 	switch {
-	case resp.Duplicate || now == resp.Value:
+	case resp.Duplicate || next == resp.Value:
 		return resp, nil
 	case !ok:
 		return nil, errOverflow()
@@ -99,8 +101,8 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	if *n.id != nil {
 		h.hasID, h.id = true, reqid.ID((*n.id).Id)
 	}
-	resp.Value, resp.Version = now, uint64(e.Now)
-	return resp, e.write(key, &last, &h, n.digest, strconv.AppendInt(nil, now, 10))
+	resp.Value, resp.Version = next, uint64(e.Now)
+	return resp, e.write(key, &last, &h, n.digest, strconv.AppendInt(nil, next, 10))
 }
 
 // numberIn returns the number in a version of a key.
@@ -116,7 +118,8 @@ func (e *eval) numberIn(key []byte, f *foundVersion) (int64, error) {
 	return n, nil
 }
 
-// numberAfter returns the value and the expiry of a key after a mutation of its number. last is its newest version.
+// numberAfter returns the value and the expiry of a key after m, which is an Add or SetMax mutation. last is the key's
+// newest version.
 func (e *eval) numberAfter(
 	m *vipkvpb.Mutation, key []byte, last *foundVersion,
 ) (value []byte, expiry int64, err error) {
@@ -130,11 +133,11 @@ func (e *eval) numberAfter(
 		}
 		expiry = last.expiry
 	}
-	now, ok := change(was)
+	next, ok := change(was)
 	if !ok {
 		return nil, 0, errOverflow()
 	}
-	return strconv.AppendInt(nil, now, 10), expiry, nil
+	return strconv.AppendInt(nil, next, 10), expiry, nil
 }
 
 func errOverflow() error { return errNotNumber("the result does not fit into 64 bits") }

@@ -17,9 +17,9 @@ func (c *Command) parseHistory() error {
 	return c.parseErasure()
 }
 
-// closeTimestamp makes the command a read of all plain keys of the tenant at a fresh timestamp. The read returns a log
-// index in place of data. Like a Scan, it waits for all writes that may have a smaller timestamp.
-// The sender sets Route.
+// closeTimestamp makes the command a read of all plain keys of the tenant at a fresh timestamp. Like a Scan, the read
+// waits for all writes that may have a smaller timestamp. Instead of data, it returns its timestamp and a log index
+// that covers these writes. The sender sets Route.
 func (c *Command) closeTimestamp() error {
 	start, end := plainSpan(c.Tenant, nil, nil)
 	c.Kind, c.Spans = KindSnapshot, []Span{{Start: start, End: end}}

@@ -12,15 +12,15 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Route says which range a command goes to: the range that holds Key. With Before it is the range that holds the keys
-// just before Key, so its Start is below Key and its End is at or above Key.
+// Route says which range a command goes to: the range that holds Key. If Before is set, it is instead the range that
+// holds the keys just before Key: the range with Start < Key <= End.
 type Route struct {
 	Key    []byte // replicated key
 	Before bool
 }
 
-// Step is the next command of a plan. The caller fills in the range's id and epoch. If the range answers StaleEpoch or
-// NotLeader, the caller looks up the route again and sends the same command.
+// Step is the next command of a plan. The caller fills in the range's id and epoch. If the range answers with
+// StaleEpoch or NotLeader, the caller looks up the route again and sends the same command.
 type Step struct {
 	Route   Route
 	Request Request
@@ -28,8 +28,9 @@ type Step struct {
 
 var errAnswer = errors.New("the range's response is for another kind of command")
 
-// ErrMultiRange is returned for a command whose keys lie in several ranges although one range must have them all
-// (Command.OneRange). It says nothing about earlier attempts, which may have been carried out before a split.
+// ErrMultiRange is returned for a command that needs all its keys in one range (Command.OneRange) if they lie in
+// several. The error does not prove that the request had no effect: an earlier attempt may have been carried out before
+// a split.
 var ErrMultiRange = errors.New("the keys lie in several ranges")
 
 // tokenFormat is the first byte of a resume token. Then come a byte that is 1 for a reverse scan, the read timestamp (8
@@ -48,7 +49,7 @@ type ScanPlan struct {
 	resp       *vipkvpb.ScanResponse
 }
 
-// NewScanPlan checks the request and its resume token.
+// NewScanPlan validates the request and its resume token, and returns a plan for it.
 func NewScanPlan(tenant proto.TenantID, req *vipkvpb.ScanRequest) (*ScanPlan, error) {
 	if err := validScan(req); err != nil {
 		return nil, err
@@ -187,7 +188,7 @@ type ReadPlan struct {
 // maxRestarts bounds how often a ReadPlan starts again because a concurrent Truncate removed its records.
 const maxRestarts = 3
 
-// NewReadPlan checks the request.
+// NewReadPlan validates the request and returns a plan for it.
 func NewReadPlan(tenant proto.TenantID, req *vipkvpb.ReadRequest) (*ReadPlan, error) {
 	if err := validRead(req); err != nil {
 		return nil, err
@@ -321,7 +322,8 @@ func (p *ReadPlan) nextCommand(first bool, next uint64, resume []byte) error {
 	return nil
 }
 
-// reachedEnd reports whether the span that is being read ends before next, in the direction of the read.
+// reachedEnd reports whether the sequence number next lies past the end of the requested span, in the direction of the
+// read.
 func (p *ReadPlan) reachedEnd(next uint64) bool {
 	if p.req.Reverse {
 		return next <= p.part.AfterSeq
@@ -329,15 +331,15 @@ func (p *ReadPlan) reachedEnd(next uint64) bool {
 	return next >= p.part.BeforeSeq
 }
 
-// handleGap handles missing records: a Truncate ran between the commands. The records before the gap are a page. If
-// there are none, the read starts again above the new floor.
+// handleGap handles missing records: a Truncate ran between the commands. The records read before the gap are returned
+// as a short page. If there are none, the read starts again above the new floor.
 func (p *ReadPlan) handleGap() error {
 	if len(p.resp.Records) > 0 {
 		p.finish(true)
 		return nil
 	}
 	if p.restarts++; p.restarts > maxRestarts {
-		return fmt.Errorf("read a stream: records are missing above its floor, %d tries", p.restarts)
+		return fmt.Errorf("read a stream: records above its floor were missing in %d tries", p.restarts)
 	}
 	p.start()
 	return nil
@@ -350,10 +352,10 @@ func (p *ReadPlan) Response() *vipkvpb.ReadResponse { return p.resp }
 
 // TruncatePlan drives a Truncate. The range of the tail moves the floor; then the ranges delete the records below it,
 // from the newest to the oldest. After the first response (FloorMoved) the Truncate has taken effect for every reader.
-// The other commands only free disk space; if the caller gives up, garbage collection does that.
+// The other commands only free disk space; if the caller gives up, garbage collection deletes the remaining records.
 type TruncatePlan struct {
-	// KeptMs, if not 0, is the retention time on which the caller based this Truncate. If the stream has another one by
-	// now, the Truncate fails with a conflict.
+	// KeptMs, if not 0, is the retention time on which the caller based this Truncate. If the stream's retention time
+	// has changed since, the Truncate fails with a conflict.
 	KeptMs int64
 
 	tenant proto.TenantID
@@ -363,7 +365,7 @@ type TruncatePlan struct {
 	resp   *vipkvpb.TruncateResponse
 }
 
-// NewTruncatePlan checks the request.
+// NewTruncatePlan validates the request and returns a plan for it.
 func NewTruncatePlan(tenant proto.TenantID, req *vipkvpb.TruncateRequest) (*TruncatePlan, error) {
 	if err := validTruncate(req); err != nil {
 		return nil, err
@@ -403,7 +405,7 @@ func (p *TruncatePlan) Answer(resp *Response) error {
 	}
 	below := binary.BigEndian.Uint64(resp.ResumeKey)
 	if !first && below >= p.below {
-		return fmt.Errorf("truncate a stream: no progress below %d", below)
+		return fmt.Errorf("truncate a stream: no progress deleting the records below %d", below)
 	}
 	p.below = below
 	return nil
@@ -412,7 +414,7 @@ func (p *TruncatePlan) Answer(resp *Response) error {
 // FloorMoved reports whether the Truncate has taken effect.
 func (p *TruncatePlan) FloorMoved() bool { return p.resp != nil }
 
-// Response returns the response. It is nil before FloorMoved.
+// Response returns the response. It is nil until FloorMoved returns true.
 func (p *TruncatePlan) Response() *vipkvpb.TruncateResponse { return p.resp }
 
 // ListPlan drives a List over the ranges that hold the streams' tails, until a page is full.
@@ -425,7 +427,7 @@ type ListPlan struct {
 	resp   *vipkvpb.ListResponse
 }
 
-// NewListPlan checks the request.
+// NewListPlan validates the request and returns a plan for it.
 func NewListPlan(tenant proto.TenantID, req *vipkvpb.ListRequest) (*ListPlan, error) {
 	if err := validList(req); err != nil {
 		return nil, err

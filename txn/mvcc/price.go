@@ -9,23 +9,23 @@ import (
 // versionOverhead is the approximate size of a stored version without its key and value.
 const versionOverhead = 80
 
-// An Append may write twice the bytes of its records plus maxAppendBytes. This bounds the cost of the stream's name,
-// which each stored record repeats.
+// An Append is refused if its stored size would exceed twice the size of its records plus maxAppendBytes. The key of
+// each stored record repeats the stream's name, so small records can take much more space than they do in the request.
 const maxAppendBytes = 2 << 20
 
 const (
 	// appendRatioMax limits the bytes that the records of an Append write, as a multiple of the bytes that were sent.
 	// Only empty records in a stream with a long name exceed it.
 	appendRatioMax = 32
-	recordFraming  = 4 // bytes of a record in a request beside its client id and body
+	recordFraming  = 4 // bytes of a record in a request, excluding its client id and body
 )
 
 // conditionOverhead is the approximate memory of a condition while its command waits: 100 bytes for the message, the
 // rest for the latch.
 const conditionOverhead = 450
 
-// unchangedPrice is the price of a span that must be unchanged. Its check may read many keys, so few such commands
-// share a log entry.
+// unchangedPrice is the price of one span in CommitRequest.Unchanged. Checking a span may read many keys. The price is
+// high so that only a few such commands are evaluated for one log entry.
 const unchangedPrice = 64 << 10
 
 func priceConditions(r *vipkvpb.CommitRequest) int {
@@ -58,7 +58,7 @@ func priceAppend(r *vipkvpb.AppendRequest) int {
 	return n
 }
 
-// priceAppends is the price of appends to several streams. Each also deletes a head and writes one.
+// priceAppends is the price of appends to several streams. It includes replacing the head of each stream.
 func priceAppends(appends []*vipkvpb.AppendRequest) int {
 	n := 0
 	for _, r := range appends {

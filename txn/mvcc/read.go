@@ -26,9 +26,10 @@ func (f *foundVersion) exists(millis int64) bool {
 // lookup finds the newest version of a key at or below the timestamp at (0: the newest of all) and leaves the iterator
 // on it. It fails with a *LockedError if the reader meets an intent that it may not ignore.
 //
-// The engine keeps deleted intents until a compaction, and a contended key has thousands. The iterator steps over all
-// of them when it seeks to an intent that does not exist, or when Next is called on one that does. So lookup moves past
-// an intent with a seek, and records in e.noIntent when a key has none.
+// The storage engine keeps deleted intents until a compaction, and a contended key has thousands. Two operations are
+// slow because they step over all of these: calling Next on the key's current intent, and seeking to the intent of a
+// key that has none. lookup avoids the first by moving past an intent with a seek. It avoids repeating the second by
+// remembering in e.noIntent that the key has no intent.
 func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 	it, err := e.iter()
 	if err != nil {
@@ -44,7 +45,7 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 	if bytes.Equal(prefix, e.noIntent) {
 		from = target
 	}
-	e.noIntent = prefix // unless the loop finds one
+	e.noIntent = prefix // reset below if the key has an intent
 	for ok := it.SeekGE(from); ok; ok = it.SeekGE(target) {
 		k, v := it.Item()
 		n := keys.Split(k)
@@ -112,8 +113,8 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Check expiry as of IntentCutoff. After that, a transaction whose intent was ignored may have replaced the
-	// version.
+	// Check expiry as of IntentCutoff, not at a later time. The read may have ignored the intent of a transaction that
+	// replaced this version after IntentCutoff, before the version expired.
 	if e.IntentCutoff != 0 {
 		readTime = max(e.IntentCutoff, f.ts)
 	}
@@ -162,7 +163,8 @@ func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, 
 	return resp, nil
 }
 
-// item converts a live version into an item of a response.
+// item converts a live version into an item of a response. user is the key as the client knows it, and key is the
+// replicated key.
 func (e *eval) item(user, key []byte, f *foundVersion, keyOnly bool) (*vipkvpb.Item, error) {
 	user = append(e.alloc(len(user)), user...)
 	item := &vipkvpb.Item{Key: user, Version: uint64(f.ts), ExpiresMs: f.expiry}

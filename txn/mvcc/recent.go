@@ -12,12 +12,12 @@ import (
 const recentMin = 8
 
 // recentIDs is the part of a Window for a plain key: its newest versions with the ids of the requests that wrote them.
-// Without it, each write with a request id would read all versions of a busy key since the request was made, to detect
-// a duplicate. Stale contents are never used, because every use first calls recentIDs.isCurrent with the key's newest
-// version.
+// To detect a duplicate, a write must search all versions that were committed since its request id was issued. Without
+// this cache, each write to a busy key would read all of them from storage. Stale contents are never used, because
+// every use first calls recentIDs.isCurrent with the key's newest version.
 type recentIDs struct {
 	versions []recentVersion // all versions of the key newer than recentIDs.since, oldest first
-	since    proto.Timestamp // 0: the key has no older version
+	since    proto.Timestamp // the newest version that is not in versions; 0: there is none
 	full     bool            // the search limit is reached: older versions are not read
 }
 
@@ -46,7 +46,7 @@ func (r *recentIDs) find(id reqid.ID, oldest int64) proto.Timestamp {
 	return 0
 }
 
-// add appends v, the key's new version. The parameter newest is the timestamp of the version before v. It does nothing
+// add appends v, the key's new version. The parameter newest is the timestamp of the version before v. add does nothing
 // if r is out of date.
 func (r *recentIDs) add(newest proto.Timestamp, v recentVersion) {
 	if !r.isCurrent(newest) {

@@ -118,8 +118,9 @@ func (e *eval) record(s streamKeys, it storage.Iter) (*vipkvpb.Record, error) {
 	return rec, err
 }
 
-// amendment computes the new version of a stored record. f is the stored version, and rec its parsed content, which the
-// amendment changes. It returns the new header and envelope, or a nil header if the record stays as it is.
+// amendment is the part of a Replace or Redact that computes the new version of a record. f is the stored version. rec
+// is its parsed content, which the function updates in place. The function returns the new header and envelope, or a
+// nil header if the record stays as it is.
 type amendment func(
 	key []byte, f *foundVersion, rec *storedRecord,
 ) (h *header, envelope []byte, err error)
@@ -132,7 +133,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 	if err := e.checkHolds(key); err != nil {
 		return 0, err
 	}
-	if e.checkHoldsTail(s) == nil { // otherwise the gateway has compared seq with the floor
+	if e.checkHoldsTail(s) == nil { // otherwise the sender has checked seq against the floor
 		h, err := e.readHead(s)
 		if err != nil {
 			return 0, err
@@ -146,10 +147,10 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 		return 0, err
 	}
 	if f.ts == 0 {
-		return 0, errBelow(seq + 1) // the record was truncated after the gateway checked the floor
+		return 0, errBelow(seq + 1) // the record was truncated after the sender checked the floor
 	}
 	if f.ts >= e.Now {
-		return 0, fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, f.ts)
+		return 0, errTimestampOrder(e.Now, f.ts)
 	}
 	rec, err := recordOf(&f)
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 const (
 	epochBytes = 16
 
-	// The rows of a tail block, after the byte 'z'.
+	// The kinds of rows in a tail block. In a row's key, this byte follows keys.PartTail ('z').
 	rowHead = keys.RowHead
-	rowIDs  = 'w' // by sequence number: an id block
+	rowIDs  = 'w' // an id block; the sequence number of its first record follows
 )
 
 // streamKeys makes the replicated keys of one stream.
@@ -40,8 +40,8 @@ type headRow struct {
 	floor       uint64 // sequence number of the first readable record
 	epoch       [epochBytes]byte
 	lastVersion proto.Timestamp // version of the newest append
-	// savedSeq is the sequence number up to which the ids of all records are in id blocks or have expired. The records
-	// after it, the open ones, are in the range of the tail (I5) and above the floor.
+	// savedSeq is the sequence number up to which the ids of all records are in id blocks or have expired. The later
+	// records are called open. They lie in the tail range (I5), and none of them is below the floor.
 	savedSeq uint64
 	// openBytes is the number of bytes that the open records took when they were appended.
 	openBytes    uint64
@@ -195,7 +195,7 @@ func (e *eval) readHead(s streamKeys) (headRow, error) {
 func (e *eval) writeHead(s streamKeys, h *headRow) error {
 	key := s.row(rowHead)
 	if h.version >= e.Now {
-		return fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, h.version)
+		return errTimestampOrder(e.Now, h.version)
 	}
 	if h.version != 0 {
 		e.drop(keys.Version(key, h.version), h.size)
@@ -223,8 +223,8 @@ func (e *eval) batchHead(r *vipkvpb.BatchHeadRequest) (*vipkvpb.BatchHeadRespons
 	return resp, nil
 }
 
-// list returns the streams that have their tails in this range. resume, if not empty, is the tenant's key from which
-// the next range continues.
+// list returns the streams that have their tails in this range. The second result, if not empty, is the key, in routing
+// form, at which the List continues in the next range.
 func (e *eval) list(r *vipkvpb.ListRequest, continued bool) (*vipkvpb.ListResponse, []byte, error) {
 	lo, hi := listSpan(e.Tenant, r)
 	part := e.clip(lo, hi)
@@ -255,7 +255,8 @@ func (e *eval) list(r *vipkvpb.ListRequest, continued bool) (*vipkvpb.ListRespon
 	return resp, bytes.Clone(part.hi[keys.TenantLength:]), nil
 }
 
-// listPage seeks from stream to stream. more is true if the page is full and another stream follows.
+// listPage adds streams to resp, seeking past the records of each. more is true if the page is full and another stream
+// follows.
 func (e *eval) listPage(
 	it storage.Iter, from []byte, limit int, resp *vipkvpb.ListResponse,
 ) (more bool, err error) {
@@ -267,7 +268,7 @@ func (e *eval) listPage(
 		}
 		prefix, _, isStream := streamPart(key)
 		if !isStream {
-			return false, rpcerr.Integrity("a key between streams belongs to no stream")
+			return false, rpcerr.Integrity("a stored key in the stream space belongs to no stream")
 		}
 		s := streamKeys{bytes.Clone(prefix)}
 		if e.checkHoldsTail(s) == nil {

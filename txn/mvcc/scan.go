@@ -37,8 +37,8 @@ type scanner struct {
 	read         int    // bytes of the values visited
 	limitReached bool   // the command has reached maxScanVisits or maxScanBytes
 	key          []byte // replicated key visited last
-	reseek       bool   // reverse: advance must seek to the next smaller key
-	buf          []byte // reverse: a copy of the bytes of the version found
+	reseek       bool   // reverse scans only: advance must seek to the next smaller key
+	buf          []byte // reverse scans only: a copy of foundVersion.rest
 }
 
 // next finds the next visible version. done is true at the end of the span. If done is false and f.ts is 0, the command
@@ -263,8 +263,9 @@ func (s *scanner) page(r *vipkvpb.ScanRequest, resp *vipkvpb.ScanResponse) (done
 	}
 }
 
-// scanResume returns the tenant's key from which the scan continues. This is the first unread key in a forward scan,
-// and the exclusive end of the unread span in a reverse scan. It is nil if the request's span has been read.
+// scanResume returns the key from which the scan continues, without the tenant prefix. This is the first unread key in
+// a forward scan, and the exclusive end of the unread span in a reverse scan. It is nil if the request's span has been
+// read.
 func (e *eval) scanResume(s *scanner, r *vipkvpb.ScanRequest, part span, done bool) []byte {
 	lo, hi := plainSpan(e.Tenant, r.Start, r.End)
 	next := part.hi

@@ -81,7 +81,7 @@ func (e *eval) settleMissing(
 		return err
 	}
 	if o.settled && r.Step == internalpb.SettleRequest_STEP_CHECK {
-		o.committed = 0 // the caller has met the intent of a late prewrite, and must remove it
+		o.committed = 0 // report an abort: any intent that is left is from a late prewrite
 	}
 	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
 	if !marked {
@@ -90,8 +90,9 @@ func (e *eval) settleMissing(
 	return nil
 }
 
-// commitIntent writes the version of an intent at the commit timestamp. If the key has a version at or above it, an
-// earlier attempt wrote the version, and the intent comes from a prewrite that was delivered late.
+// commitIntent writes the version of an intent at the commit timestamp. If the key already has a version at or above
+// that timestamp, commitIntent writes nothing: the transaction has committed this key before, and the intent comes from
+// a copy of the prewrite that was delivered late.
 func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) error {
 	if prefix, _, ok := streamPart(key); ok {
 		return e.commitStream(prefix, in, commit)
@@ -102,7 +103,7 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 	}
 	if commit < in.written {
 		if commit <= e.SafePoint {
-			return nil // the prewrite was late, and garbage collection has removed the versions since
+			return nil // a late prewrite; garbage collection has removed the committed version
 		}
 		return fmt.Errorf("%w: commit at %s, intent of %s", ErrTimestampOrder, commit, in.written)
 	}

@@ -15,7 +15,7 @@ import (
 // recordOverhead is added to the length of a record's client id and body when the bytes of a page are counted.
 const recordOverhead = 16
 
-// seqSpan is [lo, hi) of sequence numbers.
+// seqSpan is the interval [lo, hi) of sequence numbers.
 type seqSpan struct{ lo, hi uint64 }
 
 func (s seqSpan) empty() bool { return s.lo >= s.hi }
@@ -39,9 +39,9 @@ func (e *eval) ownSeqs(s streamKeys) seqSpan {
 
 func encodeSeq(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
 
-// read returns the head and the records that the range has. A continued read returns no head. resume, if not empty, is
-// the sequence number from which other ranges continue. It is inclusive in a forward read and exclusive in a reverse
-// read.
+// read returns the head and the records that the range has. A continued read (Request.Continued) returns no head. The
+// second result, if not empty, is the sequence number at which the read continues in another range. It is inclusive in
+// a forward read and exclusive in a reverse read.
 func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadResponse, []byte, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
 	want := seqSpan{1, math.MaxUint64}
@@ -104,7 +104,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 // checkNoGaps checks that a page begins with the span's first record (its last one in a reverse read) and has no gap.
 func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 	if n := uint64(len(resp.Records)); !resp.More && n != here.hi-here.lo {
-		return rpcerr.Integrity(fmt.Sprintf("a stream has %d of %d records", n, here.hi-here.lo))
+		return rpcerr.Integrity(fmt.Sprintf("found %d records of a stream, want %d", n, here.hi-here.lo))
 	}
 	for i, rec := range resp.Records {
 		seq := here.lo + uint64(i)
@@ -112,7 +112,7 @@ func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 			seq = here.hi - 1 - uint64(i)
 		}
 		if rec.Seq != seq {
-			return rpcerr.Integrity(fmt.Sprintf("record %d of a stream is missing", seq))
+			return errMissing(seq)
 		}
 	}
 	return nil
@@ -161,8 +161,8 @@ func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp 
 	return err
 }
 
-// truncate moves the floor, unless the command is a continuation, and deletes the records below it in this
-// range. resume, if not empty, is the exclusive upper end of the sequence numbers still to be deleted, here or in other
+// truncate moves the floor, unless the command is a continuation, and deletes this range's records below the floor. The
+// second result, if not empty, is the exclusive upper end of the sequence numbers still to be deleted, here or in other
 // ranges.
 //
 // keptMs, if not 0, is the retention time that the caller used to decide which records have expired. The command fails
@@ -198,9 +198,9 @@ func (e *eval) truncate(
 	return &vipkvpb.TruncateResponse{FloorSeq: floor}, resume, nil
 }
 
-// moveFloor raises the floor to r.BeforeSeq and returns it. If the floor is already there or higher, it returns the
-// present floor, and deletes only expired ids. It saves the ids of the removed records first, because a client may
-// still retry their Append.
+// moveFloor raises the floor to r.BeforeSeq and returns it. If this truncates open records, moveFloor saves their ids
+// in an id block, because a client may still retry their Append. If the floor is already at or above r.BeforeSeq,
+// moveFloor only deletes expired ids, and returns the current floor.
 func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 	if r.BeforeSeq > a.h.last+1 {
 		return 0, a.conflict("before_seq is above the stream's next sequence number")
@@ -218,7 +218,8 @@ func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 	return a.h.floor, a.replaceHead()
 }
 
-// deleteBelow deletes up to maxTruncateSweep records below a floor, newest first.
+// deleteBelow deletes up to maxTruncateSweep records below a floor, newest first. It returns the resume key (see
+// truncateResume).
 func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 	own := e.ownSeqs(s)
 	here := seqSpan{own.lo, min(below, own.hi)}

@@ -42,12 +42,13 @@ type header struct {
 	expiry int64           // milliseconds since 1970; 0: never
 	hasID  bool            // id is set
 	id     reqid.ID        // id of the request that wrote the version
-	ahead  ahead           // (I6)
+	ahead  ahead           // how far the clocks of the key's writers were ahead (I6)
 }
 
-// ahead records how far the clocks of a key's writers were ahead (I6): the largest difference between the time in an id
-// and the commit time of its version. The lower aheadBits are this difference in milliseconds. The upper bits are the
-// time of that commit, in seconds since 1970 modulo aheadPeriod. 0 means that no id was ahead.
+// ahead records how far the clocks of a key's writers were ahead (I6): the largest amount by which the time in a
+// request id exceeded the commit time of the request's version. The lower aheadBits hold this amount in milliseconds.
+// The upper bits hold the latest commit time of an id that was ahead, in seconds since 1970 modulo aheadPeriod. 0 means
+// that no id was ahead.
 type ahead uint32
 
 const (
@@ -64,8 +65,8 @@ func newAhead(ms int64, now proto.Timestamp) ahead {
 
 func (a ahead) millis() int64 { return int64(a % (1 << aheadBits)) }
 
-// carried returns the value to store in the key's next version. That is the unchanged value while any id that it covers
-// can still be accepted, and 0 afterwards.
+// carried returns the value to store in the key's next version. The value stays the same as long as one of the ids that
+// were ahead can still be accepted, and becomes 0 afterwards.
 func (a ahead) carried(now proto.Timestamp) ahead {
 	age := (now.Physical()/1000 - int64(a>>aheadBits) + aheadPeriod) % aheadPeriod
 	if a == 0 || age > rememberMillis/1000+1 {

@@ -18,7 +18,7 @@ import (
 const rememberMillis = RequestWindowMillis + RequestAheadMillis
 
 // idHash is the first 8 bytes of a SHA-256 over the stream's epoch and a record's id; 0 stands for no id. When a hash
-// matches, the id is compared with the record's, if the record can still be read.
+// matches, the full id is compared with the id in the stored record, if that record can still be read.
 type idHash uint64
 
 // recordID identifies a record when a client retries its Append.
@@ -58,20 +58,21 @@ func (id recordID) hash(epoch [epochBytes]byte) idHash {
 // Window is the leader's cache of the ids of a stream's newest records, so that an Append need not read them. For a
 // plain key see recentIDs.
 //
-// A window belongs to one version of the stream's head. If an evaluation finds another version, it undoes the later
-// changes of the window or fills the window again. A stale window is therefore never used, even if it was updated by a
-// command that then failed to commit. The zero value is an empty window. Only one evaluation may use a window at a
-// time.
+// A window is valid for one version of the stream's head. If the stored head has another version, the evaluation rolls
+// the window back to that version, or rebuilds the window from the stored rows. A stale window is therefore never used,
+// even if it was updated by a command that then failed to commit. The zero value is an empty window. Only one
+// evaluation may use a window at a time.
 type Window struct {
 	version proto.Timestamp   // version of the head; 0: the window is not filled
 	first   uint64            // sequence number of the record of ids[0]
 	ids     []windowID        // of consecutive records, up to the newest
 	seqs    map[idHash]uint64 // sequence number for each hash in ids
 	blocks  []idBlock         // stored id blocks, oldest first, without their ids
-	// checkpoints are the versions of the head since an id block was last written or deleted; the present one is last.
+	// checkpoints are the versions of the head to which the window can be rolled back, oldest first. The list is
+	// cleared whenever an id block is written or deleted.
 	checkpoints []checkpoint
 
-	recent recentIDs
+	recent recentIDs // used instead of the fields above if the window is for a plain key
 }
 
 // windowID is the hash of a record's id, and the time of its append in milliseconds since 1970.
@@ -93,6 +94,7 @@ func (w *Window) Bytes() int64 {
 	return int64(ids + perCheckpoint*cap(w.checkpoints) + perRecent*cap(w.recent.versions))
 }
 
+// remembered reports whether an id that was appended at the given time (Unix milliseconds) is still unexpired.
 func remembered(at int64, now proto.Timestamp) bool { return at >= now.Physical()-rememberMillis }
 
 // loadWindow makes the window match the head's version. It reads the ids from the range only if the window cannot be
@@ -178,7 +180,7 @@ func (a *appender) readBlocks(w *Window) error {
 	})
 }
 
-// readOpen reads the ids of the records that are in no id block.
+// readOpen adds to w the ids of the open records, which have not been saved in an id block yet.
 func (a *appender) readOpen(w *Window) error {
 	lower, upper := keys.DataSpan(a.keys.record(a.h.savedSeq+1), a.keys.record(a.h.last+1))
 	seq := a.h.savedSeq

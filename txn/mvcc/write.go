@@ -23,7 +23,7 @@ type change struct {
 	conditions []*vipkvpb.Condition
 	unchanged  []*vipkvpb.Unchanged
 	mutations  []*vipkvpb.Mutation
-	appends    []*vipkvpb.AppendRequest // only for the digest
+	appends    []*vipkvpb.AppendRequest // used only to compute the digest
 	id         *vipkvpb.RequestId
 	op         byte // distinguishes the three commands, and a Commit with appends, in the digest
 
@@ -105,7 +105,8 @@ func (e *eval) checkConditions(c *change) error {
 	return nil
 }
 
-// checkUnchanged fails if a key in a span has a version after u.Since, up to Env.Now.
+// checkUnchanged fails if a key in a span has a version after u.Since and at or below Env.Now. index is reported in the
+// ConditionFailedError.
 func (e *eval) checkUnchanged(index int, u *vipkvpb.Unchanged) (err error) {
 	start, end := plainSpan(e.Tenant, u.Start, u.End)
 	if !keys.Within(start, e.Start, e.End) || len(e.End) > 0 && bytes.Compare(end, e.End) > 0 {
@@ -183,7 +184,7 @@ func (e *eval) mutate(
 	c *change, m *vipkvpb.Mutation, id *vipkvpb.RequestId, digest []byte,
 ) (err error) {
 	key, last := keys.Plain(e.Tenant, m.Key), c.newest
-	if !c.lookedUp || m != c.mutations[0] || m.Number != nil { // a number needs the old value
+	if !c.lookedUp || m != c.mutations[0] || m.Number != nil { // Add and SetMax read the value
 		if last, err = e.lookup(key, 0); err != nil {
 			return err
 		}
@@ -200,7 +201,7 @@ func (e *eval) mutate(
 // write adds a version at Env.Now after a key's newest version. It sets h.ahead.
 func (e *eval) write(key []byte, last *foundVersion, h *header, digest, value []byte) error {
 	if last.ts >= e.Now {
-		return fmt.Errorf("%w: %s, %s", ErrTimestampOrder, e.Now, last.ts)
+		return errTimestampOrder(e.Now, last.ts)
 	}
 	h.ahead = e.aheadAfter(last, h, e.Now)
 	stored, err := e.sealVersion(h, key, digest, value)
@@ -243,9 +244,9 @@ func (e *eval) sealVersion(h *header, key, digest, value []byte) ([]byte, error)
 	return e.seal(b, h, key, digest, value)
 }
 
-// aheadAfter returns header.ahead for a new version h that follows last, the key's newest version (I6). The result
-// covers the request id in h. It also carries last.ahead forward, unless last is so old that the ids of all existing
-// versions are no longer accepted.
+// aheadAfter returns header.ahead for a new version h that follows last, the key's newest version (I6). The result is
+// the greater of two amounts: how far h's request id is ahead of commit, and last.ahead. last.ahead is ignored once the
+// request ids of all existing versions are too old to be accepted.
 func (e *eval) aheadAfter(last *foundVersion, h *header, commit proto.Timestamp) (a ahead) {
 	w := e.RequestWindow
 	if last.ts.Physical() >= commit.Physical()-w.AgeMillis-w.AheadMillis {
@@ -260,9 +261,10 @@ func (e *eval) aheadAfter(last *foundVersion, h *header, commit proto.Timestamp)
 	return a
 }
 
-// checkIssued checks the time in a request id, if there is one. If a command waited a long time after it took its
-// timestamp, the version of its request id could lie below the safe point and may have been removed. Such an id is
-// refused as too old.
+// checkIssued refuses a request id that is too old or too far in the future. A nil id is accepted. If the command has
+// waited a long time since it took its timestamp, the safe point may have come close to Env.Now. A version written by
+// an earlier attempt could then have been garbage collected, and the duplicate would go unnoticed. So checkIssued also
+// refuses every id whose version could lie below the safe point.
 func (e *eval) checkIssued(id *vipkvpb.RequestId) error {
 	if id == nil {
 		return nil
@@ -275,12 +277,12 @@ func (e *eval) checkIssued(id *vipkvpb.RequestId) error {
 }
 
 // versionOf finds the version that a request wrote. f is the key's newest version, and the iterator must be on it.
-// Only versions that were committed at or after the time in the id minus f.ahead can hold the id (I6). If these are
-// too many to search, versionOf refuses the id as too old.
+// The request cannot have committed more than f.ahead before the time in its id (I6), so the search stops there. If
+// there are too many versions to search, versionOf refuses the id as too old.
 func (e *eval) versionOf(key []byte, id reqid.ID, f foundVersion) (foundVersion, error) {
 	oldest := id.Millis() - f.ahead.millis()
 	if e.Window == nil {
-		if f.ts.Physical() < oldest { // the key is not busy
+		if f.ts.Physical() < oldest { // even the newest version is too old to hold the id
 			return foundVersion{}, nil
 		}
 		e.Window = &Window{}
@@ -304,9 +306,9 @@ func (e *eval) versionOf(key []byte, id reqid.ID, f foundVersion) (foundVersion,
 	return foundVersion{}, nil
 }
 
-// readRecent loads the key's versions into the window, going back from newest until it reaches the time oldest (in
-// milliseconds) or the search limit. It resumes where an earlier request stopped, so each version is read only once
-// while the window stays cached.
+// readRecent loads the key's versions into the window, starting with the newest. It stops at the search limit, or at
+// the first version committed before the parameter oldest (Unix milliseconds). It resumes where an earlier request
+// stopped, so each version is read only once while the window stays cached.
 func (e *eval) readRecent(key []byte, newest foundVersion, oldest int64) error {
 	r, f, err := &e.Window.recent, newest, error(nil)
 	if r.isCurrent(newest.ts) {
