@@ -16,7 +16,7 @@ import (
 	"github.com/vipkv/vipkv/txn"
 )
 
-// Subject is an engine under test. It leads one range, which holds tenant 7.
+// Subject is an engine under test. It must lead Range, which must hold the keys of tenant 7.
 type Subject struct {
 	Engine txn.Engine
 	Range  ids.RangeID
@@ -53,7 +53,7 @@ func (s *subject) begin(t *testing.T) txn.Evaluation {
 		t.Fatalf("begin: %v", err)
 	}
 	if at.Term == 0 || at.Descriptor.GetRangeId() != uint64(s.Range) || at.Descriptor.GetEpoch().GetVersion() == 0 {
-		t.Fatalf("begin: %v", at)
+		t.Fatalf("Begin returned no term, no epoch or the wrong range: %v", at)
 	}
 	return at
 }
@@ -117,12 +117,12 @@ func staleIsWithoutEffect(t *testing.T, s *subject) {
 	epoch := write(at, "epoch")
 	epoch.EpochVersion++
 	if err := s.Engine.Propose(t.Context(), s.Range, epoch); !withoutEffect(err) {
-		t.Fatalf("another epoch: %v", err)
+		t.Fatalf("Propose with a wrong epoch returned %v, want a refusal", err)
 	}
 	term := write(at, "term")
 	term.EvalTerm--
 	if err := s.Engine.Propose(t.Context(), s.Range, term); !withoutEffect(err) {
-		t.Fatalf("another term: %v", err)
+		t.Fatalf("Propose with an old term returned %v, want a refusal", err)
 	}
 	if s.seenNow(t, "epoch") || s.seenNow(t, "term") {
 		t.Fatal("a refused command had an effect")
@@ -132,7 +132,7 @@ func staleIsWithoutEffect(t *testing.T, s *subject) {
 func confirm(t *testing.T, s *subject) {
 	at := s.begin(t)
 	if err := s.Engine.Confirm(t.Context(), s.Range, at.Term); err != nil {
-		t.Fatalf("the present term: %v", err)
+		t.Fatalf("Confirm of the current term: %v", err)
 	}
 	if err := s.Engine.Confirm(t.Context(), s.Range, at.Term-1); err == nil {
 		t.Fatal("confirmed a term that is over")
@@ -164,7 +164,7 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 	safePoint := func(v storage.View) uint64 {
 		state, err := s.Engine.StateIn(v, s.Range)
 		if err != nil || state.Desc.GetRangeId() != uint64(s.Range) {
-			t.Fatalf("the state in a view: %v, %v", state, err)
+			t.Fatalf("StateIn returned %v, %v, want the range's state", state, err)
 		}
 		return state.Past.GetSafePoint()
 	}
@@ -185,19 +185,20 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 	defer after.Close()
 	if !s.seen(t, before, "a") || safePoint(before) != 0 ||
 		s.seen(t, after, "a") || safePoint(after) != 200 {
-		t.Fatalf("safe points %d and %d", safePoint(before), safePoint(after))
+		t.Fatalf("want the version at safe point 0, then no version at 200; got safe points %d, %d",
+			safePoint(before), safePoint(after))
 	}
 	if got := s.begin(t).SafePoint; at.SafePoint != 0 || got != 200 {
-		t.Fatalf("Begin returned the safe points %d and %d", at.SafePoint, got)
+		t.Fatalf("Begin returned the safe points %d and %d, want 0 and 200", at.SafePoint, got)
 	}
 	if _, err := s.Engine.StateIn(after, s.Range+1000); !withoutEffect(err) {
-		t.Fatalf("the state of a range that is not there: %v", err)
+		t.Fatalf("StateIn of an unknown range returned %v, want a refusal", err)
 	}
 }
 
 func unknownRange(t *testing.T, s *subject) {
 	if _, err := s.Engine.Begin(t.Context(), s.Range+1000); !withoutEffect(err) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Begin on an unknown range returned %v, want a refusal", err)
 	}
 }
 
@@ -211,7 +212,7 @@ func afterSplit(t *testing.T, s *subject) {
 		t.Fatal(err)
 	}
 	if err := s.Engine.Propose(t.Context(), s.Range, write(at, "a")); !withoutEffect(err) {
-		t.Fatalf("a command from before the split: %v", err)
+		t.Fatalf("Propose with the epoch from before the split returned %v, want a refusal", err)
 	}
 	now := s.begin(t)
 	if now.Descriptor.GetEpoch().GetVersion() <= at.Descriptor.GetEpoch().GetVersion() {
@@ -230,12 +231,12 @@ func afterLeaving(t *testing.T, s *subject) {
 	at := s.begin(t)
 	s.Leave()
 	if _, err := s.Engine.Begin(t.Context(), s.Range); !withoutEffect(err) {
-		t.Fatalf("begin: %v", err)
+		t.Fatalf("Begin after the loss of leadership returned %v, want a refusal", err)
 	}
 	if err := s.Engine.Confirm(t.Context(), s.Range, at.Term); err == nil {
 		t.Fatal("confirmed a term after the store had lost the leadership")
 	}
 	if err := s.Engine.Propose(t.Context(), s.Range, write(at, "a")); !withoutEffect(err) || s.seenNow(t, "a") {
-		t.Fatalf("propose: %v", err)
+		t.Fatalf("Propose after the loss of leadership returned %v, want a refusal without effect", err)
 	}
 }

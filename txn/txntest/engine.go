@@ -29,8 +29,8 @@ const (
 	Refused            // not applied; the proposer gets a NotLeaderError
 )
 
-// Engine is an in-memory txn.Engine without replicas: one store that leads all ranges. After a fault it leads the range
-// again in the next term.
+// Engine is an in-memory txn.Engine without replicas: one store that leads all ranges. Each Fault other than None
+// simulates an election that this store wins, so the range moves to the next term.
 type Engine struct {
 	store *Store
 	fault func(id ids.RangeID, cmd *internalpb.Command) Fault
@@ -42,6 +42,7 @@ type Engine struct {
 	}
 }
 
+// ledRange is the state of one range of an Engine.
 type ledRange struct {
 	desc  *internalpb.Descriptor // replaced, never changed
 	term  uint64
@@ -74,8 +75,9 @@ func (e *Engine) mustSave(ranges ...*ledRange) {
 
 var _ txn.Engine = (*Engine)(nil)
 
-// NewEngine returns an engine with one range, ids.FirstUserRange, over all keys. It calls fault, unless nil, before it
-// applies a proposal. fault may block, and must be safe for concurrent use.
+// NewEngine returns an engine with one range, ids.FirstUserRange, over all keys. If fault is not nil, the engine calls
+// it before applying each proposal, and simulates the Fault that it returns. fault may block, and must be safe for
+// concurrent use.
 func NewEngine(fault func(ids.RangeID, *internalpb.Command) Fault) *Engine {
 	e := &Engine{store: NewStore(), fault: fault}
 	e.mu.ranges = map[ids.RangeID]*ledRange{ids.FirstUserRange: {
@@ -97,7 +99,8 @@ func (e *Engine) Bytes(id ids.RangeID) int64 {
 	return e.mu.ranges[id].bytes
 }
 
-// SetAway ends the store's leadership of a range, or restores it. Both begin a new term.
+// SetAway ends the store's leadership of a range if away is true, and restores it otherwise. Either way, a new term
+// begins.
 func (e *Engine) SetAway(id ids.RangeID, away bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -258,7 +261,7 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	return e.store.Apply(&batch)
 }
 
-// checkBounds makes the checks of a real replica: the batch writes only in the range's span, and only keys with the
+// checkBounds checks, as a real replica does, that the batch writes only in the range's span, and only keys with the
 // prefix of the command's tenant.
 func checkBounds(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) error {
 	lower, upper := keys.DataSpan(d.Start, d.End)
@@ -275,7 +278,7 @@ func checkBounds(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) erro
 	return nil
 }
 
-// NoTransactions is a txn.Config.Recover for tests without transactions over several ranges.
+// NoTransactions is a txn.Config.Recover for tests without transactions over several ranges. It panics if it is called.
 func NoTransactions(context.Context, ids.TenantID, *mvcc.LockedError) {
 	panic("a command met an intent in a test without transactions")
 }

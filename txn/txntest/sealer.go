@@ -9,11 +9,12 @@ import (
 )
 
 // Sealer is an mvcc.Sealer without real encryption. It obscures plaintexts, and refuses an envelope that was sealed
-// with another meta.
+// with a different storage.Meta.
 type Sealer struct{}
 
-const sealerTag = 8
+const sealerTag = 8 // length in bytes of an envelope's checksum
 
+// pad derives from m the bytes with which a plaintext is XORed.
 func (Sealer) pad(m storage.Meta) []byte {
 	h := sha256.New()
 	var b [8]byte
@@ -48,7 +49,7 @@ func (s Sealer) Open(dst []byte, m storage.Meta, envelope []byte) ([]byte, error
 	}
 	tag := sha256.Sum256(append(s.pad(m), plain...))
 	if string(tag[:sealerTag]) != string(envelope[1:1+sealerTag]) {
-		return nil, rpcerr.Integrity("the tag differs")
+		return nil, rpcerr.Integrity("the envelope's checksum does not match")
 	}
 	return append(dst, plain...), nil
 }

@@ -93,8 +93,8 @@ func (v *view) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	return &iter{tree: v.tree, lower: o.Lower, upper: o.Upper}, nil
 }
 
-// iter is on the item cur while ok is true. Each move overwrites the buffers that Item returned, so a test fails if the
-// code under test keeps them.
+// iter is a storage.Iter over a view. While ok is true, cur is the current item. Each move overwrites the buffers that
+// Item returned, so a test fails if the code under test keeps them.
 type iter struct {
 	tree         *btree.BTreeG[item]
 	lower, upper []byte
@@ -103,6 +103,7 @@ type iter struct {
 	key, value   []byte
 }
 
+// at moves the iterator to found, and reports whether the iterator is valid: ok is true and found is within the bounds.
 func (i *iter) at(found item, ok bool) bool {
 	for n := range i.key {
 		i.key[n] = 0xDB
