@@ -20,16 +20,16 @@ import (
 const (
 	// advisoryTTL is the time after which an owner loses its lock.
 	advisoryTTL = time.Second
-	// advisoryWait bounds the wait of one call. It is shorter than the timeout of one attempt in a router or a client,
-	// which would mistake a longer wait for a failure of this node.
+	// advisoryWait is the longest time that one call of KV.Lock waits for the lock. It is shorter than the timeout of
+	// one attempt in a router or a client, which would mistake a longer wait for a failure of this node.
 	advisoryWait = 250 * time.Millisecond
-	// advisoryWaitLong replaces advisoryWait for a call with at least advisoryFront waiters ahead of it. It can wait
-	// longer because the calls at the front will notice if the lock expires. Frequent calls from a long queue would
-	// take processor time from the lock's owner.
+	// advisoryWaitLong replaces advisoryWait for a call with at least advisoryFront waiters ahead of it. A caller whose
+	// wait times out calls again, and frequent calls from a long queue would take processor time from the lock's owner.
+	// The longer wait does not delay the release of an expired lock, because the calls at the front notice the expiry.
 	advisoryWaitLong = 750 * time.Millisecond
 	advisoryFront    = 4
-	// advisoryWaitShort is used instead if the caller already holds other locks, so that the gateway can soon check for
-	// a deadlock.
+	// advisoryWaitShort replaces advisoryWait if the caller already holds other locks. The gateway (the node that
+	// received the client's call) checks for a deadlock when the call returns.
 	advisoryWaitShort = 50 * time.Millisecond
 	// waitKeyBytesMax limits the total size of the keys that one tenant stores in advisoryLock.waitsFor for deadlock
 	// detection. Waits beyond the limit are not recorded, so a deadlock that involves them lasts until a lock expires.
@@ -62,7 +62,7 @@ type advisoryLock struct {
 	element   *list.Element      // in advisory.byAge
 	waiters   []*advisoryWaiter  // sorted by owner; UUIDv7 ids sort oldest first
 	waitsFor  *vipkvpb.LockWait  // the owner's latest wait for another lock, or nil
-	tenant    proto.TenantID     // set with waitsFor
+	tenant    proto.TenantID     // the owner's tenant; valid while waitsFor is set
 }
 
 type advisoryWaiter struct {
@@ -113,7 +113,8 @@ func (a *advisory) lock(
 	return &mvcc.Response{Message: &vipkvpb.LockResponse{Held: w == nil || a.leave(key, w)}}, nil
 }
 
-// enter returns nil if the owner has the lock now. Otherwise it adds a waiter, for which the caller must call leave.
+// enter grants the lock to owner if it is free. It returns nil if owner now holds the lock. Otherwise it adds and
+// returns a waiter, for which the caller must call leave.
 func (a *advisory) enter(key advisoryKey, owner string) (*advisoryWaiter, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -161,7 +162,8 @@ func (a *advisory) release(key advisoryKey, owner string) {
 }
 
 // ownerWait returns the lock that the owner of key was last known to be waiting for, or nil. The gateway follows these
-// waits to detect deadlocks. If the reported wait is that of the current owner, ownerWait first records it.
+// waits to detect deadlocks. The parameter reported may name an owner and the key that this owner waits for. If it
+// names the current owner of key, ownerWait first records that wait.
 func (a *advisory) ownerWait(
 	tenant proto.TenantID, key advisoryKey, reported *vipkvpb.LockWait,
 ) *vipkvpb.LockWait {
@@ -191,6 +193,7 @@ func (a *advisory) clearWaitLocked(l *advisoryLock) {
 	l.waitsFor = nil
 }
 
+// expireLocked releases all locks that have been held for advisoryTTL.
 func (a *advisory) expireLocked() {
 	for a.byAge.Len() > 0 {
 		oldest := a.byAge.Front().Value.(*advisoryLock)
@@ -211,7 +214,7 @@ func (a *advisory) passOnLocked(l *advisoryLock) {
 		return
 	}
 	a.grantLocked(l, l.waiters[0].owner)
-	for len(l.waiters) > 0 && l.waiters[0].owner == l.owner { // a call and its retries
+	for len(l.waiters) > 0 && l.waiters[0].owner == l.owner { // an owner may have several calls
 		close(l.waiters[0].granted)
 		l.waiters = l.waiters[1:]
 	}

@@ -11,7 +11,7 @@ import (
 type attempts struct {
 	sync.Mutex
 	byID          map[string]*write
-	orphanedBytes int // bytes (mvcc.Command.Price) of the writes without a caller
+	orphanedBytes int // total write.bytes of the writes whose callers have all left
 }
 
 // addCaller registers a caller of w. If an earlier attempt of the same request is in flight, addCaller adds the caller
@@ -64,8 +64,8 @@ func (l *lane) leave(w *write) (dropped bool) {
 }
 
 // answer delivers the outcomes of writes to their callers. If the whole group failed, err is non-nil and replaces each
-// write's result, except for errors after which the write is retried anyway (see revealsState). A retry that arrives
-// afterwards runs as a new write, and is recognised as a duplicate by the stored request id.
+// write's result. A write keeps its own error only if that error leads to another attempt anyway (see revealsState). A
+// retry that arrives after answer runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()

@@ -10,9 +10,9 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Collect carries out the next step of a garbage collection walk over a range that this store leads. done is true after
-// the last step. After an error the caller must start a new walk, which finds the remaining garbage. A range may have
-// only one walk at a time.
+// Collect carries out the next step of a walk, which is one pass of garbage collection over a range. This store must
+// lead the range. done is true after the last step. After an error the caller must start a new walk, which finds the
+// remaining garbage. A range may have only one walk at a time.
 func (e *Executor) Collect(
 	ctx context.Context, id proto.RangeID, w *mvcc.Walk,
 ) (done bool, err error) {
@@ -29,7 +29,7 @@ func (e *Executor) Collect(
 	if err != nil || garbage == nil {
 		return done, err
 	}
-	// The caller's cancellation does not end the proposal: the next walk must see the effect of this command.
+	// Wait for the outcome even if ctx is cancelled, so that the next walk sees the effect of this command.
 	return done, e.cfg.Engine.Propose(context.WithoutCancel(ctx), id, &internalpb.Command{
 		EpochVersion: state.Desc.Epoch.Version, EvalTerm: at.Term,
 		Kind: &internalpb.Command_Collect{Collect: garbage},

@@ -16,11 +16,14 @@
 //   - The safe point is the oldest timestamp at which a range can be read. Garbage collection advances it.
 //   - An intent is a provisional version written by a multi-range transaction. It locks its key until the transaction
 //     ends. The command that writes intents is called a prewrite.
+//   - A coordinator drives a multi-range transaction. If the coordinator fails, another node recovers the transaction,
+//     that is, commits or aborts it.
+//   - A request id is chosen by the client and stored with the write. The duplicate check uses it to recognise a retry.
 //   - A timestamp is closed once every write at or below it is in the range's log, at or before a known index.
 //
 // The life of a write (Executor.Execute, command.write):
 //
-//  1. command.execute checks that this store leads the range (Engine.Begin) and that the caller knows the range's
+//  1. command.execute checks that this store leads the range (Engine.Begin) and that the command carries the range's
 //     current epoch. It fetches the tenant's sealer, which encrypts values.
 //  2. Latches.Enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
 //     latches is ready. If a caller times out and resends the request, the retry waits for the outcome of the write
@@ -28,24 +31,24 @@
 //  3. lane.nextGroup forms a group from the ready writes, and adds any writes that are blocked only by members of that
 //     group.
 //  4. group.evaluate calls Begin again, since the writes may have waited, and takes all timestamps in one call to the
-//     oracle. It waits for one of the tenant's evaluation slots (Config.EvaluationsMax) and takes a view. It calls
-//     Begin once more, to detect a split or a change of leader that happened before the view was taken. Then it calls
-//     mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a chain: each write sees the
-//     effects of the earlier ones.
-//  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When it
+//     oracle. It waits until the tenant is below its limit of concurrent evaluations (Config.EvaluationsMax), and takes
+//     a view. It calls Begin once more, to detect a split or a change of leader that happened before the view was
+//     taken. Then it calls mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a
+//     chain: each write sees the effects of the earlier ones.
+//  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When Propose
 //     returns, the group releases its latches and each caller gets its response. If there is nothing to write
 //     (duplicate requests, failed conditions), Engine.Confirm takes the place of Propose. A caller whose context ends
 //     first gets an AmbiguousError, unless its write could be dropped before evaluation (lane.leave).
 //
-// While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. So groups grow with the
-// load, and a single write does not wait for others. A write that cannot share a log entry (write.ownEntry) is a
-// group by itself. On a busy store, the writes of multi-range transactions are briefly held back to form larger groups
-// (write.deferrable).
+// While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. Writes that arrive
+// meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A write that cannot
+// share a log entry (write.ownEntry) is a group by itself. On a busy store, the writes of multi-range transactions are
+// briefly held back to form larger groups (write.deferrable).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
 // latches in its spans (Latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
-// Get of a key that was read before, a cached version (newest.go) is used instead of a view. If the read meets a value
-// with an expiry, it takes a timestamp and starts again.
+// Get of a key that was read before, a cached version (newest.go) is used instead of a view. If the value has an
+// expiry, the read needs the current time, so it takes a timestamp and starts again.
 //
 // A read at a timestamp (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. It chooses its
 // timestamp before it waits for the writers.
@@ -53,8 +56,8 @@
 // If a command meets an intent whose transaction may have committed (mvcc.LockedError), the command releases its
 // latches, waits in the key's queue, and starts again (locks.go). If the transaction's coordinator seems to have
 // failed, Config.Recover commits or aborts the transaction. A large transaction (mvcc.LockedError.Large) may take
-// seconds, so a read first tries to push it: Config.Push checks that the transaction can only commit after the read's
-// timestamp. If so, the read skips its intents.
+// seconds, so a read first tries to push it, that is, asks Config.Push whether the transaction can only commit after
+// the read's timestamp. If so, the read ignores the transaction's intents.
 //
 // The executor also keeps two kinds of state that are not replicated, each under its own mutex: the advisory locks of
 // KV.Lock, which all other commands ignore (advisory.go), and the heartbeats of transactions (heartbeats.go).
@@ -69,22 +72,24 @@
 //
 //	I1. If one write changes a key that another write uses, the two are never in steps 3 to 5 at the same time, unless
 //	    they belong to the same group. Within a group, they are evaluated in order.
-//	I2. A write's timestamp is taken under the latches of its group. So it is greater than that of every version of
-//	    its keys, and greater than that of any read of these keys that does not wait for this write.
-//	I3. A read at a timestamp sees all writes at or below it. Writers that already had such a timestamp held latches,
-//	    so the read waited for them. Later writers get a greater timestamp. A transaction commits at or above the
-//	    timestamps of its intents, so the read waits only for intents at or below its own.
+//	I2. A write's timestamp is taken under the latches of its group. So the timestamp is above all versions of the
+//	    write's keys. It is also above the timestamp of any read of these keys that does not wait for the write.
+//	I3. A read at a timestamp sees all writes at or below it. A write that already has such a timestamp holds its latches
+//	    until it is applied, so the read waits for it. Later writes get a greater timestamp. A transaction commits at or
+//	    above the timestamps of its intents, so the read can ignore intents above the read timestamp.
 //	I4. Every response, including a refusal, is based on state that was confirmed to be current at some point during
 //	    the call. A response that depends on another write of the same group is not sent until the group is applied.
 //	I5. Latches are held until Engine.Propose returns, even if the caller has stopped waiting.
 //	I6. A guard (a command's place in the queue for latches) waits only for guards that came before it. So there is no
 //	    deadlock and no starvation.
 //	I7. Reads at a timestamp, and the duplicate check of writes with a request id, depend on old versions. Both take
-//	    their view first and then check the safe point that Engine.Begin returns. The safe point is raised before
-//	    versions are removed, so the check fails whenever the view could be missing a version that they need.
+//	    their view first. Then they check that the oldest timestamp that they need is not below the safe point from
+//	    Engine.Begin. The safe point is raised before versions are removed, so the check fails whenever the view could be
+//	    missing a version that they need.
 //	I8. A write takes effect only in the Raft term in which it entered its lane. Suppose that a new leader answers a
-//	    retry of the request with "condition failed". That leaves no record for the duplicate check. If the original
-//	    write ran afterwards, it could succeed although the client was told that it failed.
+//	    retry of the request with "condition failed". The failed retry stores no request id, so the duplicate check would
+//	    not stop the original write. If that write could still run in a later term, it might succeed although the client
+//	    was told that it failed.
 //	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every change to
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
@@ -92,12 +97,13 @@
 //	    command that waits for a key may stay queued for smaller keys but never for greater keys, so waits cannot form
 //	    a cycle.
 //	I11. A follower read runs at or below a closed timestamp, on a view in which the corresponding log index is
-//	    applied. The leader closes a timestamp by performing a read at that timestamp. By I3, the view therefore
-//	    contains every write up to the timestamp, as a version or as an intent. The range's span and safe point are
-//	    read from the same view.
+//	    applied. The leader closes a timestamp by performing a read at that timestamp, and then reports its applied
+//	    index. By I3, the follower's view therefore contains every write up to the timestamp, as a version or as an
+//	    intent. The range's span and safe point are read from the same view.
 //	I12. A read of the newest state sees all writes whose timestamps were handed out before it began, because it waits
-//	    for writers as in I3. So it agrees with the order of timestamps, which transactions and snapshots follow. If
-//	    the read takes a timestamp to judge an expiry, it waits again, and so sees all writes below that timestamp.
+//	    for writers as in I3. So its result is consistent with transactions and with reads at a timestamp, which are
+//	    ordered by their timestamps. If the read takes a timestamp to check whether a value has expired, it waits for
+//	    writers again, and so sees all writes below that timestamp.
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. Executor.Drain waits for these
 // goroutines. No mutex is held while waiting. Executor.mu guards the map of lanes, and Latches.mu guards one lane's

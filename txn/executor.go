@@ -30,8 +30,8 @@ type Evaluation struct {
 	// SafePoint is a committed safe point of the range. It is at least as high as the safe point in any view that was
 	// taken before Begin was called (I7).
 	SafePoint proto.Timestamp
-	// Applied is a committed log index. It covers every proposal that succeeded before Begin was called, and every
-	// entry that was committed in an earlier term.
+	// Applied is a committed log index. The log up to this index has every proposal that succeeded before Begin was
+	// called, and every entry that was committed in an earlier term.
 	Applied uint64
 }
 
@@ -43,8 +43,8 @@ type Engine interface {
 	Begin(ctx context.Context, id proto.RangeID) (Evaluation, error)
 	// NewView returns a view of the applied state.
 	NewView() storage.View
-	// StateIn returns the range's state in a view. The state's Past (safe point and progress of garbage collection) is
-	// consistent with the versions in that view.
+	// StateIn returns the range's state in a view. RangeState.Past (the safe point and the progress of garbage
+	// collection) is consistent with the versions in that view.
 	StateIn(view storage.Reader, id proto.RangeID) (*internalpb.RangeState, error)
 	// Confirm returns nil when this store is known to have led the range in this term at some moment after the call
 	// began, and has applied all writes that were answered before the call.
@@ -58,8 +58,8 @@ type Engine interface {
 	Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error
 }
 
-// Oracle returns the first of count consecutive timestamps, which are all greater than those handed out before the
-// call. Its error is wait.ErrStopping when this node stops and takes no more timestamps.
+// Oracle hands out timestamps. Timestamps returns the first of count consecutive timestamps, which are all greater than
+// those handed out before the call. It fails with wait.ErrStopping while this node is shutting down.
 type Oracle interface {
 	Timestamps(ctx context.Context, count int) (first proto.Timestamp, err error)
 }
@@ -70,8 +70,8 @@ type Config struct {
 	Oracle Oracle
 	// SealerFor returns the sealer with the tenant's keys. The executor returns its errors unchanged.
 	SealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
-	// Recover starts to commit or abort the transaction whose intent a command has met, if the transaction's time limit
-	// has passed. It returns without waiting for the outcome.
+	// Recover is called when a command has met an intent. If the time limit of the intent's transaction has passed,
+	// Recover starts to commit or abort the transaction. It does not wait for the outcome.
 	Recover func(ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError)
 	// Push reports whether the transaction of an intent is certain not to commit at or below a timestamp. If Push is nil,
 	// reads wait for large transactions as for all others.
@@ -85,9 +85,9 @@ type Config struct {
 	// History is how long old versions are kept for reads in the past. Request ids are accepted for a shorter time (see
 	// reqid.WindowWithin). Default 15 min; must be the same on all nodes.
 	History time.Duration
-	// LatchWaitersMax is the number of commands of one tenant on one range that may wait for latches. Together they may
-	// wait for 256 times that many spans. Further commands are refused with *rpcerr.ThrottledError. The same number
-	// limits the waiters for one advisory lock. Default 4096, at least 1.
+	// LatchWaitersMax limits the commands of one tenant on one range that wait for latches. Their total number of spans
+	// is limited to 256 times LatchWaitersMax. Further commands are refused with *rpcerr.ThrottledError. The same
+	// number limits the waiters for one advisory lock. Default 4096, at least 1.
 	LatchWaitersMax int
 	// WindowBytes is the size of the cache of recent record and request ids, which is used to detect retries
 	// (mvcc.Window). Default 256 MiB. An evicted window is read again when it is needed.
@@ -142,7 +142,7 @@ type Executor struct {
 	locks      lockQueues
 	advisory   advisory
 	heartbeats heartbeats
-	// evalSlots enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
+	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	evalSlots *wait.Turns[slotPoolID]
 
 	followers closedTSCache
@@ -194,7 +194,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		resp, err = c.retry(ctx, locked)
 	}
 	if c.Settles && err == nil {
-		e.locks.wakeNext(cmd, false) // handOver has woken the prewrites
+		e.locks.wakeNext(cmd, false) // handOver has already woken waiting prewrites
 	}
 	return resp, err
 }
@@ -290,12 +290,12 @@ type command struct {
 	// readTS is the read timestamp chosen by readAt. It is reused when the read restarts after waiting for an intent.
 	// With a fresh timestamp each time, the read could keep running into newer intents.
 	readTS       proto.Timestamp
-	waitTimeouts int // how often a wait for an intent has timed out; sets the backoff
+	waitTimeouts int // number of timed-out waits for an intent; sets the backoff
 	// intentCutoff is a timestamp that a read of the newest state takes when it first meets an intent. The read ignores
 	// intents written after that (mvcc.Env.IntentCutoff), so that a read of many busy streams cannot starve. A Get sets
 	// intentCutoff only if it needs a timestamp for Config.Push.
 	intentCutoff proto.Timestamp
-	pushed       []proto.Timestamp // mvcc.Env.Pushed
+	pushed       []proto.Timestamp // transactions whose intents the read ignores (mvcc.Env.Pushed)
 }
 
 // begin checks that this store leads the range, and refreshes c.state. If term is not 0, the range must be in that
@@ -318,7 +318,7 @@ func (c *command) notLeader() error {
 	return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(c.Range)}}
 }
 
-// checkEpoch checks that the caller knows the range's present epoch.
+// checkEpoch checks that the command carries the range's current epoch.
 func (c *command) checkEpoch() error {
 	if c.state.Descriptor.GetEpoch().GetVersion() != c.Epoch {
 		return c.staleEpochError()
@@ -326,7 +326,7 @@ func (c *command) checkEpoch() error {
 	return nil
 }
 
-// staleEpochError returns a StaleEpochError with the range's present span, clipped to the tenant.
+// staleEpochError returns a StaleEpochError with the range's current span, clipped to the tenant's keys.
 func (c *command) staleEpochError() error {
 	d, info := c.state.Descriptor, &vipkvpb.StaleEpoch{}
 	if start, end, ok := keys.Clip(c.Tenant, d.GetStart(), d.GetEnd()); ok {
@@ -372,8 +372,8 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 		}
 		defer c.e.evalSlots.Release(u)
 	}
-	// Package pipe passes its own Context, whose Done method has a side effect: it marks the handler as one that may
-	// block (see pipe.Handler). Reading a view may block on the disk.
+	// Reading a view may block on the disk. If ctx comes from package pipe, calling Done tells that package that this
+	// handler may block (see pipe.Handler). For any other ctx, the call has no effect.
 	_ = ctx.Done()
 	view := c.e.cfg.Engine.NewView()
 	defer func() {
@@ -390,9 +390,9 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 	return f(view)
 }
 
-// evaluate evaluates the command on r, which shows the range at c.state. A write takes the recent ids (mvcc.Window) of
-// its streams or its key out of the cache, and puts them back afterwards. If the evaluation panics, the windows are
-// dropped.
+// evaluate evaluates the command on r. c.state must be the state of the range in r. A write takes the windows
+// (mvcc.Window, the recent ids) of its streams or its key out of the cache, and puts them back afterwards. If the
+// evaluation panics, the windows are dropped.
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
@@ -424,9 +424,9 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	return res, err
 }
 
-// readLatest reads the newest state. If the response depends on the time, it starts again with a timestamp. It must
-// wait for writers and take its view after the timestamp. Otherwise a value could seem expired although it was replaced
-// before its expiry.
+// readLatest reads the newest state. If the value has an expiry, readLatest takes a timestamp, waits for writers again,
+// and takes a new view. The old view could miss a write that replaced the value before it expired, and the read would
+// then wrongly report the key as absent.
 func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
 	now := proto.Timestamp(0)
 	for {
@@ -480,7 +480,7 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 	return c.read(ctx, c.readTS)
 }
 
-// readTimestamp returns the timestamp to read at.
+// readTimestamp returns the timestamp to read at. It refuses a timestamp that the oracle has not reached yet.
 func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
 	at := c.ReadAt
 	if c.HasTimestamp || at != 0 && at <= c.e.maxSeenTS.Load() {

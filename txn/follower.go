@@ -24,13 +24,13 @@ const (
 	catchUpMax = 200 * time.Millisecond
 )
 
-// errBehind is the error of a follower read that only the leader can answer now.
+// errBehind is returned when the local replica cannot serve a follower read. The caller then asks the leader.
 var errBehind = errors.New("this store's replica is behind the timestamp of the read")
 
 // closedTSCache caches the closed timestamps that this store has received from leaders (I11). The zero value is ready
 // to use.
 type closedTSCache struct {
-	answered, refused atomic.Uint64 // numbers of reads
+	answered, refused atomic.Uint64 // see Executor.FollowerReads
 
 	mu      sync.Mutex // guards the entries and their fields; never held while waiting
 	entries map[closedTSKey]*closedTSEntry
@@ -49,18 +49,18 @@ type closedTSEntry struct {
 	requestDone chan struct{} // closed when the request in flight ends; nil: there is none
 }
 
-// closedTS is a closed timestamp (internalpb.ClosedTimestamp). It is a fact about the committed log, so it stays true
-// in all later terms.
+// closedTS is a closed timestamp (internalpb.ClosedTimestamp). It describes only committed log entries, so it stays
+// valid after a change of leader.
 type closedTS struct {
 	at    proto.Timestamp // 0: none
-	index uint64
+	index uint64          // log index that covers every write at or below the timestamp
 	// requestedAt is the reading of Config.Clock just before the leader was asked. Every write that had been
 	// acknowledged by then is below the closed timestamp.
 	requestedAt time.Duration
 }
 
-// FollowerReads returns how many follower reads this store's replicas have answered, and how many they have left to
-// leaders.
+// FollowerReads returns how many follower reads this store's replicas have answered, and how many they have refused. A
+// refused read goes to the leader.
 func (e *Executor) FollowerReads() (answered, refused uint64) {
 	return e.followers.answered.Load(), e.followers.refused.Load()
 }
@@ -95,7 +95,7 @@ func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error
 }
 
 // closedTimestamp returns a closed timestamp that is new enough for the read. If none is known, it asks the leader.
-// Reads that wait share one request.
+// Concurrent reads share one request to the leader.
 func (c *command) closedTimestamp(ctx context.Context) (closedTS, error) {
 	f, began := &c.e.followers, c.e.cfg.Clock()
 	for {
@@ -129,21 +129,22 @@ func (f *closedTSCache) entryLocked(id closedTSKey) *closedTSEntry {
 	return f.entries[id]
 }
 
-// coveredBy reports whether cl is at or above both the read timestamp and the minimum timestamp that the caller has
-// requested.
+// coveredBy reports whether cl is at or above both the read timestamp and the caller's minimum (FollowerRead.MinAt).
 func (c *command) coveredBy(cl closedTS) bool {
 	return cl.at != 0 && uint64(cl.at) >= max(c.ReadAt, c.Follower.MinAt)
 }
 
-// ageMax returns the maximum age of a closed timestamp that the read can use. Capping it at half of Config.History
-// keeps the read well above the safe point, and the factor 4/5 allows for a slow clock.
+// ageMax returns the maximum age of a closed timestamp that the read can use. The age is capped at half of
+// Config.History, which keeps the read well above the safe point. The factor 4/5 allows for a Config.Clock that runs
+// slow by 20%.
 func (c *command) ageMax() time.Duration {
 	return min(time.Duration(c.Follower.MaxStalenessMs)*time.Millisecond, c.e.cfg.History/2) * 4 / 5
 }
 
 // askLeader asks the leader to close a fresh timestamp, and stores the result in k. The caller must have set
-// k.requestDone. If the replica cannot even catch up with the previous closed timestamp (the parameter known),
-// askLeader fails without asking, so that reads on a lagging replica fail fast instead of each waiting for catchUpMax.
+// k.requestDone. The parameter known is the previous closed timestamp. If the replica has not applied even that
+// timestamp's index in time, askLeader fails without asking the leader. So reads on a lagging replica fail fast,
+// instead of each waiting for catchUpMax.
 func (c *command) askLeader(
 	ctx context.Context, k *closedTSEntry, known closedTS,
 ) (closedTS, error) {
@@ -179,9 +180,9 @@ func (c *command) askLeader(
 }
 
 // whenApplied calls f with a view in which the replica has applied the index of a closed timestamp, and sets c.state to
-// the range's state in that view. The state always matches the data in the view, because applies, splits, range
-// snapshots and replica removals update both atomically. whenApplied polls, so that the apply path does not have to
-// track waiting reads.
+// the range's state in that view. The state always matches the data in the view, because the store updates both
+// atomically when it applies an entry or a range snapshot, splits a range, or removes a replica. whenApplied polls, so
+// that the apply path does not have to track waiting reads.
 func (c *command) whenApplied(ctx context.Context, cl closedTS, f func(storage.View) error) error {
 	for pause := time.Millisecond / 2; ; pause += pause / 2 {
 		err := c.withView(ctx, func(view storage.View) error {

@@ -7,14 +7,15 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// heartbeatKeepMillis is the minimum time for which an entry stays in heartbeats.deadlines. It exceeds the extension
-// that a heartbeat grants, so only expired entries are removed.
+// heartbeatKeepMillis controls the cleanup of heartbeats.deadlines: a heartbeat removes the deadlines that lie more
+// than this far before its own. A heartbeat's deadline is less than this far in the future, so only deadlines that have
+// passed are removed.
 const heartbeatKeepMillis = 10_000
 
 // heartbeats records how far transactions have extended their time limits. It covers the transactions whose primary key
-// is in a range that this store leads. The limits need not be replicated: heartbeats come only from transactions that
-// commit in a separate step after their prewrites, and those can safely be aborted at any time before they commit (see
-// package coordinator).
+// is in a range that this store leads. The limits need not be replicated, because losing one can only cause an early
+// abort. That is safe: heartbeats come only from transactions that commit in a separate step after their prewrites, and
+// such a transaction may be aborted at any time before that step (see package coordinator).
 type heartbeats struct {
 	sync.Mutex
 	deadlines map[uint64]int64 // maps a start timestamp to a deadline in Unix milliseconds

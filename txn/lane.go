@@ -12,11 +12,11 @@ import (
 
 // The limits of a group of writes that become one log entry. A larger write is a group by itself.
 const (
-	groupBytesMax  = 1 << 20 // by mvcc.Command.Price
+	groupBytesMax  = 1 << 20 // total write.bytes
 	groupWritesMax = 512
-	// groupsMax is the number of groups of a lane that are evaluated or replicated at a time. It bounds a tenant's
-	// share of the range's log; more load leads to larger groups. No new group starts either while the groups in flight
-	// total groupBytesMax or more, so that other tenants find room in the log between large writes.
+	// groupsMax limits the groups of a lane that are in flight, that is, being evaluated or replicated. It bounds a
+	// tenant's share of the range's log; more load leads to larger groups. A lane also starts no new group while its
+	// groups in flight total groupBytesMax or more, so that large writes do not crowd out other tenants.
 	groupsMax = 4
 	// busyGroups is the threshold for write.deferrable: a store is busy if its lanes together have at least this many
 	// groups in flight.
@@ -27,12 +27,12 @@ const (
 type write struct {
 	c        *command
 	term     uint64 // the range's term when the write began (I8)
-	bytes    int    // mvcc.Command.Price
+	bytes    int    // estimated size (mvcc.Command.Price)
 	id       string // id of the client's request; empty: retries cannot join this write
 	guard    *Guard
-	state    atomic.Int32 // writeWaiting, then writeTaken (group.evaluate) or writeDropped
-	ownEntry bool         // the write needs a log entry of its own
-	done     chan struct{}
+	state    atomic.Int32  // writeWaiting, then writeTaken (group.evaluate) or writeDropped
+	ownEntry bool          // the write needs a log entry of its own
+	done     chan struct{} // closed when the outcome is known
 	// deferrable is set for a write of a multi-range transaction that arrives while the store is busy (busyGroups).
 	// Such a write does not start a new group while its lane has a group in flight. This delays it by up to one round
 	// of replication, but lets more writes share a log entry.
@@ -44,7 +44,7 @@ type write struct {
 	// The outcome, set before done is closed.
 	resp     *mvcc.Response
 	err      error
-	panicked any
+	panicked any // describes a panic during evaluation; lane.outcome raises it again
 }
 
 const (
@@ -86,10 +86,10 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
 	writes   []*write
-	guards   []*Guard // guards of the writes, and of abandoned writes between them
+	guards   []*Guard // guards of the writes, and any abandoned guards that joined them
 	ownEntry bool     // a single write with write.ownEntry set; exempt from the lane's limits
 	chain    bool     // some of the writes touch the same keys
-	users    int      // subtracted from lane.users when the group ends
+	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
 }
 

@@ -17,17 +17,17 @@ import (
 
 // Latches orders the commands of one tenant on one range: commands that touch the same keys run one after the other. A
 // command takes all its spans at once and waits only for commands that came before it. So there is no deadlock, and the
-// order is first come, first served. Reads of a key share it; a write holds it alone. Writes of one group hold their
-// latches together (joinLocked).
+// order is first come, first served. Read latches are shared, and write latches are exclusive. Writes of one group hold
+// their latches together (joinLocked).
 type Latches struct {
 	waitersMax int
 	wait       wait.Scheduler
 
 	mu struct { // never held while waiting
 		sync.Mutex
-		points       *btree.BTreeG[*point] // spans of one key, by key
+		points       *btree.BTreeG[*point] // latches on single keys, sorted by key
 		spans        []*Guard              // guards with multi-key spans, in order of arrival
-		holders      []*Guard              // writing guards that hold their latches, in any order
+		holders      []*Guard              // guards that hold write latches, in any order
 		waiters      int                   // number of waiting guards and callers of Wait
 		waitingSpans int                   // total number of spans of all waiting guards
 	}
@@ -46,18 +46,18 @@ type point struct {
 // mutex of its Latches. Guard.write no longer changes once the guard holds its latches.
 type Guard struct {
 	spans    []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
-	writes   int         // number of written spans
-	points   []*point    // one for each span of one key; nil for a longer span
+	writes   int         // number of written spans; they come first in spans
+	points   []*point    // points[i] is the latch of spans[i]; nil for a multi-key span
 	multiKey bool        // some of its spans cover more than one key
 	// onGranted is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a
 	// group or was abandoned.
 	onGranted       func()
-	write           *write        // the write, if it can join groups; nil after Abandon
-	blockers        int           // number of guards that it waits for
-	blockersInGroup int           // used only within joinLocked
+	write           *write        // nil if the write cannot join a group, and after Abandon
+	blockers        int           // number of guards that this guard waits for
+	blockersInGroup int           // blockers that are in the group; used only by joinLocked
 	dependents      []*Guard      // guards that wait for this one, each once
-	held            bool          // it holds its latches
-	abandoned       bool          // it was abandoned while it waited
+	held            bool          // the guard holds its latches
+	abandoned       bool          // Abandon was called while the guard waited
 	holderIndex     int           // index in Latches.mu.holders
 	released        chan struct{} // closed on release; nil until a caller of Wait needs it
 }
@@ -134,9 +134,10 @@ func (l *Latches) Abandon(g *Guard) bool {
 	return true
 }
 
-// joinLocked extends a group by the guards that wait only for members of the group, and returns it. Each guard comes
-// after those that it waits for. The added guards hold their latches too, so the whole group must be released together.
-// add is called with the write of each such guard, and returns false if the group has no room for it.
+// joinLocked appends to group the guards that wait only for members of the group, and returns the extended group. In
+// the result, each guard comes after the guards that it waited for. The added guards hold their latches too, so the
+// whole group must be released together. add is called with the write of each such guard, and returns false if the
+// group has no room for it.
 func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	var touched []*Guard
 	first := len(group)
@@ -166,8 +167,8 @@ func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	return group
 }
 
-// Wait blocks until the writers that currently hold latches in the spans have released them. It does not wait for
-// writers that are still waiting themselves. It fails with the context's error or *rpcerr.ThrottledError.
+// Wait blocks until the writers that currently hold latches in the spans have released them. It ignores writers that
+// are still queued for their latches. It fails with the context's error or *rpcerr.ThrottledError.
 func (l *Latches) Wait(ctx context.Context, spans []mvcc.Span) error {
 	l.mu.Lock()
 	releases := l.releasesLocked(spans)
@@ -310,6 +311,7 @@ func (l *Latches) queueBehindPointsLocked(g *Guard, s mvcc.Span) {
 	})
 }
 
+// isPoint reports whether s covers exactly one key.
 func isPoint(s mvcc.Span) bool {
 	n := len(s.Start)
 	return len(s.End) == n+1 && s.End[n] == 0 && bytes.Equal(s.Start, s.End[:n])
@@ -333,8 +335,8 @@ func (g *Guard) writesIn(s mvcc.Span) bool {
 	return i < g.writes && bytes.Compare(g.spans[i].Start, s.End) < 0
 }
 
-// queueBehind makes g wait for o, unless it already does. Because g is the newest guard, it is enough to check the last
-// element of o.dependents.
+// queueBehind makes g wait for o, unless it already does. g is the newest guard, so if it is in o.dependents, it is the
+// last element.
 func (g *Guard) queueBehind(o *Guard) {
 	if o == nil || o == g {
 		return
@@ -361,7 +363,7 @@ func (l *Latches) holdLocked(g *Guard) {
 	l.mu.holders = append(l.mu.holders, g)
 }
 
-// dropLocked removes the latches that the guard holds, and tells the callers of Wait.
+// dropLocked removes the latches that the guard holds, and wakes the callers of Wait.
 func (l *Latches) dropLocked(g *Guard) {
 	l.leavePointsLocked(g, 0)
 	if g.multiKey {

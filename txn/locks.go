@@ -17,19 +17,20 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// lockWaitMin is how long a command at the front of a queue waits before it checks whether the intent's coordinator
-// has failed, or the range has moved. The time doubles with each check, up to lockWaitMax. Commands further back
-// always wait for lockWaitMax, because there may be thousands of them.
+// lockWaitMin is how long a command at the front of a queue waits for an intent before it calls Config.Recover and
+// tries again. The new attempt also notices if the range has split or has another leader. The wait doubles after each
+// timeout, up to lockWaitMax. Commands further back always wait for lockWaitMax, because there may be thousands of
+// them.
 const (
 	lockWaitMin = 50 * time.Millisecond
 	lockWaitMax = 400 * time.Millisecond
 )
 
-// handOverTime bounds the delay of a write in handOver.
+// handOverTime is the longest time for which handOver delays a write.
 const handOverTime = time.Millisecond
 
-// lockQueues has the queues of the commands that wait for intents (I10). The queues only decide whose turn it is: the
-// intents themselves protect the data.
+// lockQueues holds a queue for each locked key, with the commands that wait for the key's intent to be removed (I10).
+// The queues only decide whose turn it is: the intents themselves protect the data.
 type lockQueues struct {
 	sync.Mutex
 	byKey map[string]queue // by replicated key; no queue is empty
@@ -44,9 +45,9 @@ type waiter struct {
 	// other commands without an id.
 	issuedMs   int64
 	txnStart   proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
-	locked     bool            // the prewrite has succeeded, so the commands behind it keep waiting
-	writes     bool
-	lastPushed proto.Timestamp // the last transaction that the command has tried to push
+	locked     bool            // the prewrite has locked its keys; leave must not wake the queue
+	writes     bool            // the command is a write
+	lastPushed proto.Timestamp // start timestamp of the last transaction passed to Config.Push
 	wake       chan struct{}   // signalled when the command should try again
 	// keys lists the keys for which the command is queued, in ascending order. It is currently blocked on the last key.
 	keys []string
@@ -126,7 +127,7 @@ func (l *lockQueues) leave(w *waiter) {
 	l.leaveLocked(w, 0)
 }
 
-// leaveLocked removes w from the queues of w.keys[keep:], and wakes the commands that this moves to the front.
+// leaveLocked removes w from the queues of w.keys[keep:], and wakes the commands that reach the front as a result.
 func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 	for _, key := range w.keys[keep:] {
 		q := l.byKey[key]
@@ -143,8 +144,9 @@ func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 	w.keys = w.keys[:keep]
 }
 
-// wakeNext wakes the commands that are next for the keys whose intents c removes: only prewrites if the parameter
-// prewrites is true, and only other commands otherwise. It reports whether it has woken any.
+// wakeNext wakes the commands at the front of the queues for c's keys, where c is a command that removes intents. If
+// the parameter prewrites is true, it wakes only prewrites. Otherwise it wakes only other commands. It reports whether
+// it has woken any.
 func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
@@ -158,8 +160,8 @@ func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 }
 
 // handOver is called for a write that removes intents, after it has entered its lane. It wakes the prewrites that are
-// next for these keys, and gives them handOverTime to enter the lane too. The latches order them after the write, and
-// they join its group. So one log entry passes a contended key from one transaction to the next.
+// next for these keys, and gives them handOverTime to enter the lane too. The prewrites then wait for the write's
+// latches, and so join its group. So one log entry passes a contended key from one transaction to the next.
 func (c *command) handOver(ctx context.Context, w *write) {
 	if c.e.locks.wakeNext(c.Command, true) {
 		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, handOverTime)
@@ -168,8 +170,8 @@ func (c *command) handOver(ctx context.Context, w *write) {
 	}
 }
 
-// retry waits for the key that the command has found locked and executes the command again, until it finds no key
-// locked. Whenever a wait for an intent times out, retry calls Config.Recover.
+// retry is called after the command has met an intent. It waits for the locked key and executes the command again,
+// until an attempt meets no intent. Whenever a wait for an intent times out, retry calls Config.Recover.
 func (c *command) retry(
 	ctx context.Context, locked *mvcc.LockedError,
 ) (_ *mvcc.Response, err error) {

@@ -16,15 +16,17 @@ const (
 	// newestCounters is the length of newestCache.changes. Keys may share a counter: the only cost is that one key
 	// cannot be added to the cache while the other is being changed.
 	newestCounters = 1 << 14
-	// newestOverhead is the memory of an entry besides its key and its version.
+	// newestOverhead is the approximate size in bytes of an entry, excluding its key and its version.
 	newestOverhead = 128
 )
 
-// newestCache is a cache of the newest versions of plain keys, as they are stored: their values are sealed (I9).
+// newestCache is a cache of the newest versions of plain keys, that is, keys of the KV API. The values stay encrypted,
+// as on the disk (I9).
 //
-// A Get uses an entry only in the term in which it was read. In that term, every write to the key goes through
-// newest.beginChange, which removes the entry before the proposal. A Get that began before the outcome of a change was
-// known does not cache its result, because its view may be older than the change.
+// An entry is valid only in the Raft term in which its version was read. In that term, every write to the key goes
+// through beginChange, which removes the entry before the write is proposed. A Get that overlaps with a change of its
+// key does not cache its result, because its view may be older than the change. To detect an overlap, the Get compares
+// the key's change counter at its start and at its end.
 type newestCache struct {
 	// changes has the change counters, indexed by the hash of the key. The lower 32 bits of a counter are the number of
 	// changes in progress. The upper 32 bits grow whenever a change begins or ends, so values do not repeat.
@@ -161,11 +163,11 @@ func (n *newestCache) beginChange(batch []byte) (ended func()) {
 
 // NewestStats describes the cache of newest versions.
 type NewestStats struct {
-	Hits, Misses uint64 // of Gets
+	Hits, Misses uint64 // numbers of lookups by Gets
 	Bytes        int
 }
 
-// Newest returns the state of the cache of newest versions.
+// Newest returns the statistics of the cache of newest versions.
 func (e *Executor) Newest() NewestStats {
 	n := e.newest
 	st := NewestStats{Hits: n.hits.Load(), Misses: n.misses.Load()}

@@ -25,8 +25,9 @@ type keptWindow struct {
 	bytes  int64
 }
 
-// take removes a window from the cache and returns it. For a stream without a cached window it returns an empty window.
-// For an empty name or a plain key without a window it returns nil: most keys are not busy and need none.
+// take removes a window from the cache and returns it. name is a stream's prefix or a replicated plain key. For a
+// stream without a cached window it returns an empty window. For an empty name or a plain key without a window it
+// returns nil: most keys are rarely written and need no window.
 func (w *windows) take(name string) *mvcc.Window {
 	if name == "" {
 		return nil

@@ -16,13 +16,14 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// evaluationTimeout bounds the time for which a group waits for timestamps and for the range.
+// evaluationTimeout bounds the total time that group.evaluate waits for the engine, the oracle and an evaluation slot.
 const evaluationTimeout = 5 * time.Second
 
-// write carries out a writing command: it waits for the latches, and until the log entry with the writes is applied.
+// write carries out a writing command: it queues the command for its latches, and waits until the command's log entry
+// is applied.
 func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err // the caller has given up; this attempt must not run after its retry
+		return nil, err // the caller has given up and may already have sent a retry
 	}
 	// Writes of the system tenant are never grouped. The oracle persists its own state with such a write, which would
 	// deadlock if it were queued behind a group that is waiting for a timestamp.
@@ -41,7 +42,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if !w.ownEntry {
 		w.guard.write = w
 	}
-	// Once the write has entered, a group may evaluate it and set w.err at any moment.
+	// Once Enter has queued the write, a group may evaluate it and set w.err at any moment.
 	if err := l.Enter(w.guard); err != nil {
 		l.answer(err, w)
 		c.e.releaseLane(l, 1)
@@ -58,7 +59,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 	if err := w.c.e.cfg.Wait.Await(ctx, w.done); err != nil {
 		if !l.leave(w) {
-			return nil, rpcerr.Ambiguous("the caller left before the write was applied")
+			return nil, rpcerr.Ambiguous("the caller stopped waiting before the write's outcome was known")
 		}
 		if l.Abandon(w.guard) {
 			w.c.e.releaseLane(l, 1)
@@ -66,7 +67,7 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 		return nil, err
 	}
 	if w.panicked != nil {
-		panic(w.panicked) // the request's server logs it
+		panic(w.panicked) // the server that handles the request recovers and logs the panic
 	}
 	return w.resp, w.err
 }
@@ -151,7 +152,8 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	}, nil
 }
 
-// evaluateOn returns one batch with the changes of all writes. If a write fails or panics, the others go on.
+// evaluateOn returns one batch with the changes of all writes. A write that fails or panics does not affect the others.
+// delta is the resulting change of the range's size in bytes.
 func (g *group) evaluateOn(
 	view storage.Reader, at Evaluation, ts proto.Timestamp,
 ) (batch *storage.Batch, delta int64, err error) {
@@ -228,9 +230,9 @@ func (g *group) confirm(ctx context.Context) error {
 	return nil
 }
 
-// revealsState reports whether an evaluation that returned err tells the client something about the stored state. This
-// is true of success, of errors that are not retried, and of a TailFullError, which is left to the client to retry. It
-// is not true of a LockedError, after which the executor runs the command again.
+// revealsState reports whether an evaluation that returned err tells the client something about the stored state. It
+// returns true for success, for errors that are not retried, and for a TailFullError, which only the client retries. It
+// returns false for all errors after which a node runs the command again, including a LockedError.
 func revealsState(err error) bool {
 	var locked *mvcc.LockedError
 	var full *rpcerr.TailFullError
