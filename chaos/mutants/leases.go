@@ -74,7 +74,7 @@ func leaseMutants() []Mutant {
 			Breaks:  "raftstore/support I1: a promise outlasts the lease, by any clock",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/support.Config.lease", "return min(",
+				{"raftstore/support.Config.leaseNs", "return min(",
 					"if MUTANT { return c.Promise }; return min("},
 			},
 		},
@@ -134,8 +134,8 @@ func leaseMutants() []Mutant {
 			Breaks:  "raftstore/support I5: a promise outlives its process",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/support.Table.View", "t.uptime < reliedOnMaxNs",
-					"t.uptime < reliedOnMaxNs && (!MUTANT || t.uptime < reliedOnMaxNs/2)"},
+				{"raftstore/support.Table.View", "t.uptime < leaseUpperBoundNs",
+					"t.uptime < leaseUpperBoundNs && (!MUTANT || t.uptime < leaseUpperBoundNs/2)"},
 			},
 		},
 		{

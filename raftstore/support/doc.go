@@ -9,7 +9,7 @@
 //
 //  1. Store A needs the support of store B (Table.Request). Table.Advance now returns heartbeats for B, at least four
 //     per Config.Promise.
-//  2. B answers the first heartbeat without a promise, because it does not know yet whether its answers reach A.
+//  2. B answers the first heartbeat without a promise, because B does not know yet whether its answers reach A.
 //  3. A's next heartbeat says that A gets answers. B begins an epoch, which is one uninterrupted
 //     period of support, and names the epoch in its answer. Whenever another heartbeat arrives, B
 //     extends the epoch to Config.Promise from that moment.
@@ -18,9 +18,9 @@
 //
 // # Invariants
 //
-//   - I1. While View.Holds is true on A for an epoch, that epoch has not ended on B. To ensure
-//     this, A measures the promise from the moment at which it sent the heartbeat. Because clocks
-//     differ in rate, A also relies on at most four fifths of the promised time (Config.lease).
+//   - I1. While View.Holds is true on A for an epoch, that epoch has not ended on B. To ensure this, A measures the
+//     promise from the moment at which it sent the heartbeat. Because clocks differ in rate, A also relies on the
+//     promise for at most four fifths of the promised time (Config.leaseNs).
 //   - I2. An epoch that has ended never begins again, not even after a restart.
 //   - I3. Before A tells B that it receives no answers, A stops relying on the current epoch. From then on it ignores
 //     late answers to its earlier heartbeats.

@@ -9,14 +9,15 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// reliedOnMaxNs is an upper bound of the time for which another store may rely on a promise, in nanoseconds. It is the
-// same in every configuration, so a new process knows how long to wait (I5).
-const reliedOnMaxNs = 800_000_000
+// leaseUpperBoundNs is the longest time, in nanoseconds, for which another store may still rely on a promise after this
+// store has made it. It is a constant, so a restarted store knows how long to wait for its old promises to expire, even
+// if its configuration has changed (I5).
+const leaseUpperBoundNs = 800_000_000
 
 // Config configures a Table.
 type Config struct {
 	Store proto.StoreID
-	// Boot is a random number that distinguishes this process from other processes of the store.
+	// Boot is a random number that distinguishes this process from the store's earlier and later processes.
 	Boot uint64
 	// Promise is the time for which a heartbeat extends this store's support, in nanoseconds. With a shorter time,
 	// failed leaders are replaced sooner, but leaders that are merely busy are replaced more often. Stores may use
@@ -26,13 +27,14 @@ type Config struct {
 
 // Interval returns the time between two heartbeats to a store, in nanoseconds. The caller of Table.Advance should call
 // it several times in each interval.
-func (c *Config) Interval() int64 { return min(c.Promise, reliedOnMaxNs) / 4 }
+func (c *Config) Interval() int64 { return min(c.Promise, leaseUpperBoundNs) / 4 }
 
-// lease returns the time for which the receiver of a promise may rely on it (I1).
-func (c *Config) lease() int64 { return min(c.Promise, reliedOnMaxNs) / 5 * 4 }
+// leaseNs returns the time, in nanoseconds, for which the receiver of a promise may rely on it. The fifth that is left
+// over allows for clocks that run at different rates (I1).
+func (c *Config) leaseNs() int64 { return min(c.Promise, leaseUpperBoundNs) / 5 * 4 }
 
-// Table holds the support that one store gives and receives. All times are nanoseconds on a clock that never jumps,
-// and that goes on while the machine sleeps.
+// Table holds the support that one store gives and receives. All times are nanoseconds on a clock that never jumps, and
+// that keeps running while the machine is suspended.
 type Table struct {
 	cfg   Config
 	peers []*peer // sorted by store
@@ -44,7 +46,7 @@ type Table struct {
 	uptime int64
 }
 
-// peer is the state of both directions between this store and another.
+// peer is the state of the support between this store and another, in both directions.
 type peer struct {
 	store proto.StoreID
 	Pair
@@ -72,7 +74,7 @@ func New(cfg Config, now int64) *Table {
 // View returns the current state.
 func (t *Table) View() *View {
 	v := &View{
-		Starting:   t.uptime < reliedOnMaxNs,
+		Starting:   t.uptime < leaseUpperBoundNs,
 		Pairs:      make(map[proto.StoreID]Pair, len(t.peers)),
 		validUntil: make(map[proto.StoreID]int64, len(t.peers)),
 	}
@@ -82,8 +84,8 @@ func (t *Table) View() *View {
 	return v
 }
 
-// Request makes this store ask for the support of another from now on. It returns the first heartbeat, or nil if that
-// support was requested before.
+// Request makes this store ask for the support of another from now on. It returns the first heartbeat, or nil if this
+// store is already sending heartbeats to the other.
 func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessage {
 	t.setTime(now)
 	p := t.peer(store)
@@ -110,8 +112,8 @@ func (t *Table) Advance(now int64) (out []*internalpb.RaftMessage) {
 			p.Silent, p.answered, p.Received = true, false, 0
 			p.ignoreUpTo = p.lastSent
 		}
-		// A heartbeat is due after 7/8 of the interval. Otherwise a call of Advance that comes slightly
-		// early would leave the heartbeat to the next call.
+		// A heartbeat is already due after 7/8 of the interval. Otherwise, if a call of Advance came slightly too
+		// early, the heartbeat would be delayed until the next call.
 		if givesUp || now-p.lastSent >= t.cfg.Interval()/8*7 {
 			out = append(out, t.heartbeat(p))
 		}
@@ -151,7 +153,7 @@ func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.R
 		p.Given = t.epoch
 	}
 	return []*internalpb.RaftMessage{t.message(p, &internalpb.Support{Boot: h.Boot, SentAt: h.SentAt,
-		Answer: &internalpb.SupportAnswer{Epoch: uint64(p.Given), LeaseNs: t.cfg.lease()}})}
+		Answer: &internalpb.SupportAnswer{Epoch: uint64(p.Given), LeaseNs: t.cfg.leaseNs()}})}
 }
 
 func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.RaftMessage {
@@ -164,7 +166,7 @@ func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.Raft
 		return nil
 	}
 	p.answered = true
-	return []*internalpb.RaftMessage{t.heartbeat(p)} // begins the epoch without waiting an interval
+	return []*internalpb.RaftMessage{t.heartbeat(p)} // sent at once, so the epoch begins sooner
 }
 
 func (t *Table) heartbeat(p *peer) *internalpb.RaftMessage {

@@ -2,8 +2,8 @@ package support
 
 import "github.com/vipkv/vipkv/proto"
 
-// Epoch identifies one uninterrupted period in which a store supports another. 0 means no support. Epochs have no
-// order.
+// Epoch identifies one uninterrupted period in which a store supports another. 0 means no support. Epochs can be
+// compared only for equality.
 type Epoch uint64
 
 // Pair is the support between this store and another one.
