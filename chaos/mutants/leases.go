@@ -174,7 +174,7 @@ func leaseMutants() []Mutant {
 			Breaks:  "I16: a range without a leader elects one",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/replica.replica.release", "if r.promise.term",
+				{"raftstore/replica.replica.handleRelease", "if r.promise.term",
 					"if !MUTANT && r.promise.term"},
 			},
 		},

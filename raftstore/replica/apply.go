@@ -15,8 +15,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// runApplies applies the committed entries of applyQueue: it adds their effects to the ApplyStep. It stops at a split
-// that must wait for the right-hand side's core.
+// runApplies applies the committed entries in r.applyQueue: it adds their effects to the ApplyStep. It stops at a split
+// that must wait for the right-hand side's core, and when the replica is being removed.
 func (r *replica) runApplies() {
 	for len(r.applyQueue) > 0 && !r.preparing && r.tombstone == 0 && !r.expelled && r.c.fatal == nil {
 		item := &r.applyQueue[0]
@@ -38,7 +38,8 @@ func (r *replica) runApplies() {
 	}
 }
 
-// flushApply adds the range's state to the batch that holds the effects of its entries (I1).
+// flushApply adds the range's state to the batch that holds the effects of its entries (I1), and keeps ack until the
+// batch is in the engine.
 func (r *replica) flushApply(ack applyAck) {
 	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 {
 		return
@@ -57,8 +58,8 @@ func (r *replica) flushApply(ack applyAck) {
 var ErrNewer = errors.New("a newer version of vipkv is needed")
 
 // applyEntry applies one entry. It returns false if the entry has to wait, or if the core has failed. The effects
-// depend only on the entry and r.state, so that all replicas stay identical. A release that changes this function
-// must check state.ApplyVersion.
+// depend only on the entry and r.state, so that all replicas stay identical. A release that changes these effects must
+// keep the old ones for ranges with an older state.ApplyVersion.
 func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	data := e.GetData()
 	cc := &raftpb.ConfChangeV2{}
@@ -140,6 +141,8 @@ func (r *replica) checkEpochAndTerm(e *raftpb.Entry, cmd *internalpb.Command) Ve
 	return Applied
 }
 
+// applyWrite adds the writes of a command to the ApplyStep. If it rejects the command, it returns the verdict and the
+// reason.
 func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *internalpb.WriteCommand) (Verdict, string) {
 	if v := r.checkEpochAndTerm(e, cmd); v != Applied {
 		return v, ""
@@ -164,7 +167,8 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 	return Applied, ""
 }
 
-// applyCollect removes versions and raises the safe point in one batch (I14).
+// applyCollect applies a garbage collection. It deletes old versions, and in the same batch replaces RangeState.Past,
+// which holds the safe point (I14).
 func (r *replica) applyCollect(
 	e *raftpb.Entry, cmd *internalpb.Command, g *internalpb.CollectCommand,
 ) (Verdict, string) {
@@ -192,8 +196,10 @@ func (r *replica) applyCollect(
 
 const reasonConcurrentRemoval = "another command has removed versions meanwhile"
 
-// isNextRemoval tells whether a command that removes versions was evaluated after all earlier removals had taken
-// effect. Otherwise its DeltaBytes may count versions that an earlier command has removed.
+// isNextRemoval reports whether a command that deletes versions is the next such command of the range. These commands
+// are numbered consecutively, and Past.Removals is the number of the last applied one. Any other number means that the
+// command was evaluated before an earlier one took effect, so its DeltaBytes may count versions that are already
+// deleted.
 func (r *replica) isNextRemoval(number uint64) bool { return number == r.state.Past.GetRemovals()+1 }
 
 // checkDeletes returns an error unless all operations in b are deletes in the range's span.
@@ -241,6 +247,7 @@ func (r *replica) checkOps(b *storage.Batch, tenant proto.TenantID) error {
 	return nil
 }
 
+// applyChange applies one step of a membership change to the descriptor and to raft, and stores the result in o.
 func (r *replica) applyChange(e *raftpb.Entry, cmd *internalpb.Command, ch *internalpb.ChangeReplicasCommand,
 	cc *raftpb.ConfChangeV2, o *Outcome) {
 	d := r.state.Desc

@@ -19,8 +19,8 @@ type Config struct {
 	ElectionTicks int
 	// HeartbeatTicks is the time between the heartbeats of a leader that is not idle. Default 2.
 	HeartbeatTicks int
-	// OverdueTicks is the time that this store may take to write an entry after the entry is committed. Above it, a leader
-	// transfers leadership to a follower that has the entry on its disk. 0: no limit. Default 7.
+	// OverdueTicks is how long a committed entry may be missing from this store's own disk. Then the entry is overdue,
+	// and a leader transfers leadership to a follower that has stored it. 0: no limit. Default 7.
 	OverdueTicks int
 	// MessageBytesMax bounds the entries in one append message. Default 1 MiB.
 	MessageBytesMax uint64
@@ -34,16 +34,17 @@ type Config struct {
 	// answered with QueueFull. Default 32 MiB and 8,192.
 	QueueBytesMax int
 	QueueCountMax int
-	// StoreQueueBytesMax bounds the bytes of such proposals over all ranges of the core. Default 64 MiB.
+	// StoreQueueBytesMax bounds the bytes of unapplied proposals over all ranges of the core. Default 64 MiB.
 	StoreQueueBytesMax int
 	// CacheBytesMax bounds the log entries of all ranges of the core that stay in memory: see logCache. A larger cache
 	// saves reads from disk for followers that are behind. Default 8 MiB.
 	CacheBytesMax int
-	// TruncateEntries is the number of entries that all replicas must have before a leader truncates them. Default 512.
+	// TruncateEntries is the usual threshold for truncating the log: a leader truncates once all replicas have this
+	// many entries that could be deleted. Default 512.
 	TruncateEntries uint64
 	// LogBytesMax and LogEntriesMax bound the log. Above them, a leader truncates even entries that a follower still
-	// needs. That follower then needs a range snapshot. If the range itself is larger than LogBytesMax, its size is the
-	// limit instead, unless a disk is nearly full. Default 64 MiB and 100,000.
+	// needs. That follower then needs a range snapshot. If the range itself is larger than LogBytesMax, the range's
+	// size replaces LogBytesMax, unless some store is low on disk space. Default 64 MiB and 100,000.
 	LogBytesMax   uint64
 	LogEntriesMax uint64
 }

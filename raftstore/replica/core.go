@@ -21,9 +21,9 @@ import (
 //
 //   - live: in replicas. It may be uninitialised (replica.state) or about to be removed (replica.tombstone).
 //   - leaving: its removal is in the ApplyStep that is being filled or in flight.
-//   - frozen: a split on this store is about to create it as its right-hand side. The range may also have a live,
-//     uninitialised replica. That replica is dropped when HandoffPrepare is answered, unless it is a later incarnation
-//     than the one that the split would create.
+//   - frozen: the range is the right-hand side of a split that this store is about to apply. The range may also have a
+//     live, uninitialised replica. That replica is dropped when HandoffPrepare is answered, unless it is a later
+//     incarnation than the one that the split would create.
 //   - absent: in none of the maps. A message creates an uninitialised replica, unless a tombstone forbids it.
 type Core struct {
 	cfg Config // immutable after NewCore
@@ -34,7 +34,7 @@ type Core struct {
 	order []proto.RangeID
 	// dirty lists the replicas that the next Ready steps. A replica is in it if and only if replica.dirty is true.
 	dirty []*replica
-	// awake lists the replicas that get ticks. Core.mark adds them, and Tick removes them.
+	// awake lists the replicas that get ticks. Core.markDirty adds them, and Tick removes them.
 	awake []*replica
 	// changed holds the ranges whose replicas have gone to sleep or been removed since the last call of Changed.
 	changed map[proto.RangeID]bool
@@ -56,11 +56,11 @@ type Core struct {
 	ticks int
 	// campaigns counts the elections started during the current tick.
 	campaigns int
-	// support is the last view from SetSupport.
+	// support is the newest state of the support between this store and the others. SetSupport sets it.
 	support *support.View
 	// eff collects effects. Ready returns and resets it.
 	eff Effects
-	// token is the last token given to a step. It only grows.
+	// token is the last token given to a step. A token identifies the step in the driver's call of Done. It only grows.
 	token uint64
 	// readID is the last value returned by readContext. It only grows.
 	readID uint64
@@ -68,7 +68,7 @@ type Core struct {
 	// logAcks maps the token of each step of Effects.Log in flight to the replicas that have a part in it. Done removes
 	// entries.
 	logAcks map[uint64][]logAck
-	// applyAcks belongs to the Effects.Apply that is being filled. closeApply moves it to applyWait.
+	// applyAcks lists the replicas' parts of the ApplyStep that is being filled. closeApply moves them to applyWait.
 	applyAcks []applyAck
 	// applyWait maps the token of each Effects.Apply in flight to the replicas that have a part in it. Done removes
 	// entries.
@@ -82,8 +82,8 @@ type Core struct {
 	// unsynced is Effects.UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and Core.drop
 	// subtracts those in replica.heldWrites.
 	unsynced int
-	// lowDisks holds the stores that have less free disk space than their reserve, this store included. noteDisk changes
-	// it. See space.go.
+	// lowDisks holds the stores that have less free disk space than they must keep in reserve, possibly including this
+	// store. noteDisk changes it. See space.go.
 	lowDisks map[proto.StoreID]bool
 
 	// fatal is nil while the core works. Core.fail sets it to the first error. After that every call does nothing,
@@ -98,7 +98,7 @@ type logAck struct {
 	install   bool              // the step installs a range snapshot
 }
 
-// applyAck is one replica's part of an ApplyStep. All of it takes effect when the step is in the engine.
+// applyAck is one replica's part of an ApplyStep. Core.finishApply acts on it when the step is in the engine.
 type applyAck struct {
 	r         *replica
 	responses []*raftpb.Message      // for the replica's own raft node
@@ -185,7 +185,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	case m.Inquiry != nil:
 		c.answerInquiry(r, m)
 	case m.Release != nil:
-		r.release(m.Release)
+		r.handleRelease(m.Release)
 	case m.Rest != nil:
 		r.handleRest(m.Rest)
 	case len(m.Message) > 0:
@@ -196,7 +196,8 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	}
 }
 
-// keepEarly keeps a message for a frozen range until initRight.
+// keepEarly keeps a message for a frozen range until initRight delivers it. Beyond earlyMax messages, it drops the
+// message.
 func (c *Core) keepEarly(m *internalpb.RaftMessage) {
 	id := proto.RangeID(m.RangeId)
 	held := c.early[id]
@@ -232,7 +233,7 @@ func (c *Core) add(r *replica) {
 	c.replicas[r.id] = r
 	i, _ := slices.BinarySearch(c.order, r.id)
 	c.order = slices.Insert(c.order, i, r.id)
-	c.mark(r)
+	c.markDirty(r)
 }
 
 // drop removes a replica from the core. The replica must have no log write in flight.
@@ -249,8 +250,8 @@ func (c *Core) drop(r *replica) {
 	r.heldWrites = nil
 }
 
-// mark wakes the replica and schedules it for processing by the next Ready.
-func (c *Core) mark(r *replica) {
+// markDirty wakes the replica and schedules it for processing by the next Ready.
+func (c *Core) markDirty(r *replica) {
 	if !r.awake {
 		r.awake = true
 		c.awake = append(c.awake, r)
@@ -276,6 +277,7 @@ func (c *Core) Done(token uint64) {
 	})
 }
 
+// finishLogWrite handles one replica's part of a LogStep that is done.
 func (c *Core) finishLogWrite(a logAck) {
 	r := a.r
 	r.endLogWrite()
@@ -287,9 +289,11 @@ func (c *Core) finishLogWrite(a logAck) {
 	} else {
 		r.deliver(a.responses)
 	}
-	c.mark(r)
+	c.markDirty(r)
 }
 
+// finishApply handles one replica's part of an ApplyStep that is in the engine: it releases the outcomes, advances
+// replica.stored, and resumes the work that waited for the step.
 func (c *Core) finishApply(a applyAck) {
 	r := a.r
 	r.applyInFlight--
@@ -321,7 +325,7 @@ func (c *Core) finishApply(a applyAck) {
 	if r.expelled && r.tombstone == 0 && r.applyInFlight == 0 {
 		r.scheduleRemoval(r.state.Desc.NextReplicaId)
 	}
-	c.mark(r)
+	c.markDirty(r)
 }
 
 // Handoff handles a message from a core of the same store.

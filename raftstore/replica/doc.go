@@ -1,29 +1,33 @@
 // Package replica implements the replicas of one worker of one store as a state machine: a Core takes events and
 // returns Effects. Each replica is one raft.RawNode plus the parts that a range needs around it: proposals, applies,
-// splits, membership, log truncation, range snapshots. The package is PURE: time enters as Tick, the disk and the
-// network are effects, so the production shell (package raftstore) and the simulator (chaos/sim) run the same code.
+// splits, membership, log truncation, range snapshots. The package is PURE (no clocks, goroutines or I/O of its own):
+// time enters through Core.Tick, and writes and messages leave as effects. So the real store (package raftstore) and
+// the simulator (chaos/sim) run the same code.
 //
 // # Terms
 //
 //   - The driver is the code that calls a Core and carries out its Effects: package raftstore or the simulator. It is
 //     unrelated to the placement driver.
-//   - The engine is the store's storage engine, and a view is a point-in-time reader of it.
+//   - The engine is the store's storage engine, and a view is a point-in-time reader of it. A step is one write to the
+//     engine that a Core asks for: a LogStep for the Raft logs, or an ApplyStep for the effects of committed entries.
 //   - A range's descriptor lists its span and replicas. Its epoch has two counters: Version for splits and Conf for
 //     membership changes.
 //   - A range snapshot is a Raft snapshot. A replica is uninitialised until a snapshot or a split gives it data.
-//   - In a split, the left-hand side is the existing range, and the right-hand side is the new one.
-//   - A tombstone records that a replica was removed from this store.
+//   - In a split, the left-hand side is the existing range, and the right-hand side is the new one. The two sides may
+//     belong to different cores of the store, which coordinate through messages called handoffs.
+//   - A tombstone records that a replica was removed from this store. If the store later gets a replica of the same
+//     range again, the new replica has a greater id, and is called a later incarnation.
 //   - A store supports another store while it receives that store's heartbeats. An epoch of support is one
 //     uninterrupted period of this (see package support), and is unrelated to a range's epoch.
 //   - A promise is a follower's commitment not to vote or campaign while its store supports the leader's store.
 //     Promises from a quorum give the leader a lease, which lets it serve reads locally.
-//   - The safe point is the oldest timestamp at which a range can be read.
+//   - The safe point is the oldest timestamp at which a range can be read. Garbage collection raises it.
 //
 // # What other packages do
 //
-// Package txn evaluates requests, and labels each resulting command with the epoch and term of its evaluation. Package
-// raftstore moves the tables of range snapshots, chooses split keys, and has the goroutines, locks and timers. The
-// placement driver decides which stores get replicas. Core writes no log lines.
+// Package txn evaluates requests, and labels each resulting command with the range's epoch and the Raft term in which
+// it was evaluated. Package raftstore transfers the SSTables of range snapshots, chooses split keys, and has the
+// goroutines, locks and timers. The placement driver decides which stores get replicas. Core writes no log lines.
 //
 // # The driver's loop
 //
@@ -37,83 +41,87 @@
 //		}
 //		publish(e.Statuses)       // before all answers and messages
 //		answer(e.Outcomes, e.Reads)
-//		logQueue.put(e.Log)       // Each queue has a writer: it makes a Write of the first jobs
-//		applyQueue.put(e.Apply)   // (Gather), and carries it out (Write.Run).
+//		logQueue.put(e.Log)       // Each queue has a goroutine that combines the waiting steps
+//		applyQueue.put(e.Apply)   // into one Write (Gather), and carries it out (Write.Run).
 //		transport.send(e.Messages)
 //		// Supporters, Handoffs, Snapshots, Reservations and Dropped: see Effects.
 //	}
 //
 // # The life of a write
 //
-//  1. The caller evaluates a command at a view and calls Core.Propose with the epoch and the term of that view. The
-//     applied term of the view's RangeState must be the term in which the replica leads. If the replica does not lead,
-//     the epoch or term is wrong, or the queue is full, the command is refused at once with an Outcome.
+//  1. The caller evaluates a command against a view, and calls Core.Propose with the epoch and the applied term from
+//     the view's RangeState. That term must be the one in which the replica leads. If the replica does not lead, the
+//     epoch or term is wrong, or the queue is full, the command is refused at once with an Outcome.
 //  2. Core.Ready steps all replicas that have new input. replica.append puts the entries and hard states of all of them
 //     into one LogStep. replica.send puts messages for followers into Effects.Messages, so they are sent while the
 //     LogStep is being written.
 //  3. Write.Run makes the LogStep durable, sends the messages that depend on it (LogStep.After: votes,
 //     acknowledgements), and calls Core.Done, which tells raft.
 //  4. Raft returns a committed entry, and replica.runApplies applies it. applyEntry checks the entry
-//     (replica.checkEpochAndTerm, checkOps) and adds its effects to the one ApplyStep of this Ready; flushApply adds
-//     the RangeState with the new applied index.
-//  5. Write.Run commits the ApplyStep without a sync and calls Core.Done. Only then does the Core return the
-//     Outcomes, ReadOutcomes and Statuses, so they never run ahead of the engine.
+//     (replica.checkEpochAndTerm, checkOps) and adds its effects to the ApplyStep that all replicas share in this
+//     Ready; flushApply adds the RangeState with the new applied index.
+//  5. Write.Run commits the ApplyStep without a sync and calls Core.Done. Only then does the Core return the Outcomes,
+//     ReadOutcomes and Statuses, so they never report a write that the engine does not have yet.
 //
 // While Status.Leased is true, a read does not involve the Core. Otherwise the caller uses Core.Read, which confirms
-// leadership with a round of heartbeats to a quorum (ReadIndex), and then waits until the commit index of that round is
-// applied. Reads that arrive before the same Ready share a round. Then the caller takes its view, and checks the
-// range's bounds in the RangeState of that view.
+// leadership with a round of heartbeats to a quorum (ReadIndex), and then waits until all entries that were committed
+// when the round began are applied. Reads that arrive before the same Ready share a round. Then the caller takes its
+// view, and checks the range's bounds in the RangeState of that view.
 //
 // # Invariants
 //
-//   - I1. A batch that applies entries also holds the new applied index (replica.flushApply). Applying is a function of
-//     the entry and the RangeState, so applies that a crash has lost are repeated from the log.
-//   - I2. A truncation removes only entries that an earlier batch has applied (replica.applyTruncate), whichever index
-//     the command names. So after any crash the log begins at or before the applied index. Core.Load refuses any other
-//     state.
-//   - I3. A split is one batch: both states and the start of the right-hand side's log (applySplit). The removal of a
-//     replica is one batch with its tombstone (maybeDestroy). A range snapshot is one Install with state, hard state
-//     and the reset of the log. The batch of a split leaves the right-hand side's hard state alone: that replica may
-//     have voted before this store applied the split.
+//   - I1. A batch that applies entries also holds the new applied index (replica.flushApply). The effect of an entry
+//     depends only on the entry and the RangeState. So if a crash loses such a batch, applying the entries again gives
+//     the same result.
+//   - I2. A truncation removes only entries that an earlier batch has applied (replica.applyTruncate), even if the
+//     truncation command names a higher index. So after any crash the log begins at or before the applied index.
+//     Core.Load refuses any other state.
+//   - I3. Each of these changes is one atomic write. A split writes the states of both sides and the start of the
+//     right-hand side's log (applySplit). A removal deletes the replica's data and writes its tombstone (maybeDestroy).
+//     A range snapshot replaces the data, state, hard state and log (Install). A split does not write the right-hand
+//     side's hard state, because that replica may have voted before this store applied the split.
 //   - I4. Core.Load starts from commit = max(HardState.Commit, applied). When the commit index changes, the next log
 //     write stores it. A range snapshot waits until all applies of the range are in the engine, and later log writes of
 //     the range wait for the range snapshot (runHeld). The snapshot is installed with the hard state that raft emitted
 //     along with it.
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
-//     is applied: the epoch against the RangeState, the term against the entry. So no other leader has written between
-//     evaluation and apply. A split or membership change checks both counters of the epoch, and a range has at most one
-//     such change in flight.
+//     is applied: the epoch against the RangeState, the term against the entry. If the terms are equal, no other leader
+//     has added an entry between the evaluation and this entry. A split or membership change checks both counters of
+//     the epoch, and a range has at most one such change in flight.
 //   - I6. Only the left-hand side of a split creates the right-hand side. First applySplit asks the core that owns the
-//     right-hand side to freeze that range, drain its log writes and drop its replica (HandoffPrepare). After the
-//     answer (HandoffPrepared) it writes the batch. When the batch is in the engine, the right-hand side starts
-//     (HandoffInit). Messages for it wait meanwhile (earlyMax). If this store has a tombstone or a later incarnation (a
-//     replica with a greater id) of the right-hand side, the split skips that side and removes its data.
-//   - I7. The spans of a store's replicas do not overlap. A range snapshot claims a span that covers the old and the
-//     new one (Spans.Claim) before any data moves.
+//     right-hand side to freeze that range: to hold back its messages, wait for its log writes, and drop any
+//     uninitialised replica of it (HandoffPrepare). After the answer (HandoffPrepared), applySplit writes the batch.
+//     When the batch is in the engine, the right-hand side starts and gets the messages that were held back
+//     (HandoffInit). If this store has a tombstone or a later incarnation of the right-hand side, the split does not
+//     create that side, and deletes the data in its span.
+//   - I7. The spans of a store's replicas do not overlap. Before a range snapshot is transferred, the receiver reserves
+//     a span that covers both the replica's current span and that of the snapshot (Spans.Claim).
 //   - I8. A replica id is used once. A tombstone prevents a removed replica, or one with a smaller id, from being
 //     created again. A replica is removed when it applies its own removal, when a message is addressed to a later
-//     incarnation, or when a member of the range sends it a Gone message. That message can be trusted, because it is
-//     based on applied, and thus committed, entries. A replica that stays without a leader asks the others whether it
-//     was removed (askWhetherGone).
+//     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. That
+//     message can be trusted, because it is based on applied, and thus committed, entries. A replica that stays without
+//     a leader asks the others whether it was removed (askWhetherGone).
 //   - I9. The descriptor is the only record of membership; raft's configuration is derived from it (confState). To
 //     remove a voter, it is first demoted to a learner through a joint configuration (see Change for the reason).
 //   - I10. Every proposal gets one answer: Applied, refused without effect, or Unknown when leadership is lost while
 //     the entry is in the log. The core never guesses the outcome. Every read gets one answer.
-//   - I11. The core never applies data of a newer release: a command of an unknown kind, or a state with a higher apply
-//     version, stops the core (ErrNewer). ApplyVersion says how a release brings new rules into a rolling upgrade.
+//   - I11. The core never applies data that only a newer release understands: a command of an unknown kind, or a state
+//     with a higher apply version, stops the core (ErrNewer). ApplyVersion says how a release brings new rules into a
+//     rolling upgrade.
 //   - I12. Raft counts an entry as being on a replica's disk only after that replica has acknowledged it. So a leader
 //     may withhold entries from a replica with a nearly full disk (replica.withholdMessage), and a store may drop
-//     entries that it cannot write soon enough: raft sees a lossy link. A full disk never stops writes to the system
-//     range.
+//     entries that it cannot write soon enough: to raft, both look like lost messages. A full disk never stops writes
+//     to the system range, which holds the cluster's own metadata.
 //   - I13. An entry leaves the in-memory cache of a log only after it is applied in the engine. All caches of a core
 //     share one limit (logCache).
 //   - I14. The safe point never decreases, and a split copies it to both sides. It is written in the batch that removes
-//     versions (applyCollect), so every view shows a safe point that matches its versions. The Effects with
-//     that batch also have a Status with the new safe point, which the driver publishes first.
-//   - I15. While a leader has a lease, no other replica leads a range with its keys. Each voter that counts towards the
-//     lease has made a promise to this leader in this term, for an epoch of support (see package support) that has not
-//     ended (Status.Leased). The voter abstains from elections until that epoch ends (replica.deferVote), also after a
-//     restart (replica.boundByPromise). Transfers and splits end the lease (replica.mayLease). See ADR 0031.
+//     old versions (applyCollect), so no view lacks a version that a read at its safe point needs. The Effects that
+//     contain this batch also contain a Status with the new safe point, which the driver publishes first.
+//   - I15. While a leader has a lease, no other replica leads a range that contains any of the leased keys. Each voter
+//     that counts towards the lease has made a promise to this leader in this term, for an epoch of support (see
+//     package support) that has not ended (Status.Leased). The voter neither votes nor campaigns until that epoch ends
+//     (replica.deferVote), also after a restart (replica.boundByPromise). Transfers and splits end the lease
+//     (replica.mayLease). See ADR 0031.
 //   - I16. The replicas of an idle range sleep, which means that they get no ticks. A follower sleeps only while it is
 //     bound by a promise, so the failure of its leader's store wakes it. A leader sleeps only while all followers on
 //     responsive stores have its whole log (replica.idle). It wakes when a follower's store stops or resumes answering.

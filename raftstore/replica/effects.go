@@ -7,8 +7,8 @@ import (
 )
 
 // Effects lists the work that a Core has for its driver. The order within each field matters. Between the fields there
-// is no order, except that the driver publishes Statuses first: a lease must have ended before a message allows another
-// replica to lead.
+// is no order, except that the driver publishes Statuses first: readers must see that a lease has ended before the
+// driver sends a message that allows another replica to lead.
 type Effects struct {
 	// Supporters lists stores that this store must ask for their support (support.Table.Request).
 	Supporters []proto.StoreID
@@ -16,13 +16,14 @@ type Effects struct {
 	Messages []*internalpb.RaftMessage
 	// Log steps are carried out in their order, as Write describes.
 	Log []LogStep
-	// Apply is empty if its token is 0. The driver commits it after all earlier ones, as Write describes.
+	// Apply holds the effects of committed entries, and is empty if its token is 0. The driver commits the Apply steps
+	// in the order of Ready, as Write describes.
 	Apply ApplyStep
 	// Snapshots are range snapshots to create and send. The driver reports the end of each with SnapshotSent.
 	Snapshots []SendSnapshot
 	// Reservations answer ReserveSnapshot.
 	Reservations []Reservation
-	// Dropped lists reserved range snapshots that will not be installed. The driver removes their files.
+	// Dropped lists the ids of reserved range snapshots that will not be installed. The driver removes their files.
 	Dropped []uint64
 	// Outcomes answer proposals.
 	Outcomes []Outcome
@@ -52,7 +53,8 @@ type LogStep struct {
 	Install *Install
 }
 
-// Install replaces a range's data by the tables of a range snapshot, in one ingest-and-excise (I3).
+// Install replaces a range's data by the SSTables of a range snapshot. The engine removes (excises) the old data and
+// ingests the tables in one atomic step (I3).
 type Install struct {
 	Snapshot               uint64 // the reservation to which the tables belong
 	Range                  proto.RangeID
@@ -66,20 +68,20 @@ type ApplyStep struct {
 	Batch storage.Batch
 }
 
-// SendSnapshot asks the driver to create a range snapshot from a view and to send it. The driver reads the RangeState
-// from the view and calls SnapshotHeader for the header of the range snapshot.
+// SendSnapshot asks the driver to create a range snapshot from a view and to send it. To build the header, the driver
+// passes Template and the RangeState of that view to SnapshotHeader.
 type SendSnapshot struct {
 	Range     proto.RangeID
 	ToStore   proto.StoreID
 	ToReplica proto.ReplicaID
-	Template  *internalpb.RaftMessage
+	Template  *internalpb.RaftMessage // raft's MsgSnap, which SnapshotHeader completes
 }
 
 // Reservation answers ReserveSnapshot.
 type Reservation struct {
-	Snapshot uint64
+	Snapshot uint64 // the id that was passed to ReserveSnapshot
 	Accepted bool
-	Reason   string
+	Reason   string // why the range snapshot was refused
 }
 
 // Verdict is the result of a proposal.
@@ -94,7 +96,8 @@ const (
 	// StaleEpoch means that the range has been split since the command was evaluated. For a change of the descriptor, it
 	// means that the descriptor has changed in any way.
 	StaleEpoch
-	// QueueFull means that the range or the store has too much to do. The caller can try again later.
+	// QueueFull means that the range or the store cannot take the proposal now, for example because a queue is full or
+	// leadership is being transferred. The caller can try again later.
 	QueueFull
 	// Refused means that the command can never be carried out. Reason says why.
 	Refused
@@ -105,10 +108,10 @@ const (
 // Outcome answers a proposal.
 type Outcome struct {
 	Range    proto.RangeID
-	Proposal uint64
+	Proposal uint64 // the id that the caller chose for the proposal
 	Verdict  Verdict
 	Leader   proto.ReplicaID // a hint for NotLeader; 0: not known
-	Reason   string
+	Reason   string          // explains the verdict; may be empty
 	// Descriptors holds the range's current descriptor after StaleEpoch or an applied change of membership, and the
 	// descriptors of both sides after an applied split.
 	Descriptors []*internalpb.Descriptor
@@ -118,7 +121,7 @@ type Outcome struct {
 // before the call of Read.
 type ReadOutcome struct {
 	Range  proto.RangeID
-	Read   uint64
+	Read   uint64 // the id that the caller passed to Core.Read
 	OK     bool
 	Term   uint64          // the term in which the replica led, if OK
 	Leader proto.ReplicaID // a hint, if not OK; 0: not known
@@ -128,11 +131,11 @@ type ReadOutcome struct {
 type HandoffKind int
 
 // The kinds of handoffs, in the order of a split (I6). The left-hand side stops applying and asks the core of the
-// right-hand side to stop that replica and drain its writes (Prepare). The answer lets the left-hand side apply the
-// split (Prepared). When the batch is in the engine, the right-hand side can start (Init).
+// right-hand side to freeze that range and wait for its log writes (Prepare). The answer lets the left-hand side apply
+// the split (Prepared). When the batch is in the engine, the right-hand side can start (Init).
 //
-// Wake is not part of a split. It goes to a replica whose span overlaps an offered range snapshot, which then checks
-// whether it was removed from its range.
+// Wake is not part of a split. It goes to a replica whose span overlaps an offered range snapshot, and makes that
+// replica check whether it was removed from its range.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared
@@ -157,29 +160,30 @@ type Status struct {
 	Replica     proto.ReplicaID
 	Descriptor  *internalpb.Descriptor // nil: not initialised
 	Term        uint64
-	Leader      proto.ReplicaID
-	Leads       bool
-	AppliedTerm uint64
-	Applied     uint64
-	Commit      uint64
-	FirstIndex  uint64
-	LastIndex   uint64
-	Bytes       uint64
-	LogBytes    uint64
-	Removed     bool // this store has no replica of the range any more; all fields but Range are empty
+	Leader      proto.ReplicaID // 0: not known
+	Leads       bool            // this replica is the leader, and is not being removed
+	AppliedTerm uint64          // the term of the last applied entry
+	Applied     uint64          // the index of the last applied entry
+	Commit      uint64          // raft's commit index
+	FirstIndex  uint64          // of the log
+	LastIndex   uint64          // of the log
+	Bytes       uint64          // the size of the range's data
+	LogBytes    uint64          // an estimate of the log's size
+	// Removed is true if this store no longer has a replica of the range. All fields but Range are then empty.
+	Removed bool
 	// LeaderlessTicks counts the ticks since the replica led the range or heard from a leader. A change of this field
 	// alone triggers a new Status only every five election timeouts. A replica that was removed while its store was
-	// down stays leaderless, because the members no longer send it messages. The driver tells it of its removal, by a
-	// message with Gone.
+	// down stays leaderless, because the members no longer send it messages. The driver uses this field to find such
+	// replicas, and passes them a Gone message once the placement driver has confirmed their removal.
 	LeaderlessTicks int
 	// FullDisks is set on a leader when the range refuses new data because too many voters are low on disk space. It
 	// lists the stores of those voters. Otherwise it is nil.
 	FullDisks []proto.StoreID
-	// SafePoint is the range's committed safe point. Unlike the other fields it may be ahead of the engine: on a leader,
-	// it is published before the batch that removes versions is written (I14).
+	// SafePoint is the range's committed safe point. Unlike the other fields it may be ahead of the engine: it is
+	// published before the batch that removes versions is written (I14).
 	SafePoint proto.Timestamp
 
-	// mayLease and promises are the result of replica.mayLease and the field replica.promises. Leased reads them.
+	// mayLease is the result of replica.mayLease, and promises is replica.promises. Leased reads both.
 	mayLease bool
 	promises promises
 }

@@ -19,7 +19,7 @@ const askAfterTimeouts = 5
 func (r *replica) askWhetherGone() {
 	ask := func(replicaID, store uint64) {
 		if replicaID != uint64(r.replicaID) {
-			r.notify(replicaID, store)
+			r.sendTo(replicaID, store)
 		}
 	}
 	for _, p := range r.state.Desc.GetReplicas() {
@@ -32,8 +32,8 @@ func (r *replica) askWhetherGone() {
 	}
 }
 
-// tellGone tells the sender of m that it was removed, if the descriptor used to list it and does not any more. It then
-// returns true. The descriptor is the applied one, so the removal was committed and the answer is final.
+// tellGone checks whether the sender of m was removed from the range. If so, it answers with a Gone message and returns
+// true. It checks against the applied descriptor, so the removal is committed and the answer is final.
 func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
 	d := r.stored.Desc
 	if d == nil || m.FromReplica >= d.NextReplicaId || replicaByID(d, m.FromReplica) != nil ||
@@ -43,7 +43,7 @@ func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
 	if fault.Buggify("forget-to-tell-gone") {
 		return true
 	}
-	r.notify(m.FromReplica, m.FromStore).Gone = &internalpb.Gone{NextReplicaId: m.FromReplica + 1}
+	r.sendTo(m.FromReplica, m.FromStore).Gone = &internalpb.Gone{NextReplicaId: m.FromReplica + 1}
 	return true
 }
 
@@ -56,11 +56,11 @@ func (r *replica) scheduleRemoval(next uint64) {
 	}
 	r.tombstone, r.statusDirty = max(r.tombstone, next), true
 	r.publish() // stop serving reads before the data is deleted
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
-// maybeDestroy removes a doomed replica once none of its writes is in flight. One batch deletes all its data and
-// writes the tombstone (I3).
+// maybeDestroy removes a replica that is scheduled for removal, once none of its writes is in flight. One batch deletes
+// all its data and writes the tombstone (I3).
 func (r *replica) maybeDestroy() {
 	if len(r.logWrites) > 0 || r.applyInFlight > 0 || r.preparing || r.installing {
 		return

@@ -33,9 +33,9 @@ func (r *replica) endLogWrite() {
 	r.logWrites = r.logWrites[1:]
 }
 
-// lastOverdueIndex returns the last entry that has been committed for OverdueTicks and is still not on this store's
-// disk; 0 if there is none. The time begins with the commit, so it measures how much slower this store is than a
-// quorum. If all disks are equally slow, no entry is overdue.
+// lastOverdueIndex returns the index of the last entry that was committed at least OverdueTicks ago and is still not on
+// this store's disk; 0 if there is none. The wait is counted from the commit, so it measures how much slower this store
+// is than a quorum. If all disks are equally slow, no entry is overdue.
 func (r *replica) lastOverdueIndex(commit uint64) (last uint64) {
 	for i := range r.logWrites {
 		w := &r.logWrites[i]
@@ -50,9 +50,9 @@ func (r *replica) lastOverdueIndex(commit uint64) (last uint64) {
 	return last
 }
 
-// watchDisk reports a disk that is slower than those of a quorum. If this replica leads the range, watchDisk transfers
-// leadership to a follower: a leader cannot apply an entry before it is on its own disk, so its clients would wait
-// although the other replicas have committed the entry.
+// watchDisk sets Effects.SlowDisk if entries are overdue on this store's disk. If this replica leads the range,
+// watchDisk then also transfers leadership to a follower: a leader cannot apply an entry before it is on its own disk,
+// so its clients would wait although the other replicas have committed the entry.
 func (r *replica) watchDisk() {
 	if len(r.logWrites) == 0 || r.c.cfg.OverdueTicks == 0 {
 		return
@@ -71,8 +71,8 @@ func (r *replica) watchDisk() {
 	}
 }
 
-// tryNextSuccessor begins a transfer to a voter that holds index minMatch, and reports whether there is one. It tries
-// all such voters before it tries one of them again.
+// tryNextSuccessor starts a leadership transfer to a voter that has the log up to minMatch, and reports whether it
+// found one. It tries all such voters before it tries one of them again.
 func (r *replica) tryNextSuccessor(minMatch uint64) bool {
 	to, _ := r.handOver(minMatch, r.transferees)
 	if to == 0 {

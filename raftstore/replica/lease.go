@@ -16,12 +16,12 @@ import (
 // campaign while its store supports the leader's store. With such promises of a quorum, no other replica can become
 // leader, so the leader may answer reads without asking the followers (I15).
 
-// promises maps the ids of followers to the epochs of support for which they have made their promise. A map is never
-// modified, because statuses share it.
+// promises maps the ids of followers to the epochs of support for which they have made their promise. The map is
+// copied, never modified, because statuses share it.
 type promises map[uint64]support.Epoch
 
 // Leased reports whether the replica has a lease at the given time. The caller must read the clock first, and then
-// fetch the Status and the support.View.
+// fetch the Status and the support.View, so that both reflect every change up to that time.
 func (s *Status) Leased(v *support.View, now int64) bool {
 	return s.mayLease && quorum(s.Descriptor, func(p *internalpb.Replica) bool {
 		return p.ReplicaId == uint64(s.Replica) ||
@@ -32,10 +32,10 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 // mayLease reports whether this replica is eligible for a lease. It holds one only if a quorum has also promised, which
 // Status.Leased checks.
 //
-// A transfer ends the lease for the rest of its term: followers vote for the chosen successor despite their promises,
-// and the message to the successor may arrive after the transfer seems to have failed. A change of the descriptor ends
-// the lease until the change is in the engine: after a split, another store may lead the right-hand side before this
-// store has applied the split.
+// A leadership transfer ends the lease for the rest of the term, even if the transfer seems to have failed. The message
+// that tells the successor to campaign may still arrive, and followers then vote for the successor despite their
+// promises. A change of the descriptor suspends the lease until the change is in the engine, because after a split
+// another store may lead the right-hand side before this store has applied the split.
 func (r *replica) mayLease() bool {
 	term := r.currentTerm()
 	return r.leads() && r.tombstone == 0 && r.stored.AppliedTerm == term &&
@@ -62,7 +62,8 @@ func (r *replica) hasPromised(p *internalpb.Replica) bool {
 		epoch != 0 && epoch == r.c.pair(p.GetStoreId()).Received
 }
 
-// watchSupport requests support from any follower's store that has not been asked yet, and recomputes cutOff.
+// watchSupport requests support from each follower's store that has not been asked yet. It also recomputes r.cutOff,
+// and fails the pending reads if the stores that still answer are not a quorum.
 func (r *replica) watchSupport() {
 	for _, p := range r.state.Desc.Replicas {
 		if p.ReplicaId != uint64(r.replicaID) && !r.c.pair(p.StoreId).Requested {
@@ -89,7 +90,8 @@ func (r *replica) leaderHint() proto.ReplicaID {
 // A range takes no writes during an attempt, which lasts up to one election timeout.
 const transferRetryTimeouts = 5
 
-// needsNewTerm reports whether this leader has lost its lease by a transfer, and another voter could take over.
+// needsNewTerm reports whether a leadership transfer has disabled the lease for this term (see mayLease), and the range
+// has another voter that could start a new term.
 func (r *replica) needsNewTerm() bool {
 	return r.transferTerm == r.currentTerm() && Voters(r.state.Desc) > 1
 }
@@ -109,7 +111,7 @@ func (r *replica) retryTransfer() {
 // its promise, because it will never again lead in the term of that promise (I17).
 func (c *Core) answerInquiry(r *replica, m *internalpb.RaftMessage) {
 	if r != nil {
-		c.mark(r)
+		c.markDirty(r)
 		if r.node.BasicStatus().RaftState == raft.StateLeader {
 			r.heartbeatDue = true
 			return

@@ -75,11 +75,10 @@ func (c *Core) Load(id proto.RangeID) error {
 }
 
 // load creates a replica from its records in the engine and adds it to the core. If the engine has no state of the
-// range, the replica is uninitialised and takes its id from the want parameter. If want is 0, missing state is an
-// error.
-func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
+// range, the replica is uninitialised and gets the id newID. If newID is 0, missing state is an error.
+func (c *Core) load(id proto.RangeID, newID proto.ReplicaID) (*replica, error) {
 	r := &replica{
-		c: c, id: id, replicaID: want,
+		c: c, id: id, replicaID: newID,
 		state:     &internalpb.RangeState{},
 		proposals: map[uint64]int{}, readWait: map[string][]uint64{}, peers: map[uint64]uint64{},
 		statusDirty: true,
@@ -96,7 +95,7 @@ func (c *Core) load(id proto.RangeID, want proto.ReplicaID) (*replica, error) {
 	switch {
 	case found:
 		r.replicaID = proto.ReplicaID(r.state.ReplicaId)
-	case want == 0:
+	case newID == 0:
 		return nil, fmt.Errorf("the range has no stored state")
 	}
 	if _, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindHardState), hard); err != nil {

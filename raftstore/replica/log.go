@@ -19,7 +19,8 @@ import (
 )
 
 // ErrLogLost is reported by Effects.Fatal and Load when a log lacks entries that this store has acknowledged. The disk
-// has lost them, or a person has removed them. The store cannot tell which other data is missing.
+// has lost them, or a person has removed them. The store must stop, because it cannot tell whether other data is
+// missing too.
 var ErrLogLost = errors.New("the log has lost entries that this store acknowledged")
 
 // raftLog is one replica's log. It implements raft.Storage. It describes the log as it will be when all log writes in
@@ -29,8 +30,8 @@ type raftLog struct {
 	reader storage.Reader
 	hard   *internalpb.HardState // as Core.load read it; raft reads it once, through InitialState
 
-	// truncated is the last entry that was cut off. The log holds the entries (truncated.Index, last]. raftLog.truncate
-	// and raftLog.reset change it.
+	// truncated is the index and term of the last truncated entry. The log holds the entries (truncated.Index, last].
+	// raftLog.truncate and raftLog.reset change it.
 	truncated *internalpb.TruncatedState
 	// last and lastTerm describe the newest entry, or the last truncated entry if the log is empty.
 	last, lastTerm uint64
@@ -45,11 +46,11 @@ type raftLog struct {
 	// cache holds a contiguous suffix of the log. Applied entries may be evicted at any time; the others must stay
 	// (I13).
 	cache []*raftpb.Entry
-	// applied is the last entry known to be applied in the engine. logCache.noteApplied changes it.
+	// applied is the index of the last entry known to be applied in the engine. logCache.noteApplied changes it.
 	applied uint64
 	// appliedAt is the value of shared.ticks when applied was last set.
 	appliedAt int
-	// shared is the core's logCache, to which cache belongs.
+	// shared is the core's logCache, which limits the size of all such caches together.
 	shared *logCache
 	// evictElem is this log's element of shared.evictable, or nil.
 	evictElem *list.Element
@@ -85,6 +86,7 @@ func (l *raftLog) LastIndex() (uint64, error) { return l.last, nil }
 // Snapshot implements raft.Storage.
 func (l *raftLog) Snapshot() (*raftpb.Snapshot, error) { return l.snapshot() }
 
+// cacheFirst returns the index of the first cached entry, or l.last+1 if the cache is empty.
 func (l *raftLog) cacheFirst() uint64 { return l.last + 1 - uint64(len(l.cache)) }
 
 // Term implements raft.Storage.
@@ -280,7 +282,7 @@ func getProto(r storage.Reader, key []byte, m proto.Message) (found bool, err er
 	return true, nil
 }
 
-// lastIndex returns the newest entry in the engine, or t if the log is empty.
+// lastIndex returns the index and term of the newest log entry in the engine, or those of t if the log is empty.
 func lastIndex(r storage.Reader, id vproto.RangeID, t *internalpb.TruncatedState) (index, term uint64, err error) {
 	it, err := r.NewIter(storage.IterOptions{
 		Lower: keys.LogEntry(id, t.Index+1), Upper: keys.LogEntry(id, math.MaxUint64)})

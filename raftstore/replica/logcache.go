@@ -14,7 +14,7 @@ import (
 // applied entries, beginning with the log that has gone longest without an apply. A log without an apply for
 // cacheIdleTicks loses all its applied entries.
 type logCache struct {
-	max int // bytes
+	max int // the limit, in bytes
 	// bytes is the size of all cached entries, including those that must stay. So it can exceed max.
 	bytes int
 	ticks int // since the core began
@@ -94,6 +94,7 @@ func (l *raftLog) uncacheApplied(bytes int) {
 	l.uncacheFirst(n)
 }
 
+// uncacheFirst evicts the n oldest entries.
 func (l *raftLog) uncacheFirst(n int) {
 	l.uncache(l.cache[:n])
 	if l.cache = l.cache[n:]; len(l.cache) == 0 {
@@ -101,8 +102,8 @@ func (l *raftLog) uncacheFirst(n int) {
 	}
 }
 
-// uncache releases entries, which are a part of the cache; the caller shortens the slice. No other code holds the
-// slice, because Entries returns a copy.
+// uncache subtracts entries, which are a part of l.cache, from the cache's size and sets them to nil. The caller then
+// shortens l.cache. Overwriting the elements is safe, because Entries gives raft a copy of the slice.
 func (l *raftLog) uncache(entries []*raftpb.Entry) {
 	l.shared.bytes -= entriesBytes(entries)
 	clear(entries)

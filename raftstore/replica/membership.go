@@ -39,9 +39,9 @@ func cloneDescriptor(d *internalpb.Descriptor) *internalpb.Descriptor {
 	return gproto.Clone(d).(*internalpb.Descriptor)
 }
 
-// Change returns the descriptor after one step of a membership change, and the matching change for raft. New members
-// are learners first, then voters join and leave through a joint configuration, and old members are learners again
-// before they are removed. So the range tolerates as many faults as before at every step.
+// Change returns the descriptor after one step of a membership change, and the matching change for raft. A new member
+// starts as a learner. Voters are added and demoted through a joint configuration. A departing member is a learner
+// again before it is removed. So the range tolerates as many faults as before at every step.
 //
 // A departing voter becomes a learner first, because removing it at once could leave the range without a leader
 // forever. Let E be the entry that ends the joint configuration. A voter that has E but does not know that E is

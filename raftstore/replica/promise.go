@@ -14,8 +14,8 @@ import (
 )
 
 // promise is a follower's promise to its leader: it will neither vote nor campaign, except in a transfer of leadership.
-// The promise ends with the epoch of support, when the leader releases the follower, or when the follower hears from a
-// newer leader.
+// The promise ends when the epoch of support ends, when the leader releases the follower, or when the follower hears
+// from a newer leader.
 type promise struct {
 	// term, leader and store describe the last leader from which the replica has heard. They stay when the promise ends.
 	// Before the first message, term is the term with which the replica was loaded, and the others are 0.
@@ -41,7 +41,7 @@ func (c *Core) SetSupport(v *support.View) {
 		}
 		for _, id := range c.order {
 			r := c.replicas[id]
-			if before.Starting && !v.Starting { // its turn to campaign may have passed
+			if before.Starting && !v.Starting { // the turns to campaign begin only now
 				r.leaderlessTicks = min(r.leaderlessTicks, c.cfg.ElectionTicks-1)
 			}
 			switch p := &r.promise; {
@@ -49,18 +49,19 @@ func (c *Core) SetSupport(v *support.View) {
 				p.withdrawn = true
 				r.endPromise()
 			case r.leads() && slices.ContainsFunc(r.state.Desc.Replicas, changed):
-				c.mark(r)
+				c.markDirty(r)
 			}
 		}
 	})
 }
 
+// pair returns the state of the support between this store and the given one.
 func (c *Core) pair(store uint64) support.Pair { return c.support.Pairs[proto.StoreID(store)] }
 
 // acceptLeader handles a message from a leader, and makes a promise to that leader if this store supports the leader's
-// store. It returns false if the message must be dropped because this store has withdrawn its support. Raft ignores
-// candidates as long as it hears from a leader, so a leader that can send but not receive would otherwise block
-// elections.
+// store. It returns false if the message must be dropped because this store has withdrawn its support. Dropping it
+// matters when the leader can send but not receive: raft ignores candidates as long as it hears from a leader, so that
+// leader's heartbeats would block all elections.
 func (r *replica) acceptLeader(m *internalpb.RaftMessage, term uint64) bool {
 	next := promise{term: term, leader: m.FromReplica, store: m.FromStore}
 	if r.initialised() { // a split drops an uninitialised replica, which would lose the promise
@@ -79,13 +80,14 @@ func (r *replica) acceptLeader(m *internalpb.RaftMessage, term uint64) bool {
 	return true
 }
 
-// endPromise lets the replica take part in an election at once.
+// endPromise ends the promise and makes raft forget the leader, so that the replica can vote at once and campaign
+// without waiting for an election timeout.
 func (r *replica) endPromise() {
 	r.promise.epoch, r.resting = 0, false
 	r.leaderlessTicks = r.c.cfg.ElectionTicks - 1
 	_ = r.node.ForgetLeader() // never fails
 	r.stepVoteRequest()
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
 // boundByPromise reports whether this replica may neither vote nor campaign. That is true of all replicas for a while
@@ -101,12 +103,12 @@ func (r *replica) mayCampaign() bool {
 // when a single leader steps down, so the promise would otherwise last for ever.
 func (r *replica) inquire() {
 	if p := &r.promise; p.epoch != 0 {
-		r.notify(p.leader, p.store).Inquiry = &internalpb.Promise{Term: p.term, Epoch: uint64(p.epoch)}
+		r.sendTo(p.leader, p.store).Inquiry = &internalpb.Promise{Term: p.term, Epoch: uint64(p.epoch)}
 	}
 }
 
-// release ends a promise, because its leader does not lead any more.
-func (r *replica) release(p *internalpb.Promise) {
+// handleRelease ends the promise p, if it is still the current one. The former leader sends p in answer to an inquiry.
+func (r *replica) handleRelease(p *internalpb.Promise) {
 	if r.promise.term == p.Term && r.promise.epoch == support.Epoch(p.Epoch) {
 		fault.Reached("promise-released")
 		r.endPromise()
@@ -139,8 +141,8 @@ func (r *replica) stepVoteRequest() {
 // turnTicks is the time that one follower has to win an election before the next one campaigns.
 const turnTicks = 3
 
-// yieldTurn gives up this replica's turn to campaign if the candidate in request has a log at least as up to date as
-// this replica's. Otherwise the two could split the votes.
+// yieldTurn gives up this replica's turn to campaign (see hasTurnToCampaign) if the candidate in request has a log at
+// least as up to date as this replica's. Otherwise the two could split the votes.
 func (r *replica) yieldTurn(request *raftpb.Message) {
 	logs := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
 		cmp.Compare(request.GetIndex(), r.log.last))

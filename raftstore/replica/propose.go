@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/tracker"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
@@ -14,16 +13,12 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-type trackerProgress = tracker.Progress
-
-const trackerStateSnapshot = tracker.StateSnapshot
-
 // Propose offers a write command to the range's log. The caller chooses a unique, nonzero proposal id, and receives the
 // result as an Outcome with that id. Propose sets the proposal id and the store in cmd.
 func (c *Core) Propose(id proto.RangeID, proposal uint64, cmd *internalpb.Command) {
 	c.guard(func() {
-		switch r, ok := c.leader(id, proposal); {
-		case !ok: // c.leader has refused the proposal
+		switch r, ok := c.leaderOrRefuse(id, proposal); {
+		case !ok: // the proposal was refused
 		case cmd.EvalTerm != r.currentTerm():
 			r.refuse(proposal, NotLeader, "")
 		case cmd.EpochVersion != r.state.Desc.Epoch.Version:
@@ -34,8 +29,8 @@ func (c *Core) Propose(id proto.RangeID, proposal uint64, cmd *internalpb.Comman
 	})
 }
 
-// leader returns the range's replica if it leads the range. Otherwise it refuses the proposal.
-func (c *Core) leader(id proto.RangeID, proposal uint64) (*replica, bool) {
+// leaderOrRefuse returns the range's replica if it leads the range. Otherwise it refuses the proposal with NotLeader.
+func (c *Core) leaderOrRefuse(id proto.RangeID, proposal uint64) (*replica, bool) {
 	r := c.replicas[id]
 	if r == nil {
 		c.eff.Outcomes = append(c.eff.Outcomes, Outcome{Range: id, Proposal: proposal, Verdict: NotLeader})
@@ -48,7 +43,8 @@ func (c *Core) leader(id proto.RangeID, proposal uint64) (*replica, bool) {
 	return r, true
 }
 
-// refuse answers a proposal. Proposals of the replica itself have the id 0 and need no answer.
+// refuse answers a proposal with a verdict other than Applied. It ignores the id 0, which marks the replica's own
+// proposals (log truncations), because no caller waits for them.
 func (r *replica) refuse(proposal uint64, v Verdict, reason string) {
 	if proposal == 0 {
 		return
@@ -76,8 +72,9 @@ func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
 	r.trackProposal(proposal, len(data), r.node.Propose(data))
 }
 
-// admit encodes the command if the queues have room, and refuses the proposal otherwise. It always admits a change of
-// the descriptor, of which a range has one at a time. Otherwise a range with full queues could not be split or moved.
+// admit encodes the command if the queues have room, and refuses the proposal otherwise. It always admits log
+// truncations. It also always admits a change of the descriptor, so that a range with full queues can still be split or
+// moved; a range has at most one such change in flight.
 func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool) {
 	cmd.ProposalId, cmd.ProposerStore = proposal, uint64(r.c.cfg.Store)
 	data, err := gproto.Marshal(cmd)
@@ -104,7 +101,7 @@ func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool)
 // trackProposal handles the result of passing a proposal to raft. It tracks the proposal if err is nil, and refuses it
 // otherwise.
 func (r *replica) trackProposal(proposal uint64, size int, err error) {
-	r.c.mark(r)
+	r.c.markDirty(r)
 	switch {
 	case errors.Is(err, raft.ErrProposalDropped) && r.node.BasicStatus().LeadTransferee != raft.None:
 		fault.Reached("proposal-in-transfer")
@@ -150,7 +147,7 @@ func (r *replica) failProposals() {
 // another change of the descriptor is in flight, the verdict is QueueFull.
 func (c *Core) ProposeChange(id proto.RangeID, proposal uint64, epoch *internalpb.Epoch, step *internalpb.ChangeReplicasStep) {
 	c.guard(func() {
-		r, ok := c.leader(id, proposal)
+		r, ok := c.leaderOrRefuse(id, proposal)
 		if !ok || !r.mayChange(proposal, epoch) {
 			return
 		}
@@ -206,7 +203,7 @@ func (r *replica) transferLeader(to uint64) {
 		r.transferees = append(r.transferees, proto.ReplicaID(to))
 	}
 	r.node.TransferLeader(to)
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
 // Campaign makes the replica start an election at once, unless it leads already or has promised a leader not to.
@@ -225,7 +222,7 @@ func (r *replica) campaign() {
 	if err := r.node.Campaign(); err != nil {
 		r.c.cfg.Logger.Debugf("range %d: campaign: %v", r.id, err)
 	}
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
 // Progress returns how much of the log each replica of the range has, or nil if this store does not lead the range.
@@ -249,7 +246,7 @@ func (c *Core) Read(id proto.RangeID, read uint64) {
 			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read, Leader: r.leaderHint()})
 		default:
 			r.readQueue = append(r.readQueue, read)
-			c.mark(r)
+			c.markDirty(r)
 		}
 	})
 }
@@ -280,6 +277,7 @@ func (r *replica) handleReadState(rs raft.ReadState) {
 	r.answerReads()
 }
 
+// answerReads answers the reads in r.readReady whose commit index is applied in the engine.
 func (r *replica) answerReads() {
 	for len(r.readReady) > 0 && r.readReady[0].index <= r.stored.AppliedIndex {
 		term := r.currentTerm()
@@ -291,6 +289,7 @@ func (r *replica) answerReads() {
 	}
 }
 
+// failReads answers all pending reads with OK set to false.
 func (r *replica) failReads() {
 	reads := r.readQueue
 	for _, round := range r.readWait {

@@ -53,16 +53,17 @@ type replica struct {
 	// pending proposals and reads when the term has ended or leadership is lost. The raft node's own status may be
 	// newer.
 	raftStatus raft.BasicStatus
-	// ticks counts the ticks since load. It stands still while the replica sleeps.
+	// ticks counts the ticks since load. It does not advance while the replica sleeps.
 	ticks int
 	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise
-	// sets it to one tick less than the election timeout. See Status.LeaderlessTicks.
+	// sets it to one tick less than the election timeout, so that the turns to campaign begin at the next tick. See
+	// Status.LeaderlessTicks.
 	leaderlessTicks int
 	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has
 	// accepted this. It is cleared when the leader next sends a raft message, or when the follower receives one. Only a
 	// resting replica can go to sleep (tick).
 	resting bool
-	// idleTicks counts the ticks at which this leader was idle, since it last sent a message.
+	// idleTicks counts the consecutive ticks at which this leader was idle and sent no raft message.
 	idleTicks int
 	// heartbeatDue is set on a leader when a follower asks whether it still leads (answerInquiry), and cleared by the
 	// next heartbeat.
@@ -77,11 +78,12 @@ type replica struct {
 	// replicas that the descriptor does not list, and while there is no descriptor.
 	peers map[uint64]uint64
 
-	// writtenTerm and writtenVote are the last ones that writeLog has handed to the disk; 0 after load.
+	// writtenTerm and writtenVote are the term and vote of the last hard state that writeLog put into a LogStep; 0
+	// after load.
 	writtenTerm, writtenVote uint64
-	// unsynced is true while a power failure could lose a term, a vote, an entry or the state that Core.load read. The
-	// next log write with a response then has Sync set, which makes unsynced false. A response that depends on nothing
-	// new, such as one to a heartbeat with a new commit index, needs no sync.
+	// unsynced is true while a power failure could lose a term, a vote, an entry or the state that Core.load read.
+	// writeLog then sets Sync on the next log write that raft wants acknowledged, and clears unsynced. While unsynced
+	// is false, an acknowledgement needs no sync. So a write of only a new commit index is not synced.
 	unsynced bool
 	// logWrites lists the parts that this replica has in LogSteps in flight, oldest first. beginLogWrite appends,
 	// endLogWrite removes.
@@ -115,27 +117,29 @@ type replica struct {
 	// installing is true while the Install of a range snapshot is in flight. During that time, replica.state already
 	// describes the snapshot, but replica.stored does not.
 	installing bool
-	// refusedOffer is set when a replica that was just created by a split refuses a range snapshot. Such a replica
+	// refusedOffer is true once a replica that a split has just created has refused a range snapshot. Such a replica
 	// already has the data, so it reports its log position instead, and the leader can usually catch it up from the
-	// log. A second offer means that the leader has truncated the necessary entries, and is accepted.
+	// log. The replica accepts a second offer, which shows that the leader has truncated the necessary entries.
 	refusedOffer bool
 
 	// applyQueue lists committed entries that are not in an ApplyStep yet, oldest first. replica.ready appends to it,
-	// and runApplies consumes it. Consumption pauses while preparing is true, and stops once the replica is doomed.
+	// and runApplies consumes it. Consumption pauses while preparing is true, and stops once the replica is scheduled
+	// for removal.
 	applyQueue []applyItem
 	// applyInFlight counts the parts that this replica has in ApplySteps in flight.
 	applyInFlight int
 	// preparing is true while the first entry of applyQueue is a split that waits for the core of the right-hand side:
 	// from HandoffPrepare to HandoffPrepared (I6).
 	preparing bool
-	// preparedFor is the HandoffPrepared for the first entry of applyQueue. rightPrepared sets it, applySplit consumes it
-	// in the same call.
+	// preparedFor holds the HandoffPrepared for the split at the front of applyQueue. It is nil except during
+	// rightPrepared, which sets it so that applySplit can continue.
 	preparedFor *Handoff
-	// expelled is true once applyChange has applied a descriptor without this replica. It applies no later entry, and is
-	// doomed when that descriptor is in the engine.
+	// expelled is true once applyChange has applied a descriptor without this replica. The replica applies no later
+	// entry, and is scheduled for removal when that descriptor is in the engine.
 	expelled bool
-	// tombstone is 0 until scheduleRemoval sets it to the smallest replica id that this store may still host (I8). The
-	// replica is then called doomed, and is removed as soon as none of its writes is in flight (maybeDestroy).
+	// tombstone is nonzero if the replica is scheduled for removal. scheduleRemoval sets it to the smallest replica id
+	// that this store may host afterwards (I8). maybeDestroy removes the replica as soon as none of its writes is in
+	// flight.
 	tombstone uint64
 
 	// proposals maps the ids of the proposals without an outcome to their encoded sizes in bytes. Only a leader has
@@ -148,11 +152,12 @@ type replica struct {
 	// none.
 	changeID uint64
 	// confBarrier is the index of the last applied entry that changed the membership or began a term. mayChange refuses
-	// another change until raft knows that this entry is applied.
+	// another change until raft has been told that this entry is applied. Before that, raft would silently drop a
+	// proposed membership change.
 	confBarrier uint64
 
-	// A read passes through the next three fields in this order. failReads empties them when the term ends or leadership
-	// is lost, and when the replica is doomed.
+	// A read passes through the next three fields in this order. failReads empties them when the term ends or
+	// leadership is lost, and when the replica is scheduled for removal.
 
 	// readQueue lists reads without a quorum round. issueReads starts one round for all of them.
 	readQueue []uint64
@@ -162,13 +167,13 @@ type replica struct {
 	readReady []readReady
 }
 
-// readReady is a quorum round that is over.
+// readReady is a completed quorum round. Its reads can be answered once the entry at index is applied.
 type readReady struct {
 	reads []uint64
 	index uint64
 }
 
-// applyItem is a MsgStorageApply.
+// applyItem holds the committed entries of one MsgStorageApply from raft.
 type applyItem struct {
 	entries   []*raftpb.Entry   // those that are not in an ApplyStep yet
 	responses []*raftpb.Message // for raft, once all entries are in the engine
@@ -188,6 +193,7 @@ func (r *replica) leads() bool { return r.raftStatus.RaftState == raft.StateLead
 
 func (r *replica) currentTerm() uint64 { return r.raftStatus.HardState.GetTerm() }
 
+// snapshotMeta returns the metadata of a range snapshot of the state in the engine, for raft.Storage.Snapshot.
 func (r *replica) snapshotMeta() (*raftpb.Snapshot, error) {
 	// While a membership change is being applied, the descriptor in r.stored may not list the receiver yet.
 	if !r.initialised() || r.stored.Desc.Epoch.Conf != r.state.Desc.Epoch.Conf {
@@ -208,7 +214,7 @@ func snapshotOf(s *internalpb.RangeState) *raftpb.Snapshot {
 // step passes a message from another replica to raft.
 func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	r.resting = r.resting && r.leads()
-	r.c.mark(r)
+	r.c.markDirty(r)
 	switch rm.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if r.deferVote(m, rm) {
@@ -347,8 +353,8 @@ func (r *replica) newMessage(replicaID, store uint64) *internalpb.RaftMessage {
 	}
 }
 
-// notify adds an empty message for another replica to the effects, and returns it for the caller to fill.
-func (r *replica) notify(replicaID, store uint64) *internalpb.RaftMessage {
+// sendTo adds an empty message for another replica to the effects, and returns it for the caller to fill.
+func (r *replica) sendTo(replicaID, store uint64) *internalpb.RaftMessage {
 	m := r.newMessage(replicaID, store)
 	r.c.eff.Messages = append(r.c.eff.Messages, m)
 	return m
@@ -377,6 +383,8 @@ func (r *replica) append(m *raftpb.Message) {
 	r.writeLog(m)
 }
 
+// writeLog adds the entries and hard state of a MsgStorageAppend to the current LogStep, and decides whether that step
+// needs a sync.
 func (r *replica) writeLog(m *raftpb.Message) {
 	step := r.c.logStep()
 	if m.Term != nil {

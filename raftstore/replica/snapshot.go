@@ -17,14 +17,15 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// offer is a range snapshot in flight to this replica.
+// offer is an incoming range snapshot that this replica has accepted.
 type offer struct {
 	id       uint64 // the driver's id: see ReserveSnapshot
 	received bool   // all tables are here, and raft has the message
 }
 
-// SnapshotHeader returns the header of a range snapshot. Its message is the template of SendSnapshot, with raft's
-// metadata and the range's state taken from s. The caller reads s from the same view as the data.
+// SnapshotHeader returns the header of a range snapshot. It completes template, which is SendSnapshot.Template, with
+// raft's snapshot metadata and the range's state, both taken from s. The caller must read s from the same view as the
+// data.
 func SnapshotHeader(
 	template *internalpb.RaftMessage, s *internalpb.RangeState,
 ) (*internalpb.SnapshotHeader, error) {
@@ -73,7 +74,7 @@ func (c *Core) SnapshotSent(id proto.RangeID, to proto.ReplicaID, ok bool) {
 			status = raft.SnapshotFinish
 		}
 		r.node.ReportSnapshot(uint64(to), status)
-		c.mark(r)
+		c.markDirty(r)
 	})
 }
 
@@ -88,6 +89,7 @@ func (c *Core) ReserveSnapshot(snapshot uint64, m *internalpb.RaftMessage, s *in
 	})
 }
 
+// reserve accepts a range snapshot and returns "", or returns the reason for refusing it.
 func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb.RangeState) (refusal string) {
 	id := proto.RangeID(m.RangeId)
 	if proto.StoreID(m.ToStore) != c.cfg.Store || c.leaving[id] || c.frozen[id] || s.GetDesc() == nil {
@@ -108,21 +110,21 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 		if m.ToReplica > uint64(r.replicaID) {
 			r.scheduleRemoval(m.ToReplica)
 		}
-		return "another incarnation of the replica is here"
+		return "this store has a replica of the range with a different id"
 	case r.tombstone != 0:
 		return "the replica is being removed"
 	case r.snapshot != nil:
 		return "another range snapshot is in progress"
 	case s.AppliedIndex <= r.stored.AppliedIndex:
 		fault.Reached("snapshot-is-behind")
-		r.answerLeader(m)
+		r.reportCommitIndex(m)
 		return "the range snapshot is not ahead of the replica"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
-		return "the range snapshot is older than the replica"
+		return "the range snapshot's descriptor does not list the replica yet"
 	case r.stored.AppliedIndex == InitialIndex && !r.refusedOffer:
 		fault.Reached("split-instead-of-snapshot")
 		r.refusedOffer = true
-		r.answerLeader(m)
+		r.reportCommitIndex(m)
 		return "the replica has its data from a split, and needs the log only"
 	}
 	if fault.Buggify("refuse-reservation") {
@@ -138,13 +140,13 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	return ""
 }
 
-// answerLeader tells the leader that offers a range snapshot which index this replica has committed. It does so by
-// stepping an empty append from index 0, to which raft responds with its commit index.
+// reportCommitIndex sends this replica's commit index to the leader that offers a range snapshot. To do so, it passes
+// raft an empty MsgApp from that leader at index 0, and raft responds with its commit index.
 //
 // This matters after a split. Until this store applies the split, its replica of the right-hand side is empty, so the
 // leader decides to send a snapshot. The leader does not probe again, and without this answer it would keep offering
 // snapshots even after the split has supplied the data.
-func (r *replica) answerLeader(m *internalpb.RaftMessage) {
+func (r *replica) reportCommitIndex(m *internalpb.RaftMessage) {
 	offer := &raftpb.Message{}
 	if err := gproto.Unmarshal(m.Message, offer); err != nil {
 		return
@@ -155,7 +157,7 @@ func (r *replica) answerLeader(m *internalpb.RaftMessage) {
 	}); err != nil {
 		r.c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 	}
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
 // coveringSpan returns the smallest span that covers both descriptors. a may be nil.
@@ -188,7 +190,7 @@ func (c *Core) SnapshotReceived(snapshot uint64, m *internalpb.RaftMessage) {
 		if err := r.node.Step(rm); err != nil {
 			c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 		}
-		c.mark(r)
+		c.markDirty(r)
 	})
 }
 
@@ -237,9 +239,9 @@ func (r *replica) runHeld() {
 	}
 }
 
-// install adds the one log step that replaces the range's data, state and log (I3). It writes the hard state that
-// came with the range snapshot. Raft's current one would be wrong, because its commit index may count entries that
-// are still in r.heldWrites.
+// install adds the log step that replaces the range's data, state and log (I3). It writes the hard state that raft
+// emitted along with the range snapshot. Raft's current hard state would be wrong, because its commit index may cover
+// entries that are still in r.heldWrites.
 func (r *replica) install(m *raftpb.Message) {
 	state := &internalpb.RangeState{}
 	if err := gproto.Unmarshal(m.GetSnapshot().GetData(), state); err != nil {
@@ -289,7 +291,8 @@ func (r *replica) finishInstall(responses []*raftpb.Message) {
 }
 
 // writeInitial writes the first state of a range, for the right-hand side of a split and for Bootstrap. It sets the
-// applied index and term in s. It does not write the hard state, which may hold an early vote.
+// applied index and term in s. It does not write the hard state, which may hold a vote that the replica cast before
+// this store applied the split.
 func writeInitial(b *storage.Batch, s *internalpb.RangeState) error {
 	id := proto.RangeID(s.Desc.RangeId)
 	s.AppliedIndex, s.AppliedTerm = InitialIndex, InitialTerm

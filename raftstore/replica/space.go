@@ -12,8 +12,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// A store with less free disk space than its reserve says so in every message. The leader of a tenant's range then
-// decides (I12):
+// This file handles stores that are low on disk space: they have less free space than they must keep in reserve. Such a
+// store sets LowDisk in its raft messages. The leader of each range, except the system range, then decides as follows
+// (I12):
 //
 //   - While the voters with disk space are a quorum and keep up with the log, the leader sends neither entries nor
 //     range snapshots to replicas on stores that are low on space. To raft this is a link that loses messages.
@@ -48,15 +49,16 @@ func (c *Core) noteDisk(store proto.StoreID, low bool) {
 // space holds the leader's decisions about replicas with little disk space. updateSpace recomputes it at each tick;
 // noteLeadership resets it. On followers it decides nothing.
 type space struct {
-	// withhold is true while entries and range snapshots are not sent to stores that are low on space.
+	// withhold is true while entries and range snapshots are withheld from stores that are low on space.
 	withhold bool
 	// fullDisks is Status.FullDisks. It is nil while withhold is true.
 	fullDisks []proto.StoreID
 	// lagTicks counts the ticks during which a quorum has disk space, but too few of those voters keep up with the log.
 	// It is reset when enough of them have caught up.
 	lagTicks int
-	// previousEnd and latestEnd are the ends of the log at the last two samples, which are one election timeout apart. A
-	// replica keeps up with the log if it has acknowledged all entries up to previousEnd.
+	// previousEnd and latestEnd are the last index of the log at the two most recent samples. updateSpace takes a
+	// sample once per election timeout. A replica keeps up with the log if it has acknowledged all entries up to
+	// previousEnd.
 	previousEnd, latestEnd uint64
 }
 
@@ -113,23 +115,24 @@ func (r *replica) keepingUp() func(*internalpb.Replica) bool {
 // quorum tells whether the voters for which ok is true are a quorum. In a joint configuration they must be a majority
 // of both the old and the new voters.
 func quorum(d *internalpb.Descriptor, ok func(*internalpb.Replica) bool) bool {
-	var all, have [2]int // of the old half and of the new half
+	var all, have [2]int // [0]: among the old voters, [1]: among the new voters
 	for _, p := range d.Replicas {
 		leaves := p.Role == internalpb.ReplicaRole_VOTER_OUTGOING
 		votes := [2]bool{leaves || p.Role == internalpb.ReplicaRole_VOTER, staysVoter(p)}
 		counts := ok(p)
-		for half, in := range votes {
+		for set, in := range votes {
 			if in {
-				all[half]++
+				all[set]++
 			}
 			if in && counts {
-				have[half]++
+				have[set]++
 			}
 		}
 	}
 	return have[0] > all[0]/2 && have[1] > all[1]/2
 }
 
+// lowVoters returns the stores of the range's voters that are low on disk space.
 func (r *replica) lowVoters() (stores []proto.StoreID) {
 	for _, p := range r.state.Desc.Replicas {
 		if p.Role != internalpb.ReplicaRole_LEARNER && !r.hasSpace(p) {

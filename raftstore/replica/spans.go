@@ -88,7 +88,7 @@ func (t *SpanTable) Claim(id proto.RangeID, start, end []byte) (proto.RangeID, b
 	return 0, true
 }
 
-// holder returns another range that holds a part of the span, or 0.
+// holder returns a range other than id whose span overlaps want, or 0 if there is none.
 func (t *SpanTable) holder(id proto.RangeID, want span) (other proto.RangeID) {
 	visit := func(h heldSpan) bool {
 		if h.id != id && h.overlaps(want) {

@@ -42,7 +42,7 @@ type Split struct {
 // ProposeSplit offers a split to the range's log. The answer is an Outcome, as for Propose.
 func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 	c.guard(func() {
-		r, ok := c.leader(id, proposal)
+		r, ok := c.leaderOrRefuse(id, proposal)
 		if !ok || !r.mayChange(proposal, s.Epoch) {
 			return
 		}
@@ -121,7 +121,7 @@ func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *intern
 	return true
 }
 
-// rightPrepared continues with the split that waits for this HandoffPrepared.
+// rightPrepared handles a HandoffPrepared: it resumes the split that was waiting for it.
 func (r *replica) rightPrepared(h Handoff) {
 	if !r.preparing {
 		return
@@ -131,12 +131,12 @@ func (r *replica) rightPrepared(h Handoff) {
 		fault.Reached("split-of-doomed")
 		r.c.eff.Handoffs = append(r.c.eff.Handoffs, Handoff{
 			Kind: HandoffInit, To: h.From, From: r.id, Replica: h.Replica, Skip: true})
-		r.c.mark(r)
+		r.c.markDirty(r)
 		return
 	}
 	r.preparedFor = &h
 	r.runApplies()
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
 // prepareRight freezes the right-hand side of a split that another replica of this store is about to apply.
@@ -184,8 +184,8 @@ func (c *Core) tryAnswerPrepare(h Handoff) (answered bool) {
 }
 
 // initRight starts the right-hand side of an applied split and delivers the messages that waited for it. If the split
-// has skipped the right-hand side, initRight only unfreezes the range. The replica that tryAnswerPrepare has dropped is
-// then gone from this store, unless a message creates it again.
+// has skipped the right-hand side, initRight only unfreezes the range. If the core then has no replica of the range,
+// initRight publishes a Status with Removed set, because tryAnswerPrepare may have dropped one.
 func (c *Core) initRight(h Handoff) {
 	early := c.early[h.To]
 	delete(c.frozen, h.To)

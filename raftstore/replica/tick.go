@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -13,7 +14,7 @@ import (
 )
 
 // A replica is awake or asleep. Only awake replicas get ticks, so an idle range costs memory only. Every input wakes a
-// replica (Core.mark), and its next tick decides whether it goes back to sleep (I16).
+// replica (Core.markDirty), and its next tick decides whether it goes back to sleep (I16).
 
 // Tick advances the logical clock of the awake replicas by one.
 func (c *Core) Tick() {
@@ -39,7 +40,8 @@ func (c *Core) Tick() {
 func (c *Core) Awake() int { return len(c.awake) }
 
 // Changed returns the ranges whose replicas were awake or removed at some time since the last call, in no order. The
-// Status and the Progress of all other ranges are unchanged. If all is true, Changed returns those too.
+// Status and the Progress of all other ranges are unchanged. If all is true, Changed also returns all other ranges of
+// the core.
 func (c *Core) Changed(all bool) map[proto.RangeID]bool {
 	changed := c.changed
 	c.changed = map[proto.RangeID]bool{}
@@ -54,22 +56,24 @@ func (c *Core) Changed(all bool) map[proto.RangeID]bool {
 	return changed
 }
 
-// wakeIntervalTicks is the time after which wakeNext wakes the next replica.
+// wakeIntervalTicks is the interval at which wakeNext wakes a replica.
 const wakeIntervalTicks = 30
 
-// wakeNext wakes the replicas one after the other, so that each follower checks on its leader now and then. A follower
-// that has missed all messages about its own removal would otherwise keep its data for ever.
+// wakeNext wakes one replica every wakeIntervalTicks, in round-robin order, so that even a sleeping follower eventually
+// contacts its leader. A follower that has missed all messages about its own removal would otherwise keep its data for
+// ever.
 func (c *Core) wakeNext() {
 	if c.ticks%wakeIntervalTicks == 0 && len(c.order) > 0 {
 		c.replicas[c.order[c.ticks/wakeIntervalTicks%len(c.order)]].wake()
 	}
 }
 
-// wake wakes a replica. A follower checks on its leader, and stays awake until it has an answer.
+// wake wakes a replica. A follower with a promise also asks its leader whether it still leads, and stays awake until it
+// has an answer.
 func (r *replica) wake() {
 	r.resting = false
 	r.inquire()
-	r.c.mark(r)
+	r.c.markDirty(r)
 }
 
 // tick advances the replica's clock. It returns false if the replica goes to sleep.
@@ -86,7 +90,7 @@ func (r *replica) tick() (awake bool) {
 		r.tickFollower()
 	}
 	if r.statusDirty || r.node.HasReady() {
-		r.c.mark(r)
+		r.c.markDirty(r)
 	}
 	return !r.resting || r.dirty || len(r.logWrites) > 0
 }
@@ -95,6 +99,8 @@ func (r *replica) tick() (awake bool) {
 // elections would otherwise overflow the queues and time out together.
 const campaignsMax = 256
 
+// tickFollower advances the election timer of a replica that does not lead. It starts an election when it is the
+// replica's turn, and asks about a leader that has gone silent.
 func (r *replica) tickFollower() {
 	r.stepVoteRequest()
 	r.leaderlessTicks++
@@ -121,7 +127,8 @@ func (r *replica) tickFollower() {
 	}
 }
 
-// busyAppends is the number of messages with entries in one tick after which a leader expects more entries soon.
+// busyAppends is the threshold for a busy range: a leader that has sent this many messages with entries since its last
+// tick expects more entries soon.
 const busyAppends = 12
 
 // delayCommit holds back a MsgApp that only announces a new commit index, and reports whether it did. It does so only
@@ -141,8 +148,8 @@ func (r *replica) delayCommit(m *raftpb.Message) bool {
 	return true
 }
 
-// tickLeader ticks raft while the range has work. When the range has been idle for the time between two heartbeats, it
-// tells the followers to rest.
+// tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends the
+// followers a Rest message, which allows them to sleep.
 func (r *replica) tickLeader() {
 	for _, m := range r.delayedCommits {
 		r.send(m)
@@ -150,21 +157,21 @@ func (r *replica) tickLeader() {
 	r.delayedCommits, r.appends = nil, 0
 	r.watchSupport()
 	r.retryTransfer()
-	lastTick := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
-	if lastTick || r.ticks%r.c.cfg.ElectionTicks == 0 {
+	restDue := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
+	if restDue || r.ticks%r.c.cfg.ElectionTicks == 0 {
 		r.maybeTruncate()
 	}
 	switch {
 	case !r.idle():
 		r.resting, r.idleTicks = false, 0
 		r.node.Tick()
-	case lastTick:
+	case restDue:
 		fault.Reached("range-rests")
 		r.resting = true
 		rest := &internalpb.Rest{Term: r.stored.AppliedTerm, Index: r.log.last}
 		for _, p := range r.state.Desc.Replicas {
 			if p.ReplicaId != uint64(r.replicaID) && r.hasPromised(p) {
-				r.notify(p.ReplicaId, p.StoreId).Rest = rest
+				r.sendTo(p.ReplicaId, p.StoreId).Rest = rest
 			}
 		}
 	default:
@@ -173,14 +180,14 @@ func (r *replica) tickLeader() {
 }
 
 // idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and every follower whose
-// store is not Silent has promised and has the whole log.
+// store still answers heartbeats has promised and has the whole log.
 func (r *replica) idle() bool {
 	if r.stored.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
 		len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
 		return false
 	}
 	idle := quorum(r.state.Desc, r.hasPromised) && r.node.BasicStatus().LeadTransferee == raft.None
-	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr trackerProgress) {
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		p := replicaByID(r.state.Desc, id)
 		if !r.c.pair(p.GetStoreId()).Silent && (!r.hasPromised(p) || pr.Match != r.log.last) {
 			idle = false
@@ -190,7 +197,7 @@ func (r *replica) idle() bool {
 }
 
 // handleRest lets this follower sleep, if it has made a promise to the sender and knows that its whole log is
-// committed. Otherwise it stays awake, and its inquiry makes the leader send a heartbeat.
+// committed. Otherwise it stays awake, and soon asks the leader for a heartbeat (inquire).
 func (r *replica) handleRest(at *internalpb.Rest) {
 	hard := r.node.BasicStatus().HardState
 	if r.promise.epoch != 0 && r.promise.term == at.Term && hard.GetTerm() == at.Term &&

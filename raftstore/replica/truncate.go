@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -18,7 +19,8 @@ const (
 	lowDiskTruncateBytes = 1 << 20
 )
 
-// maybeTruncate proposes a log truncation if it would free enough to justify a log entry. Only leaders call it.
+// maybeTruncate proposes a log truncation if enough entries or bytes can be deleted, or if the log is over its limit.
+// Only leaders call it.
 func (r *replica) maybeTruncate() {
 	first, applied := r.log.truncated.Index+1, r.stored.AppliedIndex
 	minMatch := applied
@@ -81,13 +83,14 @@ func (r *replica) applyTruncate(t *internalpb.TruncateCommand) {
 	}
 }
 
+// progress returns this leader's knowledge of each replica's log, in the order of replica ids.
 func (r *replica) progress() (out []*internalpb.ReplicaProgress) {
-	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr trackerProgress) {
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		p := replicaByID(r.state.Desc, id)
 		active := r.hasPromised(p) || pr.RecentActive && !r.c.pair(p.GetStoreId()).Silent
 		out = append(out, &internalpb.ReplicaProgress{
 			ReplicaId: id, Match: pr.Match, RecentlyActive: active,
-			InSnapshot: pr.State == trackerStateSnapshot})
+			InSnapshot: pr.State == tracker.StateSnapshot})
 	})
 	slices.SortFunc(out, func(a, b *internalpb.ReplicaProgress) int { return int(a.ReplicaId) - int(b.ReplicaId) })
 	return out

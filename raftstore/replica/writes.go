@@ -7,15 +7,15 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Job is a step in a driver's queue. A driver has one queue for the Log steps of all its cores, and one for the Apply
-// steps.
+// Job is a step that waits in a driver's queue. A driver has one queue for the Log steps of all its cores, and one for
+// the Apply steps. For an ApplyStep, only Token and Batch of the LogStep are set.
 type Job struct {
 	LogStep
 	// Post passes an event to the core that returned the step.
 	Post func(event func(*Core))
 }
 
-// Disk has the operations of a driver that carry out writes.
+// Disk holds the driver's functions that Write.Run needs.
 type Disk struct {
 	// Commit applies b atomically. If sync is true, b and all earlier batches are durable when it returns.
 	Commit func(b *storage.Batch, sync bool) error
@@ -29,15 +29,15 @@ type Disk struct {
 // range snapshot.
 type Write struct {
 	Jobs []Job
-	// Batch holds the writes of all jobs that the engine does not have yet.
+	// Batch combines the batches of all jobs. A driver that has already written a part of them may leave that part out.
 	Batch *storage.Batch
 	// Sync is true if a job requires a sync.
 	Sync bool
 }
 
-// Gather combines as many jobs as possible from the front of a queue into one Write. An installation is a write of its
-// own, because the steps after it rely on the reset of the log. If there are several jobs, Gather builds their batch in
-// scratch, which is free again after Run.
+// Gather combines as many jobs as possible from the front of a queue into one Write. The installation of a range
+// snapshot is never combined with other jobs. It resets the log, so it must be complete before later steps append to
+// that log. If there are several jobs, Gather builds their batch in scratch, which is free again after Run.
 func Gather(jobs []Job, scratch *storage.Batch) Write {
 	if n := slices.IndexFunc(jobs, func(j Job) bool { return j.Install != nil }); n >= 0 {
 		jobs = jobs[:max(n, 1)]
