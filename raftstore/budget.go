@@ -8,18 +8,18 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// budget bounds the memory for log entries that a store has received and not yet synced (S6). Leaders continue to
-// send entries to a store with a hanging disk. Above the limit the store drops them before raft sees them. So it
-// never acknowledges them, and the leaders send them again later. Messages without entries, such as votes and
-// heartbeats, always pass.
+// budget bounds the memory for log entries that a store has received and not yet synced (S6). Such a bound is needed
+// because leaders keep sending entries to a store whose disk hangs. Above the limit the store drops new entries before
+// raft sees them. So it never acknowledges them, and the leaders send them again later. Messages without entries, such
+// as votes and heartbeats, always pass.
 type budget struct {
-	max        int64
+	max        int64        // the limit, in bytes
 	inboxBytes atomic.Int64 // bytes of messages with entries in the inboxes
 	unsynced   atomic.Int64 // bytes of entries in the cores: the sum of their Effects.UnsyncedBytes
 }
 
-// reserve reserves room for a message with entries. It returns false if there is none. A message always fits into an
-// empty budget.
+// reserve reserves room for a message with entries. It returns false if the message would exceed the limit. If no bytes
+// are in use, it accepts a message of any size.
 func (b *budget) reserve(size int64) bool {
 	held := b.inboxBytes.Add(size) + b.unsynced.Load()
 	if held > b.max && held > size {
@@ -32,7 +32,8 @@ func (b *budget) reserve(size int64) bool {
 // usedBytes returns the number of bytes in use.
 func (b *budget) usedBytes() int64 { return b.inboxBytes.Load() + b.unsynced.Load() }
 
-// Step passes messages from other stores to the cores. It drops messages that exceed the budget or meet a full inbox.
+// Step passes messages from other stores to the cores. It drops a message if it would exceed the budget, or if the
+// worker's inbox is full.
 func (s *Store) Step(messages []*internalpb.RaftMessage) {
 	for _, m := range messages {
 		if m.Support != nil {
@@ -58,7 +59,7 @@ func (s *Store) Step(messages []*internalpb.RaftMessage) {
 	}
 }
 
-// updateBudget updates the budget after Ready. The messages that the core has processed no longer count as waiting,
+// updateBudget updates the budget after Ready. The messages that the core has processed are subtracted from inboxBytes,
 // because their entries are now included in Effects.UnsyncedBytes.
 func (w *worker) updateBudget(e *replica.Effects) {
 	unsynced := int64(e.UnsyncedBytes)

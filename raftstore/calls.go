@@ -25,7 +25,7 @@ var ErrStopped = errors.New("the store has stopped")
 var errStoppedBefore = fmt.Errorf("%w before the call", ErrStopped)
 
 // Calls is the API that a store offers to the rest of the node. It turns each call into an event for a core and waits
-// for the effect that answers it. Store embeds one. The simulator has its own kind of store and uses Calls as well.
+// for the effect that answers it. It is separate from Store, which embeds it, so that the simulator can use it too.
 type Calls struct {
 	Viewer             // immutable
 	cfg    CallsConfig // immutable
@@ -33,7 +33,7 @@ type Calls struct {
 	lastID    atomic.Uint64                // the id of the newest call of any kind
 	proposals waiters[replica.Outcome]     // pending calls of propose
 	reads     waiters[replica.ReadOutcome] // pending calls of Confirm
-	visits    waiters[struct{}]            // pending calls of runOnCore
+	coreRuns  waiters[struct{}]            // pending calls of runOnCore
 
 	liveness     liveness
 	statuses     sync.Map     // proto.RangeID -> *replica.Status; publish changes it
@@ -82,7 +82,7 @@ type CallsConfig struct {
 	OnQueueFull, OnSplit func()
 }
 
-// NewCalls returns Calls without pending calls.
+// NewCalls returns a Calls with no replicas and no pending calls.
 func NewCalls(cfg CallsConfig) *Calls {
 	cfg.Wait = wait.Or(cfg.Wait)
 	for _, f := range []*func(){&cfg.OnQueueFull, &cfg.OnSplit} {
@@ -99,10 +99,11 @@ func NewCalls(cfg CallsConfig) *Calls {
 // Outlets holds the callbacks for those effects of a core that need a disk, a network or another core. A Store passes
 // them to its goroutines, the simulator to its scheduler.
 type Outlets struct {
-	// Write queues the log steps, and the apply step unless its token is 0. If it returns false, the store has ended, and
-	// the remaining effects are dropped.
+	// Write queues the log steps, and the apply step unless its token is 0. If it returns false, the store has stopped,
+	// and Dispatch drops the remaining effects.
 	Write func(log []replica.LogStep, apply replica.LogStep) bool
 
+	// These receive the elements of Effects.Messages, Handoffs, Reservations, Dropped and Snapshots, respectively.
 	Send     func(*internalpb.RaftMessage)
 	Handoff  func(replica.Handoff)
 	Reserved func(replica.Reservation)
@@ -110,9 +111,9 @@ type Outlets struct {
 	Snapshot func(replica.SendSnapshot)
 }
 
-// Dispatch carries out the effects of a core, which must not be fatal. It publishes the statuses before it delivers the
-// outcomes of proposals and reads, so a caller that has its outcome sees a status that reflects it (S4). Outcomes for
-// callers that have stopped waiting are dropped. The effects for the outlets come last.
+// Dispatch carries out the effects of a core, in which Fatal must be nil. It publishes the statuses before it delivers
+// the outcomes of proposals and reads, so a caller that has its outcome sees a status that reflects it (S4). Outcomes
+// for callers that have stopped waiting are dropped. Last, it passes the remaining effects to the Outlets.
 func (s *Calls) Dispatch(e *replica.Effects, to Outlets) {
 	for i := range e.Statuses {
 		s.publish(&e.Statuses[i])
@@ -155,6 +156,8 @@ func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID))
 	s.onLeader.Store(&f)
 }
 
+// publish makes st the current status of its replica. It also reports a new leader to the OnLeader callback, and wakes
+// RunSplits if the range is too large.
 func (s *Calls) publish(st *replica.Status) {
 	if st.Removed {
 		if _, known := s.statuses.LoadAndDelete(st.Range); known {
@@ -186,7 +189,8 @@ func (s *Calls) Status(id proto.RangeID) (*replica.Status, bool) {
 	return v.(*replica.Status), true
 }
 
-// Leader returns the store that leads a range, as far as the replica on this store knows, and its term. 0: unknown.
+// Leader returns the store that leads a range, and the Raft term, as far as the replica on this store knows. The store
+// is 0 if the leader is unknown.
 func (s *Calls) Leader(id proto.RangeID) (leader proto.StoreID, term uint64) {
 	st, ok := s.Status(id)
 	if !ok {
@@ -200,12 +204,12 @@ func (s *Calls) Statuses(f func(*replica.Status) bool) {
 	s.statuses.Range(func(_, v any) bool { return f(v.(*replica.Status)) })
 }
 
-// Stop ends all pending and later calls. A pending proposal gets an AmbiguousError, a read or a later proposal a
-// NotLeaderError, and any other call ErrStopped.
+// Stop fails all pending calls and all later ones. A pending proposal gets an AmbiguousError. Reads and later proposals
+// get a NotLeaderError. Any other call gets ErrStopped.
 func (s *Calls) Stop() {
 	s.proposals.stop()
 	s.reads.stop()
-	s.visits.stop()
+	s.coreRuns.stop()
 	s.liveness.stop()
 }
 
@@ -216,16 +220,16 @@ type waiters[T any] struct {
 	stopped bool
 }
 
-// waiter is one pending call. The other fields are written before done is closed, and read afterwards.
+// waiter is one pending call. answered and value are written before done is closed, and read afterwards.
 type waiter[T any] struct {
 	done     chan struct{}
 	answered bool // false: the store has stopped
 	value    T
 }
 
-// call posts an event to the core that owns the range, and waits for the answer. post is passed the id that the answer
-// must carry. call can fail with ErrStopped, with the context's error, or with *rpcerr.ThrottledError if the core's
-// queue is full.
+// call posts an event to the core that owns the range, and waits for the answer. The core runs post, with the id that
+// the answer must carry. The method can fail with ErrStopped, with the context's error, or with *rpcerr.ThrottledError
+// if the core's queue is full.
 func (w *waiters[T]) call(
 	ctx context.Context, s *Calls, id proto.RangeID, post func(c *replica.Core, call uint64),
 ) (answer T, err error) {

@@ -6,12 +6,12 @@ import (
 )
 
 // clockJumpMin is the smallest jump of the wall clock that makes newClock check whether the machine was suspended. A
-// shorter suspension goes unnoticed. That is safe, because a leader's lease ends much more than clockJumpMin before its
-// followers may vote again.
+// shorter suspension goes unnoticed. That is safe, because the margin between the end of a leader's lease and the
+// moment when its followers may vote again is much larger than clockJumpMin.
 const clockJumpMin = time.Millisecond
 
-// goClocks returns a function that reads Go's monotonic clock, which stands still while the machine sleeps, and the
-// wall clock.
+// goClocks returns a function that reads Go's monotonic clock, which stops while the machine is suspended, and the wall
+// clock.
 func goClocks() func() (awake, wall time.Duration) {
 	began := time.Now()
 	return func() (awake, wall time.Duration) {

@@ -4,7 +4,8 @@ package raftstore
 
 import "time"
 
-// canMeasureSuspend is false: Go's clock stands still while a Mac sleeps. So leaders have no leases on these systems.
+// canMeasureSuspend is false on systems other than Linux. There, Go's clock may stop while the machine is suspended, as
+// it does on a Mac. A lease could then outlast the followers' promises, so leaders have no leases.
 const canMeasureSuspend = false
 
 // suspendedTime returns 0: see canMeasureSuspend.

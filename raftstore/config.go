@@ -28,15 +28,15 @@ type Transport interface {
 type Config struct {
 	Store  proto.StoreID
 	Engine engine.Engine
-	// SnapshotDir holds the tables of range snapshots until they are installed. It must be on the engine's file system FS.
-	// Open removes the files that a crash has left in it.
+	// FS is the engine's file system. SnapshotDir is a directory in FS that holds the tables of range snapshots until
+	// they are installed. Open removes the files that a crash has left in that directory.
 	FS          engine.FS
 	SnapshotDir string
 	Transport   Transport
 	// AllocateRange returns a range id that is unique in the cluster.
 	AllocateRange func(context.Context) (proto.RangeID, error)
-	// SplitPoint returns the first key at or after a candidate at which a range may be split, or nil if there is none. It
-	// can read the range's data from r.
+	// SplitPoint returns the first permitted split key at or after the given key, or nil if there is none. It can read
+	// the range's data from r.
 	SplitPoint func(r storage.Reader, key []byte) ([]byte, error)
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -58,7 +58,8 @@ type Config struct {
 	// behind earlier. A store needs a few times this much memory, because it copies the entries on their way to the
 	// disk. Default 32 MiB.
 	UnsyncedBytesMax int64
-	// DiskReserveBytes is the free disk space that new data must not use: see Space. Default: DiskReserve.
+	// DiskReserveBytes is the free disk space that new data must not use: see Space. The default, 0, selects the result
+	// of DiskReserve.
 	DiskReserveBytes uint64
 	// DiskInterval is the time between two checks of the free disk space. Default 250 ms.
 	DiskInterval time.Duration
@@ -111,15 +112,16 @@ func (c *Config) Validate() error {
 	case c.Store == 0:
 		return errors.New("raftstore: a store needs an id")
 	case c.Engine == nil || c.FS == nil || c.SnapshotDir == "" || c.Transport == nil || c.AllocateRange == nil:
-		return errors.New("raftstore: engine, file system, snapshot directory, transport and allocator are needed")
+		return errors.New("raftstore: Engine, FS, SnapshotDir, Transport and AllocateRange are required")
 	case c.Workers < 1 || c.InboxMax < 16 || c.SendSlots < 1 || c.ReceiveSlots < 1:
 		return errors.New("raftstore: workers and snapshot slots must be positive, InboxMax at least 16")
 	case c.UnsyncedBytesMax < 1:
-		return errors.New("raftstore: the limit of unsynced bytes must be positive")
+		return errors.New("raftstore: UnsyncedBytesMax must be positive")
 	case c.TickInterval < time.Millisecond || c.DiskInterval <= 0:
 		return errors.New("raftstore: TickInterval must be at least 1 ms, and DiskInterval positive")
 	case c.SnapshotBytesPerSecond < 1<<20 || c.SnapshotTableBytes < 1<<16:
-		return errors.New("raftstore: snapshot rate or table size is too small")
+		return errors.New("raftstore: SnapshotBytesPerSecond must be at least 1 MiB, " +
+			"and SnapshotTableBytes at least 64 KiB")
 	}
 	return nil
 }

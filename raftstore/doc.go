@@ -7,7 +7,8 @@
 //   - A range's descriptor lists its span and replicas. Its epoch is the version of the descriptor.
 //   - A worker is a goroutine that owns one Core, and with it a fixed share of the store's replicas.
 //   - Effects are the writes, messages and results that a Core hands to this package. A log step is an effect that
-//     writes to the Raft logs.
+//     writes to the Raft logs. The log writer is the goroutine that carries out log steps; the applier is the one that
+//     writes the effects of committed entries.
 //   - A view is a point-in-time reader of the engine. A range snapshot is a Raft snapshot, sent as SSTables.
 //   - A lease lets a leader serve reads without contacting a quorum. Leases are based on support: an assurance, renewed
 //     by heartbeats, that one store considers another store alive (see package support).
@@ -26,10 +27,11 @@
 //     epoch and queues.
 //  3. Core.Ready returns the effects, and worker.dispatch distributes them. Append messages to followers go to the
 //     Transport at once, in parallel with the store's own log write.
-//  4. runWrites gathers the log steps of all ranges into one batch with one sync (replica.Gather). Then it sends the
-//     messages that depend on the sync, above all the followers' acknowledgements, and tells the Core (Write.Run).
-//  5. When a quorum has the entry, the next Ready holds the apply batch. A second goroutine, the applier, commits it
-//     without a sync, because the log has the entry, and tells the Core.
+//  4. The log writer (runWrites) gathers the log steps of all ranges into one batch with one sync (replica.Gather).
+//     Then it sends the messages that depend on the sync, such as a follower's acknowledgements, and tells the Core
+//     (Write.Run).
+//  5. When a quorum has the entry, the next Ready holds the apply batch. The applier commits it and tells the Core. It
+//     needs no sync, because the entry can be applied again from the log.
 //  6. The Core returns an Outcome, Calls.Dispatch passes it to the waiter, and Propose returns.
 //
 // # The life of a read
@@ -44,17 +46,18 @@
 // # The life of a range snapshot
 //
 //  1. startSend queues it, and runSends streams the tables of one view (sendSnapshot, Export).
-//  2. ReceiveSnapshot has the Core accept or refuse the header. Then it writes and checks the tables (Importer)
-//     and hands them over.
+//  2. ReceiveSnapshot asks the Core whether to accept the snapshot, given its header. Then it writes the tables to
+//     files, checks them (Importer), and tells the Core.
 //  3. The log writer ingests the tables, in order with the other log steps (install).
 //
 // # Invariants
 //
 // The order of the Core's effects guarantees invariants I1 to I4 of package replica. This package preserves that order:
 //
-//   - S1. Log steps of one worker are carried out in the order of Ready. Core.Done and the messages in After follow
-//     only when the step is durable. If an install fails, no later step is written. This order is implemented by
-//     replica.Write, which the simulator also uses.
+//   - S1. Log steps of one worker are carried out in the order of Ready. Core.Done is called, and the messages in
+//     LogStep.After are sent, only when the step is written, and synced if it asks for that. If the installation of a
+//     range snapshot fails, no later step is written. This order is implemented by replica.Write, which the simulator
+//     also uses.
 //   - S2. Apply batches are committed in the order of Ready.
 //   - S3. After the first error the store acknowledges nothing. Store.fail stops the store, waiters get an
 //     AmbiguousError or a NotLeaderError, and Run returns the error. OnFatal is called once.
@@ -76,16 +79,17 @@
 // inbox.mu, waiters.mu, incoming.mu and lockedSpans.mu are never held across I/O or while acquiring another lock.
 // liveness.mu is held while acquiring the locks of the inboxes and of the Transport.
 //
-// The full inbox of a worker (InboxMax) refuses new work, but always accepts notifications that a write or another
-// effect has completed. The log and apply queues have no limit of their own: the Core's proposal limits and Raft's
-// inflight limits bound them. If the queue of range snapshots to send is full, the sending fails and Raft asks again.
+// When a worker's inbox is full (InboxMax), it refuses new work, but always accepts notifications that a write or
+// another effect has completed. The log and apply queues have no limit of their own: the Core's proposal limits and
+// Raft's inflight limits bound them. If the queue of range snapshots to send is full, the sending fails and Raft asks
+// again.
 //
 // # How to test it
 //
-// Package raftstoretest runs clusters on crashable disks, on a network that can be cut. The tests here crash stores at
-// every operation on a file, break disks, tear logs, and split, move and replace ranges under load. They compare disks
-// and replicas with the acknowledged writes. Run them with `go test -race ./raftstore/...`. BenchmarkPropose measures
-// the write path.
+// Package raftstoretest runs clusters with disks that can lose power and a network that can be partitioned. The tests
+// here crash stores at every file operation, and inject disk errors and torn writes. They also split, move and replace
+// ranges under load. They compare disks and replicas with the acknowledged writes. BenchmarkPropose measures the write
+// path. Run the tests with `go test -race ./raftstore/...`.
 //
 // Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases).
 package raftstore

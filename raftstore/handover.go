@@ -9,10 +9,11 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// HandOver transfers the leadership of all ranges that another voter can lead. The system range comes last, because
-// the other ranges get their timestamps from its leader. HandOver offers a range to each voter only once: a voter
-// that is about to stop as well may hand the range back. It returns when there is no voter left to try, or when ctx
-// ends. The result is the number of ranges with other voters that this store still leads.
+// HandOver transfers the leadership of all ranges that another voter can lead. The system range comes last, because its
+// leader runs the timestamp oracle, which all other ranges need. HandOver offers a range to each voter only once.
+// Otherwise two stores that are both stopping could pass the range back and forth. HandOver returns when there is no
+// voter left to try, or when ctx ends. The result is the number of ranges that this store still leads although they
+// have other voters.
 func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 	asked := map[proto.RangeID][]proto.ReplicaID{}
 	misses := map[proto.RangeID]int{} // attempts that found no eligible voter, by range
@@ -51,8 +52,8 @@ func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 // missesMax is the number of attempts after which HandOver gives up on a range that has no eligible voter.
 const missesMax = 3
 
-// handOverPolls is the number of times that awaitHandOver checks for the new leaders, which takes 250 ms by default. A
-// healthy voter takes over in a few milliseconds.
+// handOverPolls is the number of times that awaitHandOver checks for the new leaders. All checks together take 250 ms
+// by default. A healthy voter takes over in a few milliseconds.
 const handOverPolls = transferPolls / 8
 
 // awaitHandOver waits until this store leads none of the ranges any more, for a bounded time.

@@ -32,7 +32,8 @@ func (b *inbox[T]) put(limit int, item T) bool {
 	return true
 }
 
-// take empties the inbox and returns its items. The inbox reuses the memory of spare.
+// take empties the inbox and returns its items. The inbox stores its next items in spare, a slice that the caller no
+// longer needs.
 func (b *inbox[T]) take(spare []T) []T {
 	b.mu.Lock()
 	defer b.mu.Unlock()

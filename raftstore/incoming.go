@@ -27,21 +27,22 @@ type incoming struct {
 	slots chan struct{} // one element for each range snapshot in flight; capacity ReceiveSlots
 
 	mu     sync.Mutex
-	lastID uint64 // the last id
-	m      map[uint64]*download
+	lastID uint64               // the id of the newest download
+	m      map[uint64]*download // by id
 }
 
 // download is one range snapshot in flight.
 type download struct {
 	id uint64 // the reservation's id: see Core.ReserveSnapshot
-	// tables lists the files. The goroutine of the stream sets it before it posts SnapshotReceived. Then the log writer
-	// reads it.
+	// tables lists the paths of the received files. ReceiveSnapshot sets it before it posts SnapshotReceived, and the
+	// log writer reads it afterwards.
 	tables []string
 	answer chan replica.Reservation // capacity 1: the core's answer to ReserveSnapshot
 	done   chan error               // capacity 1: nil when the range snapshot is installed
 }
 
-// newIncoming removes the files of range snapshots that a crash has left behind.
+// newIncoming returns an incoming without downloads. It removes the files of range snapshots that a crash has left
+// behind.
 func newIncoming(s *Store) (*incoming, error) {
 	if err := s.cfg.FS.RemoveAll(s.cfg.SnapshotDir); err != nil {
 		return nil, fmt.Errorf("clear %s: %w", s.cfg.SnapshotDir, err)
@@ -67,6 +68,7 @@ func (in *incoming) get(id uint64) *download {
 	return in.m[id]
 }
 
+// reserved passes the core's answer to the ReceiveSnapshot call that waits for it.
 func (in *incoming) reserved(r replica.Reservation) {
 	if b := in.get(r.Snapshot); b != nil {
 		b.answer <- r
@@ -80,7 +82,8 @@ func (in *incoming) tables(id uint64) []string {
 	return nil
 }
 
-// finish reports the result of a range snapshot to the goroutine of its stream. Only the first result counts.
+// finish reports the result of a range snapshot to the ReceiveSnapshot call that waits for it. Only the first result
+// counts.
 func (in *incoming) finish(id uint64, err error) {
 	if b := in.get(id); b != nil {
 		select {
@@ -100,8 +103,9 @@ func (in *incoming) forget(b *download) {
 	}
 }
 
-// ReceiveSnapshot receives one range snapshot. It accepts or refuses the header before the sender reads any data, and
-// answers again once the range snapshot is installed. It holds one chunk and one table's buffer in memory.
+// ReceiveSnapshot receives one range snapshot. It answers the sender twice: first to accept or refuse the snapshot,
+// before any data is sent, and again once the snapshot is installed or discarded. It holds one chunk and one table's
+// buffer in memory.
 func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -113,13 +117,14 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	}
 	if !s.Space().fits(h.ApproximateBytes) {
 		return stream.Send(&internalpb.SnapshotResponse{
-			Reason: "the disk has no space for it", RetryAfterMs: 500})
+			Reason: "the receiver has too little free disk space", RetryAfterMs: 500})
 	}
 	select {
 	case s.incoming.slots <- struct{}{}:
 		defer func() { <-s.incoming.slots }()
 	default:
-		return stream.Send(&internalpb.SnapshotResponse{Reason: "all slots are taken", RetryAfterMs: 500})
+		return stream.Send(&internalpb.SnapshotResponse{
+			Reason: "the receiver is busy with other range snapshots", RetryAfterMs: 500})
 	}
 	b := s.incoming.add()
 	defer s.incoming.forget(b)
@@ -166,7 +171,7 @@ func (s *Store) receiveTables(stream snapshotStream, b *download) error {
 	for {
 		chunk, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return errors.New("the sender stopped half-way")
+			return errors.New("the sender closed the stream before the last table")
 		}
 		if err != nil {
 			return err

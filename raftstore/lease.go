@@ -55,8 +55,8 @@ func (s *Calls) requestSupport(store proto.StoreID) {
 }
 
 // changeSupport applies change to the support table, publishes the table's new view, and then sends the messages that
-// change returned. The order matters: a heartbeat may tell another store that its support is no longer relied on, so
-// the leases that depend on that support must end first.
+// change returned. The order matters: a heartbeat may make another store withdraw its support at once, so the leases
+// that depend on that support must end before the heartbeat is sent.
 func (s *Calls) changeSupport(change func(t *support.Table, now int64) []*internalpb.RaftMessage) {
 	l := &s.liveness
 	l.mu.Lock()
@@ -92,7 +92,7 @@ func (l *liveness) stop() {
 const stuckTimeouts = 2
 
 // runSupport sends heartbeats until ctx ends. It sends none while a worker is stuck, for example in a read from a
-// failing disk, so that other stores replace that worker's leaders.
+// failing disk, so that the other stores withdraw their support and elect new leaders for this store's ranges.
 func (s *Store) runSupport(ctx context.Context) {
 	step := time.Duration(s.Calls.cfg.Support.Interval() / 4)
 	limit := stuckTimeouts * time.Duration(s.cfg.Core.ElectionTicks) * s.cfg.TickInterval

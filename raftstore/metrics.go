@@ -28,13 +28,13 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return &metrics{
 		logSync:            logSync,
 		logWrites:          counter("log_writes", "Batches written to the log, at most one sync each."),
-		logSteps:           counter("log_steps", "Log steps of workers that went into those batches."),
+		logSteps:           counter("log_steps", "Log steps that were combined into log writes."),
 		applyWrites:        counter("apply_writes", "Batches of applied commands."),
 		splits:             counter("splits", "Ranges split by this store."),
 		queueFull:          counter("queue_full", "Proposals refused because a queue was full."),
-		slowDisk:           counter("slow_disk_ticks", "Ticks at which this disk was behind others."),
+		slowDisk:           counter("slow_disk_ticks", "Ticks at which the disk lagged behind a quorum."),
 		messagesDropped:    counter("messages_dropped", "Raft messages dropped because a worker was behind."),
-		entriesDropped:     counter("entries_dropped", "Messages with log entries dropped over a limit."),
+		entriesDropped:     counter("entries_dropped", "Messages with entries dropped to limit memory."),
 		snapshotsSent:      counter("snapshots_sent", "Range snapshots sent and installed by the receiver."),
 		snapshotsFailed:    counter("snapshots_failed", "Range snapshots that were refused or failed."),
 		snapshotsInstalled: counter("snapshots_installed", "Range snapshots installed here."),
@@ -46,11 +46,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 func (s *Store) registerGauges(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_raftstore_unsynced_bytes",
-		Help: "Log entries in memory that are not on the disk yet.",
+		Help: "Bytes of log entries in memory that are not on the disk yet.",
 	}, func() float64 { return float64(s.budget.usedBytes()) }))
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_raftstore_support_withdrawals_total",
-		Help: "Times that this store judged another store as failed, and began to replace its leaders.",
+		Help: "Times that this store stopped treating another as alive, which allows elections.",
 	}, func() float64 { return float64(s.liveness.withdrawals.Load()) }))
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_raftstore_awake_replicas",
@@ -63,8 +63,8 @@ func (s *Store) registerGauges(r prometheus.Registerer) {
 	}))
 }
 
-// raftLogger writes raft's warnings and errors to the store's log, at levels Debug and Info respectively. Raft's panics
-// remain panics.
+// raftLogger passes raft's messages to the store's log: warnings at level Debug, and errors at level Info. It discards
+// raft's debug and info messages. Raft's fatal errors and panics cause a panic.
 type raftLogger struct{ log *slog.Logger }
 
 func (l raftLogger) Debug(...any)                {}

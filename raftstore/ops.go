@@ -22,9 +22,9 @@ const retryAfter = 20 * time.Millisecond
 // changeTimeout bounds the wait for a change of a descriptor.
 const changeTimeout = 10 * time.Second
 
-// Begin returns the status under which a command on the range may be evaluated. It fails unless this
-// store leads the range and has applied an entry of its term: until then, entries of earlier terms may still be
-// applied.
+// Begin returns the replica's status, whose descriptor and term the caller needs to evaluate a command on the range. It
+// fails unless this store leads the range and has applied an entry of the current term. Until it has, the engine may
+// lack writes that earlier leaders have committed.
 func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 	st, ok := s.Status(id)
 	switch {
@@ -38,8 +38,8 @@ func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 	return st, nil
 }
 
-// StateIn returns the range's state in a view. It matches the data in the view, while the result of Begin may be
-// older or newer. It fails with *rpcerr.NotLeaderError if the view has no replica of the range.
+// StateIn returns the range's state in a view. That state matches the data in the view, whereas the result of Begin may
+// be older or newer. StateIn fails with *rpcerr.NotLeaderError if the view has no replica of the range.
 func (s *Calls) StateIn(view storage.Reader, id proto.RangeID) (*internalpb.RangeState, error) {
 	state, err := replica.ReadState(view, id)
 	if errors.Is(err, storage.ErrNotFound) {
@@ -87,15 +87,16 @@ func (s *Calls) Confirm(ctx context.Context, id proto.RangeID, term uint64) erro
 	return nil
 }
 
-// Propose returns nil when the command is applied on this store. NotLeaderError, StaleEpochError and ThrottledError
-// mean that it has no effect. AmbiguousError means that it may have taken effect. The caller must not use cmd
-// afterwards.
+// Propose returns nil once the command is committed and this store has applied it. NotLeaderError, StaleEpochError and
+// ThrottledError mean that the command has no effect. AmbiguousError means that it may have taken effect. The caller
+// must not use cmd afterwards.
 func (s *Calls) Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error {
 	_, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) { c.Propose(id, proposal, cmd) })
 	return err
 }
 
-// propose posts a proposal and waits until it is applied. The wait also ends with ctx and when the store stops.
+// propose posts a proposal and waits until it is applied. If ctx ends or the store stops during the wait, it returns an
+// AmbiguousError.
 func (s *Calls) propose(ctx context.Context, id proto.RangeID,
 	post func(*replica.Core, uint64)) (o replica.Outcome, err error) {
 	o, err = s.proposals.call(ctx, s, id, post)
@@ -163,17 +164,17 @@ const transferPolls = 80
 
 // runOnCore runs f on the goroutine of the core that owns the range, and waits for f to return.
 func (s *Calls) runOnCore(ctx context.Context, id proto.RangeID, f func(*replica.Core)) error {
-	_, err := s.visits.call(ctx, s, id, func(c *replica.Core, visit uint64) {
+	_, err := s.coreRuns.call(ctx, s, id, func(c *replica.Core, call uint64) {
 		f(c)
-		s.visits.answer(visit, struct{}{})
+		s.coreRuns.answer(call, struct{}{})
 	})
 	return err
 }
 
 // Report returns the part of a heartbeat to the placement driver that describes this store's replicas, in the order of
-// range ids. Orphans are the replicas without a leader for at least orphanTicks. With changesOnly, Report leaves out
-// the replicas that have been asleep (idle) ever since its previous call. After an error, the next report must be a
-// complete one.
+// range ids. It lists as orphans the replicas that have had no leader for at least orphanTicks. With changesOnly,
+// Report leaves out the replicas that have been asleep (idle) ever since its previous call. After an error, the next
+// call must not set changesOnly, because changes may have been lost.
 func (s *Calls) Report(
 	ctx context.Context, orphanTicks int, changesOnly bool,
 ) (*internalpb.HeartbeatRequest, error) {

@@ -17,6 +17,7 @@ import (
 // not occupy a sender.
 const stallTimeout = 30 * time.Second
 
+// sendJob is a range snapshot to send, with the worker that must learn the result.
 type sendJob struct {
 	w    *worker
 	snap replica.SendSnapshot

@@ -18,7 +18,7 @@ const scratchBytesMax = 4 << 20
 // limits of the core's proposal queues and raft's inflight bytes bound the steps.
 type queue struct {
 	*inbox[replica.Job]
-	purpose string          // the purpose of its writes, for errors
+	purpose string          // begins the error message of a failed write
 	onWrite func(steps int) // updates the metrics after each batch
 }
 

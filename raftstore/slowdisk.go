@@ -7,7 +7,7 @@ import (
 )
 
 // slowDisk counts the ticks at which this store's disk lagged behind a quorum of some range (see
-// replica.Config.OverdueTicks).
+// replica.Config.OverdueTicks). The ticks of all cores are added up.
 type slowDisk struct {
 	ticks atomic.Uint64
 	// armed is set by NotifySlowDisk. The next call of noteSlowDisk clears it and signals the wake channel.

@@ -11,8 +11,9 @@ import (
 // Space describes a store's disk. All sizes are 0 on a file system that does not report them.
 type Space struct {
 	TotalBytes, FreeBytes uint64
-	// ReserveBytes is the free space that new data must not use. Deletions, compactions and Raft's own records need it. It
-	// is a quarter larger while Low is true, so that Low does not change with every small deletion.
+	// ReserveBytes is the free space that new data must not use. Deletions, compactions and Raft's own records need
+	// this space. ReserveBytes is a quarter larger while Low is true, so that Low does not flip back and forth with
+	// every small deletion.
 	ReserveBytes uint64
 	// Low is true while FreeBytes is less than ReserveBytes.
 	Low bool

@@ -16,7 +16,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// ErrNoSplitKey means that a range cannot be split, because it holds one key only, or the tail of one stream.
+// ErrNoSplitKey means that a range cannot be split, because it holds only data that must stay together: a single key,
+// or the tail block of one stream (see Config.SplitPoint).
 var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 
 // RunSplits splits the ranges that this store leads and that are too large, one after the other. It returns when ctx
@@ -24,7 +25,7 @@ var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 //
 // A range's size is a counter in its replicated state, so it survives a change of leader. RunSplits wakes up whenever a
 // status shows an oversized range. If a pass fails to split a range, or finds none that it can try, RunSplits sleeps
-// for SplitInterval. Otherwise every write to an unsplittable range would trigger another pass.
+// for SplitInterval. Without that pause, every write to an unsplittable range would trigger another pass.
 func (s *Calls) RunSplits(ctx context.Context) {
 	refused := map[proto.RangeID]uint64{} // range -> size at which it could not be split
 	for s.cfg.Wait.Await(ctx, s.wakeSplits) == nil {
@@ -39,7 +40,8 @@ func (s *Calls) RunSplits(ctx context.Context) {
 	}
 }
 
-// splitAll splits ranges in the middle. It returns true if there were any and all splits succeeded.
+// splitAll splits ranges in the middle. It returns true if ids is not empty and every split succeeded. For each range
+// without a split key, it records the range's size in refused.
 func (s *Calls) splitAll(
 	ctx context.Context, ids []proto.RangeID, refused map[proto.RangeID]uint64,
 ) bool {
@@ -75,7 +77,7 @@ func (s *Calls) oversizedRanges(refused map[proto.RangeID]uint64) (ids []proto.R
 	return ids
 }
 
-// Split splits a range that this store leads at key, or in the middle if key is empty.
+// Split splits a range that this store leads at key, or in the middle if key is nil.
 func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	key []byte) (left, right *internalpb.Descriptor, err error) {
 	if id == proto.SystemRange {
@@ -154,12 +156,12 @@ type splitFinder struct {
 	d *internalpb.Descriptor
 	// want is the requested split key. nil: the first possible key after half of the bytes.
 	want []byte
-	half uint64
+	half uint64 // half of the range's size in bytes
 	// splitPoint is CallsConfig.SplitPoint.
 	splitPoint func(storage.Reader, []byte) ([]byte, error)
 
 	key       []byte // the split key; nil: not found yet
-	leftBytes uint64 // the size of the entries before key, so far
+	leftBytes uint64 // the size of the keys and values read so far
 	notBefore []byte // the last result of splitPoint: the range cannot be split before it
 }
 

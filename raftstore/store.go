@@ -137,8 +137,8 @@ func (s *Store) fail(err error) {
 	}
 }
 
-// classify wraps a core error in the matching engine error: a log that has lost acknowledged entries means a corrupt
-// disk, and an unknown command or state means that a newer release has written to the disk.
+// classify adds the matching sentinel error of package engine to an error from a Core: a log that has lost acknowledged
+// entries means a corrupt disk, and an unknown command or state means that a newer release has written to the disk.
 func classify(err error) error {
 	switch {
 	case errors.Is(err, replica.ErrLogLost):

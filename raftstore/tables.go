@@ -16,8 +16,9 @@ import (
 // snapshotChunkBytes is the size of one chunk of a table, before compression.
 const snapshotChunkBytes = 256 << 10
 
-// Export writes a range's data in view as tables of about tableBytes and calls send with each chunk, in order, and with
-// the number of uncompressed bytes so far. It returns the final number.
+// Export encodes a range's data from view as SSTables of about tableBytes each. It cuts the tables into chunks, and
+// calls send with each chunk, in order, and with the number of uncompressed bytes sent so far. It returns the total
+// number of uncompressed bytes.
 func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 	send func(c *internalpb.SnapshotChunk, total uint64) error) (total uint64, err error) {
 	x := &exporter{send: send}
@@ -33,8 +34,8 @@ func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 		End: &internalpb.SnapshotEnd{Tables: x.tables}}}, x.total)
 }
 
-// exporter is the io.Writer below the table writer: it hashes, compresses and sends the bytes in chunks. It holds only
-// the current chunk and the table's index in memory.
+// exporter is the io.Writer to which the engine.TableWriter writes. It hashes, compresses and sends the bytes in
+// chunks. It holds only the current chunk and the table's index in memory.
 type exporter struct {
 	send      func(*internalpb.SnapshotChunk, uint64) error
 	enc       *zstd.Encoder
@@ -122,13 +123,13 @@ func (x *exporter) flush() error {
 	return x.send(&internalpb.SnapshotChunk{Kind: &internalpb.SnapshotChunk_Data{Data: packed}}, x.total)
 }
 
-// Importer writes the tables of one range snapshot to files and compares each with its size and checksum.
+// Importer writes the tables of one range snapshot to files and verifies the size and checksum of each.
 type Importer struct {
 	fs     engine.FS
 	prefix string // of the files' paths
 	dec    *zstd.Decoder
 	buf    []byte
-	tables []string
+	tables []string // the paths of the files created so far
 
 	// The table that is being received. file is nil between two tables.
 	file engine.File
@@ -201,7 +202,7 @@ func (t *Importer) finishTable(end *internalpb.TableEnd) error {
 		return fmt.Errorf("finish a table: %w", err)
 	}
 	if t.size != end.Bytes || t.sum.Sum64() != end.Xxhash64 {
-		return errors.New("a table was damaged on the way")
+		return errors.New("a received table has the wrong size or checksum")
 	}
 	return nil
 }

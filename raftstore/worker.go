@@ -17,7 +17,7 @@ type worker struct {
 	core *replica.Core
 	box  *inbox[event]
 
-	sinceTick atomic.Int64 // nanoseconds since the last tick, as runSupport counts them
+	sinceTick atomic.Int64 // in nanoseconds; runSupport adds to it, each tick resets it
 	awake     atomic.Int64 // Core.Awake after the last tick
 
 	// steppedBytes and unsyncedBytes are this worker's share of the store's budget. steppedBytes is the size of the
