@@ -18,8 +18,8 @@ import (
 const Ballast = "BALLAST"
 
 const (
-	// ballastBytes is the size of the ballast on all but small disks. It is the most that Pebble may have to flush when it
-	// starts.
+	// ballastBytes is the size of the ballast on all but small disks. It is the size of all memtables, which Pebble may
+	// have to flush when it starts.
 	ballastBytes = memTablesMax * defaultMemTableBytes
 	// noSpacePause is the delay before a compaction fails for lack of space. Without it Pebble would spin, because it
 	// restarts a failed compaction at once.
@@ -27,8 +27,8 @@ const (
 )
 
 // ballast is a file that holds space in reserve for the time when the disk is full. The engine deletes the file when it
-// opens, so that recovery has room, and when a write finds no space. It creates the file again when four times its size
-// is free.
+// opens, so that recovery has room, and when a write finds no space. It creates the file again when the free space is
+// at least four times the file's size.
 type ballast struct {
 	fs        FS
 	dir       string
@@ -102,8 +102,8 @@ func (b *ballast) fill(f File) error {
 }
 
 // compactionReserve returns the free space that compactions must leave: the size of the ballast, or a quarter of it
-// while the ballast exists. This must be far below the free space at which a store refuses new data. Compactions have
-// to continue then, because only they free the space of deleted data.
+// while the ballast exists. The result must be far below the free space at which a store starts to refuse new data, so
+// that compactions continue on such a store. Only compactions free the space of deleted data.
 func (b *ballast) compactionReserve() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -161,8 +161,8 @@ func (e *pebbleEngine) flush() error {
 	})
 }
 
-// retry runs op. If op fails for lack of space, retry deletes the ballast and runs op once more. op must not be a
-// sync: a failed sync may have lost data, and the next sync would succeed without it.
+// retry runs op. If op fails for lack of space, retry deletes the ballast and runs op once more. op must not be a sync:
+// a failed sync may have lost data, and a second sync would report success although that data is not on the disk.
 func (b *ballast) retry(op func() error) error {
 	seenReleases := b.releases.Load()
 	err := op()
@@ -193,12 +193,12 @@ func (b *ballast) release(seenReleases uint64) bool {
 // spaceCheckBytes is the number of bytes that a compaction writes between two checks of the free space.
 const spaceCheckBytes = 1 << 20
 
-// compactionFile is the output of a compaction. It fails before the disk is full, because a compaction can be repeated
-// later, while a write to the log or a flush cannot.
+// compactionFile is the output of a compaction. Its writes fail before the disk is full, which leaves the last space to
+// the log and to flushes. A compaction can be repeated later, while a write to the log or a flush cannot.
 type compactionFile struct {
 	vfs.File
 	fence          *fence
-	uncheckedBytes int
+	uncheckedBytes int // bytes written since the last check of the free space
 }
 
 // Write implements vfs.File.

@@ -48,8 +48,8 @@ func body(k []byte) (b []byte, ok bool) {
 	return k[:n-1], true
 }
 
-// separator appends a short key s with a <= s < b to dst. Bodies sort as prefixes do, so the separator of two bodies
-// plus a sentinel is a separator of the keys.
+// separator appends a short key s with a <= s < b to dst. The bodies of keys (see body) sort in the same order as their
+// prefixes. So a separator of the two bodies, with a sentinel appended, also separates the keys.
 func separator(dst, a, b []byte) []byte {
 	ab, aok := body(a)
 	bb, bok := body(b)

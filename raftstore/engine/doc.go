@@ -1,13 +1,13 @@
 // Package engine stores the ordered keys and values of one store on one disk.
 //
 // The interface Engine has two implementations that pass one conformance suite (package enginetest). The first is
-// Pebble on a directory. The second, for the simulator, is a google/btree backed by a MemDisk, a simulated disk that
-// can lose or tear writes, fill up, fail and corrupt data. This is the only package that imports Pebble; FS, InjectFS
-// and NewCrashableMemFS export the parts that other packages need.
+// Pebble on a directory. The second, for the simulator, is an in-memory B-tree backed by a MemDisk, a simulated disk
+// that can lose or tear writes, fill up, fail and corrupt data. This is the only package that imports Pebble; FS,
+// InjectFS and NewCrashableMemFS export the parts that other packages need.
 //
 // An engine key consists of a prefix and an optional timestamp suffix (package keys). The engine knows only this
 // structure and the sort order; packages replica and mvcc give the keys their meaning. Values arrive already encrypted.
-// Writes stall only when 4 memtables are waiting to be flushed.
+// Writes stall only when all 4 memtables are full.
 //
 // As in Pebble, a table is an SSTable, to ingest is to add finished tables to the store, and to excise is to remove all
 // keys in a span. A view is a point-in-time reader. A range's local records are its Raft log and state, which are
@@ -15,12 +15,12 @@
 //
 // How it is used:
 //
-//  1. A worker of package raftstore gathers its ranges' new Raft log entries and applied writes in a storage.Batch and
-//     calls Commit. It asks for a sync if the batch has log entries.
+//  1. Package raftstore gathers the new Raft log entries, or the applied writes, of many ranges in a storage.Batch and
+//     calls Commit. It asks for a sync if the batch has log entries or votes.
 //  2. Commit checks the keys and passes a Pebble batch to DB.Apply. Concurrent calls share a sync of the write-ahead
 //     log.
 //  3. Reads go through Get, NewIter or NewView. NextPrefix skips a key's other versions. IterOptions.MinTS and MaxTS
-//     skip blocks by the block property of props.go.
+//     skip the blocks of a table whose timestamps are all outside that interval (props.go).
 //  4. A range snapshot arrives as tables that a TableWriter on another store has written. The caller writes them to
 //     files, syncs them, and passes them to IngestAndExcise with the range's local records.
 //
@@ -36,15 +36,16 @@
 //     4) and the files that it reads from until it is closed.
 //   - I5. The first failed write, sync, flush or compaction fails the engine permanently, and so does any corruption
 //     that the engine finds. Then OnFatal is called once, every call returns that error, no write is acknowledged, and
-//     the disk does not change any more (see fence). There is one exception: a compaction that stops for lack of space
-//     is tried again. Before a write fails for lack of space, the engine deletes its ballast, a file that keeps space
-//     in reserve, and tries once more (see ballast).
+//     the disk does not change any more (see fence). Lack of space gets special treatment. A compaction that stops for
+//     lack of space does not fail the engine, and is tried again later. When a write finds no space, the engine deletes
+//     its ballast, a file that keeps space in reserve, and tries the write once more (see ballast).
 //   - I6. An iterator with MinTS and MaxTS never skips a key that has no timestamp. It skips a tombstone only if it
 //     also skips the version that the tombstone deletes.
 //   - I7. The tables that a caller ingests contain only Set entries. The table that the engine builds for Ingest.Local
 //     may also contain range tombstones. These do not delete the keys set in the same table, because all entries of an
 //     ingested table have the same sequence number.
-//   - I8. A directory that holds foreign files or a newer format, or that is in use, is refused and not changed.
+//   - I8. OpenPebble refuses a directory, and leaves it unchanged, if it is in use, has a newer format, or holds files
+//     but is not a store.
 //
 // Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
 // crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as

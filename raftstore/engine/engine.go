@@ -18,7 +18,8 @@ type Engine interface {
 	Commit(b *storage.Batch, sync bool) error
 	// NewView returns a reader of the current state, which sees no later commit and no later ingest. NewView never
 	// fails, but on a closed or failed engine the view's methods do. A view pins the memtables and files that existed
-	// when it was created, so one that is open for minutes may pin a few times Options.MemTableBytes.
+	// when it was created, so a view that stays open for minutes may hold several times Options.MemTableBytes of
+	// memory.
 	NewView() storage.View
 	// IngestAndExcise first makes every earlier batch durable. Then, in one atomic and durable step, it removes all keys
 	// in in.Excise and adds in.Tables and in.Local. On success it has removed the table files. Reads that start during
@@ -33,7 +34,7 @@ type Engine interface {
 	Close() error
 }
 
-// Span bounds engine keys: Start inclusive, End exclusive, both without a suffix.
+// Span is an interval of engine keys: Start is inclusive, End is exclusive, and neither has a timestamp suffix.
 type Span struct{ Start, End []byte }
 
 // Contains reports whether key lies in the span.
@@ -53,11 +54,11 @@ type Ingest struct {
 	Local *storage.Batch
 }
 
-// Metrics are sizes in bytes, and counts since the engine was opened. The in-memory engine fills few of them.
+// Metrics holds an engine's statistics. The in-memory engine sets only Ingests.
 type Metrics struct {
 	DiskBytes      uint64 // all files of the engine
 	DiskFreeBytes  uint64 // free space of the file system; 0: not reported
 	DiskTotalBytes uint64 // size of the file system; 0: not reported
 	TableBytes     uint64 // live tables
-	Ingests        uint64
+	Ingests        uint64 // the number of ingests
 }

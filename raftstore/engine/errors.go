@@ -33,7 +33,7 @@ var (
 	ErrBadKey = errors.New("malformed engine key")
 )
 
-// NewerFormatError has the format of a store and the newest format that this release reads.
+// NewerFormatError means that a store's format (Found) is newer than the newest that this release reads (Supported).
 type NewerFormatError struct{ Found, Supported uint32 }
 
 func (e *NewerFormatError) Error() string {
@@ -60,8 +60,8 @@ func classify(err error) error {
 // failure keeps an engine's first fatal error (I5) and reports it once.
 type failure struct {
 	first  atomic.Pointer[error]
-	opened atomic.Bool // false: OpenPebble is running and returns the error, so notify is not called
-	notify func(error)
+	opened atomic.Bool   // false during OpenPebble, which returns the error instead of calling notify
+	notify func(error)   // Options.OnFatal
 	failed chan struct{} // closed after first is set
 }
 

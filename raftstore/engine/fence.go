@@ -12,9 +12,10 @@ import (
 // touching the disk.
 //
 // So the disk stays as if the process had died at that moment, and recovery can handle that. Pebble itself cannot
-// handle the error: when a write of its log or manifest fails, it exits or panics while it holds locks. Behind the
-// fence it continues without effect until it is closed. The engine acknowledges none of that: the fence records the
-// failure before the operation returns, and the engine checks for a failure before each answer.
+// handle the error: when a write of its log or manifest fails, it exits or panics while it holds locks. With the fence,
+// Pebble sees no error and keeps running, without effect, until it is closed. The engine acknowledges none of these
+// discarded writes: the fence records the failure before the operation returns, and the engine checks for a failure
+// before each answer.
 //
 // An operation other than a sync that fails for lack of space is tried once more after the ballast has been deleted. A
 // compaction that checkSpace stops is not a failure of the engine: it has changed nothing, and Pebble tries it again.
@@ -22,7 +23,7 @@ type fence struct {
 	vfs.FS
 	fail    *failure
 	ballast *ballast
-	closing <-chan struct{}
+	closing <-chan struct{} // pebbleEngine.closing
 }
 
 // compactionCategory is the category with which Pebble creates the output of a compaction. On a frozen disk, creating
@@ -51,6 +52,8 @@ func (f *fence) newVoidFile() (vfs.File, error) {
 	return &voidFile{m}, err
 }
 
+// openFile opens a file for writing by calling create. If that fails, it freezes the disk and returns a file that
+// discards all writes.
 func (f *fence) openFile(create func() (vfs.File, error)) (file vfs.File, err error) {
 	if err := f.ballast.retry(func() (err error) { file, err = create(); return err }); err != nil {
 		f.fail.set(err)
@@ -186,7 +189,7 @@ func (f *fencedFile) Close() error {
 	return f.fence.change(func() error { return err })
 }
 
-// voidFile is the result of creating a file on a frozen disk.
+// voidFile discards all writes. The fence returns one when a file is created on a frozen disk.
 type voidFile struct{ vfs.File }
 
 func (f *voidFile) Write(p []byte) (int, error)            { return len(p), nil }

@@ -93,10 +93,11 @@ const (
 	FaultRename                     // rename
 )
 
-// FaultRule tells InjectFS which operations must fail. It counts operations, so it is deterministic.
+// FaultRule tells InjectFS which operations must fail. It selects them by counting, not at random, so it is
+// deterministic.
 type FaultRule struct {
 	Ops  FaultOp
-	Path string // part of the path of the file; for a rename or link, of the old path
+	Path string // matches paths that contain it; a rename or link is matched by its old path
 	// Skip is the number of matching operations that succeed first.
 	Skip int
 	// Count is the number of matching operations that fail after that. 0: all.
@@ -146,7 +147,7 @@ type injector struct {
 	rule FaultRule // immutable
 
 	mu   sync.Mutex
-	seen int
+	seen int // the number of matching operations so far
 }
 
 // String implements errorfs.Injector.

@@ -41,8 +41,8 @@ type Identity struct {
 
 const (
 	identityKey    = "ident"
-	identityLayout = 1
-	identityLength = 1 + 16 + 8 + 8 + 4
+	identityLayout = 1                  // the first byte of the record: the version of its layout
+	identityLength = 1 + 16 + 8 + 8 + 4 // that byte and the fields of Identity
 )
 
 // WriteIdentity writes the store's identity durably, with this release's FormatVersion.
@@ -188,8 +188,8 @@ func readMarker(fs FS, path string) error {
 	return fmt.Errorf("%w: file %s names no format", ErrCorrupt, Marker)
 }
 
-// writeMarker checks the marker again, now under the lock, and creates it if it is missing. It renames a complete
-// file, so a crash never leaves a part of the marker.
+// writeMarker checks the marker again, now under the lock, and creates it if it is missing. It writes a temporary file
+// and renames it, so a crash never leaves a partial marker.
 func writeMarker(fs FS, dir string) (created bool, err error) {
 	if err := checkMarker(fs, dir); err != nil {
 		return false, err

@@ -17,15 +17,16 @@ import (
 // item is a key and its value. In a localRun, the value nil means a tombstone.
 type item struct{ key, value []byte }
 
-// plan is a checked copy of an Ingest.
+// plan is a validated copy of an Ingest.
 type plan struct {
-	span   Span
+	span   Span     // the span to excise
 	paths  []string // of all tables, including empty ones
 	tables []table  // sorted, without empty ones
 	local  []localRun
 }
 
-// localRun is the net effect of Ingest.Local on one side of the excised span.
+// localRun is the net effect of Ingest.Local on the keys below the excised span, or on those above it. Each run becomes
+// one table.
 type localRun struct {
 	dels  []Span // the spans to delete first; sorted and disjoint
 	items []item // the keys to set or delete after that; sorted
@@ -38,7 +39,8 @@ func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, er
 	start, end := in.Excise.Start, in.Excise.End
 	if validateKey(start) != nil || validateKey(end) != nil || keys.Compare(start, end) >= 0 ||
 		keys.Split(start) != len(start) || keys.Split(end) != len(end) {
-		return p, fmt.Errorf("%w: excised span is empty or has a suffix", ErrBadIngest)
+		return p, fmt.Errorf("%w: the excised span is empty, or a bound is malformed or has a suffix",
+			ErrBadIngest)
 	}
 	p.span = Span{slices.Clone(in.Excise.Start), slices.Clone(in.Excise.End)}
 	p.paths = slices.Clone(in.Tables)
@@ -73,7 +75,7 @@ func planLocal(in Ingest) ([]localRun, error) {
 		return nil, nil
 	}
 	if err := checkBatch(in.Local); err != nil {
-		return nil, fmt.Errorf("%w: local: %w", ErrBadIngest, err)
+		return nil, fmt.Errorf("%w: Ingest.Local: %w", ErrBadIngest, err)
 	}
 	var below, above storage.Batch
 	for op := range in.Local.Ops {
@@ -91,7 +93,7 @@ func planLocal(in Ingest) ([]localRun, error) {
 		case op.Kind == storage.OpDeleteRange && keys.Compare(end, in.Excise.Start) <= 0:
 		case op.Kind != storage.OpDeleteRange && keys.Compare(op.Key, in.Excise.Start) < 0:
 		default:
-			return nil, fmt.Errorf("%w: local touches the excised span", ErrBadIngest)
+			return nil, fmt.Errorf("%w: Ingest.Local overlaps the excised span", ErrBadIngest)
 		}
 		switch op.Kind {
 		case storage.OpSet:
@@ -151,8 +153,9 @@ func flatten(b *storage.Batch) localRun {
 	return run
 }
 
-// IngestAndExcise implements Engine (I3). Pebble links the tables into the store's directory. Then one record, in the
-// log or in the manifest, names the tables, the excise and the tables of local records together.
+// IngestAndExcise implements Engine (I3). Pebble links the tables into the store's directory. Then it writes a single
+// record, to its log or its manifest, that covers the excise, the caller's tables and the tables built for
+// Ingest.Local. That makes the ingest atomic.
 func (e *pebbleEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
 	if err := e.enter(); err != nil {
 		return err

@@ -74,9 +74,9 @@ func allKeys() pebble.KeyRange {
 // pebbleView is a storage.View. It holds an iterator, which pins the current memtables and files, and clones it for
 // each NewIter (I4).
 //
-// Pebble's snapshots are not suitable. A plain snapshot sees later excises. An eventually-file-only snapshot does not,
-// and releases the memtables after a while. But it takes Pebble's central lock when it is created and closed, which
-// would delay every read, and Pebble 2.1.7 panics when such a snapshot is closed during an excise.
+// Pebble's snapshots are not suitable. A plain snapshot sees later excises. An eventually-file-only snapshot does not
+// see them, and even releases the memtables after a while. But it takes Pebble's central lock when it is created and
+// closed, which would delay every read, and Pebble 2.1.7 panics when such a snapshot is closed during an excise.
 type pebbleView struct {
 	e    *pebbleEngine
 	base *pebble.Iterator // nil after Close, or if the engine was closed or had failed at NewView
@@ -97,6 +97,7 @@ func (e *pebbleEngine) NewView() storage.View {
 	return v
 }
 
+// enter is pebbleEngine.enter for a call of the view. It also fails if the view is closed.
 func (v *pebbleView) enter() error {
 	if err := v.e.enter(); err != nil {
 		return err

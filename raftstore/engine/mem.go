@@ -73,8 +73,8 @@ func (d *MemDisk) Crash(keepSteps int) {
 }
 
 // CrashTorn cuts the power in the middle of a write. The disk keeps all synced steps and the first keepBytes unsynced
-// bytes, so the last step may be torn. If reordered is true, the steps after the torn one are on the disk as well, as
-// if the disk had written its sectors in another order.
+// bytes, so the last step may be torn. If reordered is true and a step is torn, the steps after it are on the disk as
+// well, as if the disk had written its sectors in another order.
 func (d *MemDisk) CrashTorn(keepBytes int, reordered bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,16 +99,17 @@ func (d *MemDisk) SetRoom(bytes int) {
 	d.freeBytes = bytes
 }
 
-// FailAfter makes the n-th write or sync from now fail with err, and with it the engine. 1 means the next one, 0 none.
+// FailAfter makes the n-th write or sync from now fail with err, which also fails the engine. If n is 1, the next
+// operation fails; if n is 0, none does.
 func (d *MemDisk) FailAfter(n int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.opsUntilFailure, d.injectedErr = n, err
 }
 
-// Rot flips one bit of the durable bytes. pick(n) chooses a number below n. The engine finds the damage, ErrCorrupt,
-// when it replaces the checkpoint or opens the disk. Rot returns false and does nothing if there are no bytes to
-// damage.
+// Rot simulates bit rot: it flips one bit of the durable bytes. pick(n) must return a number in [0, n), and selects the
+// bit. The engine finds the damage, and returns ErrCorrupt, when it next replaces the checkpoint or opens the disk. Rot
+// returns false and does nothing if there are no bytes to damage.
 func (d *MemDisk) Rot(pick func(n int) int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -206,7 +207,7 @@ func (e *memEngine) failLocked(err error) error {
 	return e.failed
 }
 
-// writeLocked appends b to the log. If the write fails, half a frame is left in the log.
+// writeLocked appends b to the log. If the write fails, half of b's record (a frame) is left in the log.
 func (d *MemDisk) writeLocked(b *storage.Batch) error {
 	size := frameHeader + b.Len()
 	err := d.injectFaultLocked()

@@ -23,6 +23,7 @@ const frameHeader = 16
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) } // crc32 caches it
 
+// newFrame returns the frame for a batch. durable is the number of bytes of the log that are synced at this time.
 func newFrame(durable int, payload []byte) frame {
 	f := make(frame, frameHeader+len(payload))
 	binary.LittleEndian.PutUint32(f, uint32(len(payload)))
@@ -67,7 +68,7 @@ func (l *memLog) sync() { l.synced, l.syncedBytes = len(l.log), l.bytes }
 const blockBytes = 4096
 
 // checkpoint replaces the old checkpoint and the log by the content of the tree. It first checks all old frames, so
-// that damage is reported and not lost.
+// that damage is reported instead of being silently overwritten.
 func (l *memLog) checkpoint(t *btree.BTreeG[item]) error {
 	for _, fs := range [][]frame{l.base, l.log} {
 		for _, f := range fs {
@@ -115,7 +116,7 @@ func (l *memLog) recover(t *btree.BTreeG[item]) error {
 		}
 		for _, later := range l.log[i+1:] {
 			if later.intact() && later.durableBytes() > at {
-				return fmt.Errorf("step %d of the log: %w after it was synced", i, ErrCorrupt)
+				return fmt.Errorf("step %d of the log was damaged after its sync: %w", i, ErrCorrupt)
 			}
 		}
 		l.log = l.log[:i:i]
@@ -165,8 +166,9 @@ func (l *memLog) tear(keepBytes int, reordered bool) {
 	l.sync() // all bytes that survived the crash are durable
 }
 
-// rot flips a bit in the checkpoint or in the log. In the log it chooses only frames that a later durable frame
-// records as durable, because damage in the newest frames looks like a torn end. pick(n) chooses a number below n.
+// rot flips a bit in the checkpoint or in the log. In the log it chooses only among the frames that were already synced
+// when the last synced frame was written. Recovery could not tell damage in a newer frame from a torn write. pick(n)
+// chooses a number below n.
 func (l *memLog) rot(pick func(n int) int) bool {
 	durableBytes := 0
 	if l.synced > 0 {

@@ -98,8 +98,8 @@ func tableOptions(fs FS) *pebble.Options {
 	return o
 }
 
-// pebbleOptions returns the options of a store. L0StopWritesThreshold is so high that it is never reached in practice:
-// level 0 must absorb bursts, and Pebble would stop all writes at the threshold.
+// pebbleOptions returns the options of a store. Pebble stops all writes at L0StopWritesThreshold, so that threshold is
+// set too high to be reached in practice. Level 0 then absorbs bursts of writes.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p := tableOptions(&fence{FS: e.opts.FS, fail: &e.fail, ballast: e.ballast, closing: e.closing})
 	p.CacheSize = e.opts.CacheBytes
@@ -108,8 +108,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	// A compaction out of level 0 rewrites most of the next level, so wait until three memtables have been flushed.
 	// Each adds a sublevel, and Pebble compares twice the number of sublevels with this threshold.
 	p.L0CompactionThreshold = 6
-	// Disable read-triggered compactions. The store reads keys before it writes them, so writes would keep triggering
-	// them.
+	// Disable read-triggered compactions. The store reads keys before it writes them, so a write load would keep
+	// triggering such compactions.
 	p.Experimental.ReadSamplingMultiplier = -1
 	p.L0StopWritesThreshold = 1000
 	p.LBaseMaxBytes = 64 << 20

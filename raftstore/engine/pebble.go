@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// retryPause is the delay before Pebble retries a flush or compaction of a failed engine.
+	// retryPause is the delay before Pebble retries a flush or compaction after the engine has failed. Without it
+	// Pebble would spin.
 	retryPause = 100 * time.Millisecond
 	// closeGrace bounds the time for which Close waits for calls in progress on a failed engine. It checks for them every
 	// closePoll.
@@ -43,9 +44,10 @@ type pebbleEngine struct {
 	// closeMu is held for reading by every call and for writing by Close.
 	closeMu sync.RWMutex
 
-	// swapMu is held for reading while an iterator, view or point read is created, and for writing during
-	// the atomic step of an ingest. Pebble publishes the new set of files before the sequence number of an ingest. A
-	// reader that is created between the two would see the span without the old data and without the new tables.
+	// swapMu is held for reading while an iterator, view or point read is created, and for writing during the atomic
+	// step of an ingest. During an ingest, Pebble first switches to the new set of files, and only then makes the
+	// ingest's sequence number visible. A reader that is created in between would see neither the old data of the span
+	// nor the new tables.
 	swapMu sync.RWMutex
 	// ingestMu lets one ingest at a time take swapMu. It is locked before swapMu.
 	ingestMu sync.Mutex
@@ -228,8 +230,8 @@ func (e *pebbleEngine) Commit(b *storage.Batch, sync bool) error {
 // fails: after a failure Pebble may wait for ever for a flush that cannot succeed, and the caller must get its error
 // nevertheless. Since f may outlive the call, it must not use memory that the caller may reuse.
 //
-// A commit without a sync does not use runDetached, because a goroutine would cost too much. It waits for the disk only
-// when all memtables are full.
+// A commit without a sync does not use runDetached, because a goroutine for each would cost too much. Such a commit
+// waits for the disk only when all memtables are full.
 func (e *pebbleEngine) runDetached(f func() error) error {
 	done := make(chan error, 1)
 	e.detachedCalls.Add(1)
@@ -349,8 +351,8 @@ func (e *pebbleEngine) Metrics() Metrics {
 	return m
 }
 
-// Close implements Engine. On a failed engine it returns the failure. If a call is stuck in Pebble then, Pebble stays
-// open and the directory stays locked until the process ends.
+// Close implements Engine. On a failed engine it returns the failure. If a call is also stuck inside Pebble, Close
+// gives up: Pebble stays open, and the directory stays locked until the process ends.
 func (e *pebbleEngine) Close() error {
 	if e.closed.Swap(true) {
 		return ErrClosed

@@ -12,18 +12,18 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// timeProperty is the name of the block property with the smallest and largest timestamp of a block's versions. Tables
-// store this name, so a property with another meaning needs a new one.
+// timeProperty is the name of the block property that records the smallest and largest timestamp in a block. Tables
+// store this name, so the name must change if the property's meaning does.
 const timeProperty = "vipkv.ts.1"
 
-// newTimeCollector computes timeProperty.
+// newTimeCollector returns the collector that computes timeProperty.
 func newTimeCollector() pebble.BlockPropertyCollector {
 	return sstable.NewBlockIntervalCollector(timeProperty, timeMapper{}, nil)
 }
 
-// timeMapper maps a version to its timestamp, and a key without a suffix to all timestamps, so that its block is never
-// skipped. It ignores the kind of the entry: a tombstone must be skipped if and only if the version that it hides is
-// skipped (I6).
+// timeMapper gives each key its interval for timeProperty. A version gets its timestamp. A key without a suffix gets
+// the interval of all timestamps, so that its block is never skipped. Tombstones are treated like other entries,
+// because a tombstone must be skipped if and only if the version that it hides is skipped (I6).
 type timeMapper struct{}
 
 func (timeMapper) MapPointKey(key pebble.InternalKey, _ []byte) (sstable.BlockInterval, error) {

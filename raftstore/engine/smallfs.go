@@ -14,7 +14,7 @@ type SmallFS struct {
 	FS
 
 	mu       sync.Mutex
-	total    uint64
+	total    uint64            // the size of the file system in bytes
 	filled   uint64            // bytes that Fill has taken
 	reserved map[string]uint64 // path -> size that File.Preallocate has reserved
 	used     uint64            // the size of the files at the last measurement, plus all writes since

@@ -28,7 +28,8 @@ func NewTableWriter(w io.Writer) *TableWriter {
 	o := tableOptions(DefaultFS())
 	o.EnsureDefaults()
 	out := &tableOutput{w: w}
-	// Level 0, because Pebble treats tombstones of the last level as obsolete and hides them.
+	// Write the table as for level 0. In a table for the last level, Pebble would treat tombstones as obsolete and hide
+	// them.
 	wo := o.MakeWriterOptions(0, pebble.FormatNewest.MaxTableFormat())
 	return &TableWriter{w: sstable.NewWriter(out, wo), out: out}
 }
@@ -155,6 +156,7 @@ func readTable(ctx context.Context, fs FS, path string, readItems bool) (t table
 	return t, it.Error()
 }
 
+// checkProperties returns ErrBadIngest if the table's properties show entries other than Set.
 func checkProperties(ctx context.Context, fs FS, path string, o *pebble.Options) error {
 	f, err := fs.Open(path)
 	if err != nil {
