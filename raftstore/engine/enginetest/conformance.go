@@ -115,7 +115,8 @@ func testBounds(t *testing.T, h *Harness) {
 	}
 }
 
-// checkWindow seeks to every key from both sides, and steps back and forth there.
+// checkWindow checks an iterator with the bounds lower and upper against m, the expected keys. It seeks to every key
+// from both sides, and steps back and forth there.
 func checkWindow(t *testing.T, r storage.Reader, m Model, lower, upper []byte) {
 	t.Helper()
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
@@ -185,7 +186,8 @@ func currentKey(it storage.Iter) []byte {
 func testTimeBounds(t *testing.T, h *Harness) {
 	const newest = uint64(keys.NewestVersion)
 	value := bytes.Repeat([]byte("v"), 1000)
-	// timed returns key number i, with timestamp 1000+i: a version if i < 300, otherwise a mark.
+	// timed returns key number i, with timestamp 1000+i: a version if i < 300, otherwise a transaction's mark
+	// (keys.Mark).
 	timed := func(i uint64) []byte {
 		if i < 300 {
 			return version(fmt.Sprintf("k%03d", i), 1000+i)

@@ -17,16 +17,16 @@ type Harness struct {
 	Dir    string    // an existing directory in FS
 	// Reopen closes the engine and opens it again.
 	Reopen func() error
-	// Crash simulates a power loss, opens the engine again, and sets Engine and FS. All synced batches
-	// survive. keep (>= 0) selects how many unsynced batches survive too. An implementation may ignore
-	// keep, or map it to the number of batches that it has.
+	// Crash simulates a power loss, opens the engine again, and sets Engine and FS. All synced batches survive. keep
+	// (>= 0) selects how many unsynced batches survive too. An implementation may ignore keep, or reduce it if there
+	// are fewer unsynced batches.
 	Crash func(keep int) error
 	// Churn makes the engine flush or compact its data. It does nothing for an engine without files.
 	Churn func() error
 	// Close closes the engine and frees its resources.
 	Close func() error
 
-	tables int
+	tables int // the number of calls of Table
 }
 
 // Table writes a table with kvs, which must be sorted, and returns its path.

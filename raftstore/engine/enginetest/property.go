@@ -33,13 +33,14 @@ func RunModel(t *rapid.T, open func() (*Harness, error)) {
 	check(t, h.Close())
 }
 
-// machine is a harness together with its expected states.
+// machine is the state of RunModel: a harness, its expected states, and its open views.
 type machine struct {
 	h       *Harness
 	history History
 	views   []pinnedView
 }
 
+// pinnedView is an open view and the content that it must keep showing.
 type pinnedView struct {
 	view storage.View
 	want Model
@@ -127,6 +128,7 @@ func (m *machine) ingest(t *rapid.T) {
 	m.history.Add(m.history.Latest().Apply(&whole), true)
 }
 
+// view opens a new view. If viewsMax are open already, it checks and closes one of them instead.
 func (m *machine) view(t *rapid.T) {
 	if len(m.views) < viewsMax {
 		m.views = append(m.views, pinnedView{m.h.Engine.NewView(), m.history.Latest()})
@@ -181,15 +183,16 @@ func (m *machine) scan(t *rapid.T) {
 	check(t, it.Close())
 }
 
-// positionAfter returns the expected position of an iterator over n items after a step. It returns
-// to, or -1 if the old position at was invalid: an exhausted iterator does not move.
-func positionAfter(at, n, to int) int {
-	if at < 0 || at >= n {
+// positionAfter returns the expected position of an iterator over n items after a move from pos to target. The result
+// is -1 if pos is invalid, because an exhausted iterator does not move.
+func positionAfter(pos, n, target int) int {
+	if pos < 0 || pos >= n {
 		return -1
 	}
-	return to
+	return target
 }
 
+// nextPrefix returns the position of the first key after m[at] with a different prefix, or -1 if m[at] does not exist.
 func (m Model) nextPrefix(at int) int {
 	if at < 0 || at >= len(m) {
 		return -1
