@@ -22,8 +22,8 @@ import (
 // Writer writes numbered values, one at a time, to a few keys in turn: number i goes to key i modulo Keys. So after any
 // prefix of the log, each key holds the last number that the prefix has written to it.
 type Writer struct {
-	Name string
-	Keys uint64
+	Name string // begins the names of the writer's keys
+	Keys uint64 // the number of keys
 	// Size is the length of values in bytes, at least 8.
 	Size int
 
@@ -271,6 +271,7 @@ func checkLog(r storage.Reader, id proto.RangeID, s *internalpb.RangeState) (err
 	return nil
 }
 
+// checkStrays returns an error if r holds data outside the spans of all descriptors.
 func checkStrays(r storage.Reader, descs []*internalpb.Descriptor) (err error) {
 	lower, upper := keys.DataSpan(nil, nil)
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})

@@ -25,8 +25,8 @@ func Contains(d *internalpb.Descriptor, key []byte) bool {
 	return d != nil && keys.Within(key, d.Start, d.End)
 }
 
-// Leader returns a store that leads a range for which ok is true, with its status. If several stores claim that, it
-// returns the one with the newest term. It returns nil if there is none.
+// Leader returns a leader whose status satisfies ok: its store and that status. If there are several, it returns the
+// one with the newest term. It returns nil if there is none.
 func (c *Cluster) Leader(ok func(*replica.Status) bool) (*raftstore.Store, *replica.Status) {
 	var store *raftstore.Store
 	var best *replica.Status

@@ -23,12 +23,12 @@ import (
 // Dir is the directory of a store on its file system.
 const Dir = "/store"
 
-// UserStart is the first key of range 2. Range 1 has all keys before it.
+// UserStart is the first key of range 2, the first user range. Range 1, the system range, has all keys before it.
 var UserStart = []byte{0, 0, 0, 1}
 
 // Options of a Cluster.
 type Options struct {
-	Stores int
+	Stores int // the number of stores
 	// Mem selects the in-memory engine instead of Pebble on a crashable file system.
 	Mem bool
 	// Engine changes the options of a Pebble engine before it is opened. It is ignored if Mem is set.
@@ -73,8 +73,8 @@ type Node struct {
 	conn    *grpc.ClientConn
 	server  *grpc.Server
 	cancel  context.CancelFunc
-	done    chan error // capacity 1
-	fatal   []error
+	done    chan error // capacity 1; receives the result of Store.Run
+	fatal   []error    // see FatalErrors
 }
 
 // New starts a cluster. Only store 1 has replicas: those of ranges 1 and 2.
@@ -303,7 +303,7 @@ func (c *Cluster) Node(id proto.StoreID) *Node { return c.nodes[id-1] }
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
 // Crash cuts the power of stores at about the same moment. The stores stay down, and their disks hold only the synced
-// bytes. Afterwards all their links are open, including those that were cut before.
+// bytes. Crash also heals all network links of these stores, including those that were cut before the call.
 func (c *Cluster) Crash(ids ...proto.StoreID) {
 	c.acks.Lock()
 	for _, id := range ids {
