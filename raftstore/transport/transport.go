@@ -40,7 +40,7 @@ type Transport struct {
 	ctx     context.Context         // the context of Run; nil before Run
 	peers   map[proto.StoreID]*peer // Send adds a peer at the first message for it
 	wg      sync.WaitGroup          // the peers' goroutines
-	dropped atomic.Uint64
+	dropped atomic.Uint64           // see Dropped
 }
 
 // peer is a store to which this node sends messages.
@@ -56,6 +56,9 @@ type peer struct {
 
 // supportQueueMax bounds the heartbeats and answers that wait for one peer.
 const supportQueueMax = 8
+
+// messageBytes estimates the size of a message: raft's part, plus 64 bytes for the other fields.
+func messageBytes(m *internalpb.RaftMessage) int64 { return int64(len(m.Message) + 64) }
 
 // New returns a Transport. It queues messages until Run sends them.
 func New(cfg Config) *Transport {
@@ -103,7 +106,7 @@ func (t *Transport) Send(m *internalpb.RaftMessage) {
 		}
 		return
 	}
-	size := int64(len(m.Message) + 64)
+	size := messageBytes(m)
 	if p.bytes.Add(size) > t.cfg.QueueBytes {
 		p.bytes.Add(-size)
 		t.dropped.Add(1)
@@ -152,7 +155,7 @@ func (p *peer) drain() {
 	for {
 		select {
 		case m := <-p.queue:
-			p.bytes.Add(-int64(len(m.Message) + 64))
+			p.bytes.Add(-messageBytes(m))
 			p.t.dropped.Add(1)
 		case <-p.support:
 			p.t.dropped.Add(1)
@@ -198,7 +201,7 @@ func (p *peer) batch(m *internalpb.RaftMessage) *internalpb.RaftBatch {
 	b := &internalpb.RaftBatch{}
 	size := int64(0)
 	for {
-		n := int64(len(m.Message) + 64)
+		n := messageBytes(m)
 		p.bytes.Add(-n)
 		size += n
 		b.Messages = append(b.Messages, m)
