@@ -23,24 +23,26 @@ type member struct {
 	reported bool // a heartbeat has arrived
 	// lastHeartbeatMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the
 	// join.
-	lastHeartbeatMs           int64
-	bootEpoch, sequence       uint64 // of the last heartbeat; bootEpoch counts the store's starts
-	generation                uint64 // highest internalpb.Process.Generation reported
-	bootID                    []byte // identifies the process that reported this generation
+	lastHeartbeatMs     int64
+	bootEpoch, sequence uint64 // of the last heartbeat; bootEpoch counts the store's starts
+	generation          uint64 // the highest reported; see internalpb.Process
+	bootID              []byte // identifies the process that reported this generation
+
 	used, capacity, available uint64 // bytes of its disk
 	reserve                   uint64 // bytes of its disk to keep free
-	replicas                  uint32
-	wantsDrain                bool // stopping, or its disk is slow or nearly full
-	slowDisk, lowDisk         bool
-	ledRanges                 map[proto.RangeID]struct{} // the ranges that it leads
-	unreached                 []uint64                   // ids of the nodes that do not answer it
+	replicas                  uint32 // the number of replicas on its store
+	wantsDrain                bool   // stopping, or its disk is slow or nearly full
+	slowDisk, lowDisk         bool   // its disk is slow, or is nearly full
+
+	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
+	unreached []uint64                   // ids of the nodes that it cannot reach
 
 	newlyJoined bool // it joined during this activation, so no earlier driver has heard from it
 	removing    bool // Remove is saving its record; its heartbeats are refused meanwhile
 
-	// The state and awaited fields are set by activation.updateStates. A store that has not yet reported to this
-	// activation is Unreachable. During a grace period (firstReportGraceFactor) it is also marked as awaited, and is
-	// not counted as down when deciding whether a range has lost its quorum.
+	// activation.updateStates sets the next two fields. A store that has not yet reported to this activation is
+	// Unreachable. For a grace period (firstReportGraceFactor), awaited is true for such a store: it may be live, so it
+	// is not counted as down when deciding whether a range has lost its quorum.
 	state   schedule.StoreState
 	awaited bool
 }
@@ -59,9 +61,9 @@ type activation struct {
 	members   []*member // sorted by store id
 	ranges    *rangeMap
 	planner   *schedule.Planner
-	needsPlan bool // the planner's input has changed since it last ran
-	ticks     uint64
-	health    *internalpb.ClusterHealth // as of the last decision; never changed in place
+	needsPlan bool                      // the planner's input has changed since it last ran
+	ticks     uint64                    // the number of calls of Driver.Tick
+	health    *internalpb.ClusterHealth // as of the planner's last run; never changed in place
 
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
@@ -69,10 +71,11 @@ type activation struct {
 	dirtyRanges map[proto.RangeID]*internalpb.Descriptor
 	dirtyNodes  map[proto.NodeID]*internalpb.NodeRecord
 
-	// Responses share these slices, so they are rebuilt, never modified, when the members change. Removed members
-	// appear only in the states slice, and stay there forever so that every node learns of the removal.
+	// The member lists for responses. Responses share these slices, so they are rebuilt, never modified, when the
+	// members change. Removed members appear only in states, and stay there forever so that every node learns of the
+	// removal.
 	infos       []*internalpb.NodeInfo
-	nodeOfStore []uint64
+	nodeOfStore []uint64 // flattened pairs of store id and node id
 	states      []*internalpb.MemberState
 }
 
@@ -113,7 +116,8 @@ func (a *activation) loadNodes(ctx context.Context, state State) error {
 			return fmt.Errorf("load nodes: record %q: %w", kv.Key, err)
 		}
 		if len(rec.ClusterId) > 0 && !bytes.Equal(rec.ClusterId, a.clusterID) {
-			// The records were restored from another cluster, which may still run at the node's addresses.
+			// The record was restored from a copy of another cluster. That cluster may still be running at these
+			// addresses, so forget them.
 			rec.Node.PeerAddress, rec.Node.ClientAddress, rec.Node.HttpAddress = "", "", ""
 		}
 		a.members = append(a.members, &member{rec: rec})
@@ -196,7 +200,7 @@ func (a *activation) rebuildMemberStates() {
 }
 
 // firstReportGraceFactor is how long, as a multiple of UnreachableAfter, a new activation waits for a store's first
-// report. After that the store counts as down in quorums.
+// report. After that the store counts as down when deciding whether a range has lost its quorum.
 const firstReportGraceFactor = 2
 
 // updateStates updates the state of all stores (I4) and returns the members with a new state.

@@ -8,12 +8,12 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// toleratedOffsetMs is the largest clock offset that is not reported as a problem. Offsets are measured through
-// heartbeats, so it must be well above their delay, which may reach a second.
+// toleratedOffsetMs is the clock offset above which ClusterView reports a problem. Offsets are measured through
+// heartbeats, so this limit must be well above the delay of a heartbeat, which may reach a second.
 const toleratedOffsetMs = 5000
 
 // Members returns the nodes whose clocks determine the cluster's time. A member is left out if it was removed, or if it
-// is lost and holds no replicas. It returns nil when the driver is not active.
+// is lost and holds no replicas. Members returns nil when the driver is not active.
 func (d *Driver) Members() (out []proto.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -28,7 +28,7 @@ func (d *Driver) Members() (out []proto.NodeID) {
 	return out
 }
 
-// clocks has the results of Config.ClockOffsets.
+// clocks holds the results of Config.ClockOffsets.
 type clocks struct {
 	offsets   map[proto.NodeID]int64
 	lagMs     int64
@@ -70,7 +70,7 @@ func (c *clocks) problem() string {
 	return ""
 }
 
-// formatOffset formats the offset of a clock.
+// formatOffset formats the offset of a clock, such as "7s ahead" or "7s behind".
 func formatOffset(ms int64) string {
 	d := (time.Duration(max(ms, -ms)) * time.Millisecond).Round(time.Second)
 	if ms < 0 {

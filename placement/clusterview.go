@@ -11,10 +11,10 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ClusterView describes the cluster to administrators: the state of every store that was not removed, the running
-// scheduling operator of every range or the reason why it has none, and a list of problems. Connectivity between nodes
-// is not covered by that list. The gateway derives connectivity from StoreStatus.Unreached and from its own node's
-// observations.
+// ClusterView describes the cluster to administrators. It returns the state of every store that was not removed, and a
+// list of problems. For every range it returns the change in progress, or the reason why a needed change is not made.
+// The list of problems does not cover connectivity between nodes: the gateway derives that from StoreStatus.Unreached
+// and from its own node's observations.
 func (d *Driver) ClusterView(
 	_ context.Context, _ *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {
@@ -99,8 +99,8 @@ func (m *member) problem(now int64) string {
 	return text
 }
 
-// assess returns the health of the cluster, and the ranges' problems. Ranges with the same problem share one text;
-// the texts are in the order of their first range.
+// assess returns the health of the cluster, and the problems of its ranges. Ranges with the same problem are summarised
+// in one text. The texts are ordered by the smallest range id that has each problem.
 func (a *activation) assess() (health *internalpb.ClusterHealth, problems []string) {
 	var counts schedule.Health
 	var order []string
@@ -138,8 +138,8 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 	return health, problems
 }
 
-// nodeState returns the state that administrators see. The planner treats an awaited store as unreachable, but it may
-// be live.
+// nodeState returns the state that administrators see. A store whose first heartbeat is still awaited is shown as
+// unknown, because it may be live, although the planner treats it as unreachable.
 func (m *member) nodeState() vipkvpb.NodeState {
 	switch {
 	case m.state == schedule.Live:

@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// KV is a record of the system range: a key of tenant 0, without the tenant prefix, and its value.
+// KV is a record of the system range. Its key belongs to tenant 0, the system tenant, and omits the tenant prefix.
 type KV struct {
 	Key, Value []byte
 }
@@ -50,7 +50,8 @@ type Config struct {
 	// IDBlock is how many ids are reserved by one save: 1000 by default. A failover skips the reserved ids that are
 	// still unused.
 	IDBlock uint64
-	// LocalityLevels names the keys of a node's locality, the outermost first: region, zone, rack, host by default.
+	// LocalityLevels lists the keys of a node's locality map that describe failure domains, the largest first: region,
+	// zone, rack, host by default.
 	LocalityLevels []string
 	// Schedule configures the planner.
 	Schedule schedule.Config
@@ -83,9 +84,9 @@ func DefaultConfig() Config {
 func (c Config) Validate() error {
 	switch {
 	case c.Tick <= 0 || c.FlushEvery <= 0 || c.SaveTimeout <= 0:
-		return fmt.Errorf("placement: intervals must be positive")
+		return fmt.Errorf("placement: Tick, FlushEvery and SaveTimeout must be positive")
 	case c.FlushMax < 1 || c.IDBlock < 1:
-		return fmt.Errorf("placement: flush size and id block must be positive")
+		return fmt.Errorf("placement: FlushMax and IDBlock must be positive")
 	case c.UnreachableAfter < 2*c.Tick || c.LostAfter < c.UnreachableAfter:
 		return fmt.Errorf("placement: UnreachableAfter (%v) must be at least two ticks, LostAfter (%v) no shorter",
 			c.UnreachableAfter, c.LostAfter)

@@ -7,7 +7,7 @@
 // no new replicas. The timestamp oracle is package tso; the node starts and stops it together with the driver.
 //
 // A member is a node of the cluster, together with its single store. A store is live while it sends heartbeats,
-// unreachable after a short silence, and lost after a long one, at which point its replicas are replaced. A range's
+// unreachable after a short silence, and lost after a long one. The replicas of a lost store are replaced. A range's
 // descriptor lists its span and replicas, and its epoch is the descriptor's version. The range map holds the newest
 // known descriptor of each range.
 //
@@ -22,26 +22,27 @@
 //
 // Invariants:
 //
-//	I1. Results of Join and AllocateIDs are saved before they are returned, under the term of the activation. No id is
+//	I1. Results of Join and AllocateIDs are saved, in the term of the activation, before they are returned. No id is
 //	    ever handed out twice.
-//	I2. A range's report counts only if neither its term nor its epoch is older than the known ones. In the range map no
-//	    two ranges overlap; the newer version wins.
-//	I3. A replica is declared removed only if a descriptor of its range is newer than the replica (the replica's id is
-//	    below NextReplicaId) and does not list it. Replica ids are never reused, so the descriptor need not be the
-//	    latest one.
+//	I2. A leader's report of a range is accepted only if its term and epoch are at least as new as those already
+//	    known. In the range map no two ranges overlap; of two overlapping descriptors, the one with the higher version
+//	    stays.
+//	I3. A replica is declared removed only if a descriptor of its range does not list it, although the replica was
+//	    added before that descriptor (its id is below NextReplicaId). Replica ids are never reused, so the descriptor
+//	    need not be the latest one.
 //	I4. A store is lost only after it has sent no heartbeat for LostAfter, or for the longer time that an
 //	    administrator passed to Drain. Time before the activation does not count, nor do pauses of the driver itself.
-//	I5. A range is scheduled only after its leader reported to this activation.
+//	I5. Changes to a range are planned only after its leader has reported to this activation.
 //	I6. Every State call carries the term of its activation. Saves run one at a time, so an older record never
 //	    overwrites a newer one.
 //	I7. A node is removed only while it is silent and its store holds no replica, so a removal takes no replica from a
 //	    range. The record of a removed node stays forever.
-//	I8. A range counts as having lost its quorum only if no leader reports it and the stores of its voters have had time
-//	    to send a heartbeat to this activation.
+//	I8. A range counts as having lost its quorum only if no leader reports it and too few of its voters are on live
+//	    stores. A new activation first gives each store time to send a heartbeat.
 //
 // Goroutines and locks: Driver.mu guards the activation and is never held across State calls. Driver.saveToken, a
-// channel of capacity 1, admits one writer to State. Driver.Run owns two loops: ticks and flushes. All times come from
-// Config.NowMs.
+// channel of capacity 1, lets only one goroutine at a time call State.Save. Driver.Run owns two loops: ticks and
+// flushes. All times come from Config.NowMs.
 //
 // How to test it: `go test -race ./placement/...`; call Tick and Flush directly with a fake clock, as TestCluster does.
 //

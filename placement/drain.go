@@ -13,11 +13,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// downForMax bounds how long a drained node may be silent before its replicas are replaced.
+// downForMax bounds DrainNodeRequest.DownForMs: the time for which a drained node may be silent before its replicas are
+// replaced.
 const downForMax = 7 * 24 * time.Hour
 
 // Drain keeps leaders and new replicas off a node until the drain is undone. It also sets how long the node may be
-// silent before its replicas are replaced. It returns once this is saved; the next ticks move the leaders.
+// silent before its replicas are replaced. It returns once the node's record is saved; the next ticks move the leaders.
 //
 // It fails with NotLeader if the driver is not active, and with InvalidArgument if the node is unknown or was removed.
 // After an error from State, the change may still take effect.

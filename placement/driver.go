@@ -81,13 +81,14 @@ func (d *Driver) Activate(ctx context.Context, term uint64) error {
 		m.lastHeartbeatMs = now
 	}
 	a.updateStates(now, &d.cfg)
-	a.plan(&d.cfg) // no range has reported yet, so this only initialises the view and health
+	a.plan(&d.cfg) // no range has reported yet, so this only initialises planner and health
 	d.mu.act, d.mu.lastTickMs = a, now
 	d.cfg.Logger.Info("placement driver active",
 		"term", term, "nodes", len(a.members), "ranges", len(a.ranges.ordered))
 	return nil
 }
 
+// staleLocked reports whether term is too old to be activated.
 func (d *Driver) staleLocked(term uint64) bool {
 	return term <= d.mu.retiredTerm || (d.mu.act != nil && term <= d.mu.act.term)
 }
@@ -119,7 +120,7 @@ func (d *Driver) Active() (term uint64, ok bool) {
 	return d.mu.act.term, true
 }
 
-// notLeader is the error of a driver that is not active. The node adds the address of the active one.
+// notLeader is the error of a driver that is not active. The caller in the node adds the address of the active driver.
 func notLeader() error {
 	return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(proto.SystemRange)}}
 }

@@ -13,13 +13,14 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// nodeInfoMax bounds a node's names and addresses, in bytes: every node keeps them, and every answer to a heartbeat
-// contains them.
+// nodeInfoMax bounds a node's names and addresses, in bytes. The limit is needed because every node keeps them, and
+// every heartbeat response contains them.
 const nodeInfoMax = 4 << 10
 
-// Join admits a node by its public key. A node without an id gets a new one, which is also its store's id; the record
-// is saved before the answer. A repeated request with the same key gets the same ids. A request with an id comes from a
-// member that has lost its key: it gets a new certificate, and the old one becomes invalid.
+// Join adds a node to the cluster. The request's public key identifies the node. A node without an id gets a new one,
+// which is also its store's id; the record is saved before the answer. A retry with the same key gets the same ids. A
+// request with an id comes from a member that has lost its key: it gets a new certificate, and the old one becomes
+// invalid.
 //
 // Join fails with NotLeader if the driver is not active, and passes on errors from State. It fails with InvalidArgument
 // if the given id is unknown or was removed, if a live node asks for a new certificate, or if the peer address belongs
@@ -32,8 +33,8 @@ func (d *Driver) Join(
 		return nil, rpcerr.Invalid("node.peer_address", "is needed to join")
 	}
 	if size := gproto.Size(info); size > nodeInfoMax {
-		return nil, rpcerr.Invalid("node", fmt.Sprintf("has %d bytes of names and addresses, the "+
-			"limit is %d",
+		return nil, rpcerr.Invalid("node", fmt.Sprintf(
+			"has %d bytes of names and addresses, the limit is %d",
 			size, nodeInfoMax))
 	}
 	if err := d.acquireSaveToken(ctx); err != nil {
@@ -203,6 +204,7 @@ func (d *Driver) AllocateIDs(
 	return &internalpb.AllocateIdsResponse{First: first}, nil
 }
 
+// saveAndTakeIDs saves a higher limit for the allocator, which reserves a new block of ids, and takes count ids.
 func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64, err error) {
 	if err := d.acquireSaveToken(ctx); err != nil {
 		return 0, err
@@ -230,7 +232,7 @@ func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64
 	}
 }
 
-// takeIDs takes ids from the saved block. If the block has too few left, it returns 0 and the current activation.
+// takeIDs takes ids from the reserved block. If the block has too few left, it returns 0 and the current activation.
 func (d *Driver) takeIDs(count uint64) (first uint64, a *activation, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

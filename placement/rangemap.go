@@ -18,7 +18,8 @@ type rangeMap struct {
 	byID    map[proto.RangeID]*schedule.Range
 	ordered []*schedule.Range // sorted by id; the planner's input
 	byStart *btree.BTreeG[*schedule.Range]
-	// displaced holds the ranges that lost at least a part of their span to a newer range and have not reported since.
+	// displaced holds the ranges whose known descriptor is stale: a newer range covers at least a part of their span,
+	// usually after a split. They are not in byStart, and stay here until their leader reports a newer descriptor.
 	displaced map[proto.RangeID]*schedule.Range
 }
 
@@ -158,8 +159,8 @@ func (m *rangeMap) displacedAt(key []byte) *schedule.Range {
 	return best
 }
 
-// newer orders descriptors of different ranges by version, then by id. The order is total, so the result does not
-// depend on the order of map iteration.
+// newer reports whether a is newer than b. It compares descriptors of different ranges by version, then by range id.
+// The order is total, so the result of displacedAt does not depend on the order of map iteration.
 func newer(a, b *internalpb.Descriptor) bool {
 	av, bv := a.GetEpoch().GetVersion(), b.GetEpoch().GetVersion()
 	return av > bv || (av == bv && a.GetRangeId() > b.GetRangeId())

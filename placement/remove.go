@@ -13,7 +13,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// ErrNotRemovable means that the node cannot be removed now. The error that wraps it says why, and what to do.
+// ErrNotRemovable means that the node cannot be removed now. The error that wraps it gives the reason and the remedy.
 var ErrNotRemovable = errors.New("cannot be removed now")
 
 // removedError is the error for a request about a removed node.
@@ -84,7 +84,7 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 	wait := (cfg.UnreachableAfter - silent).Truncate(time.Second) + time.Second
 	switch held := a.rangesOn(m.store()); {
 	case silent <= cfg.UnreachableAfter && m.reported:
-		return refuse("it runs, or ran until a moment ago: stop it, and try again %v later", wait)
+		return refuse("it is running, or was a moment ago: stop it, and try again %v later", wait)
 	case silent <= cfg.UnreachableAfter:
 		return refuse("the placement driver has just started and does not know yet "+
 			"whether the node runs: try again in %v", wait)

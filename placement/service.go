@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	lookupMax   = 1000
-	allocateMax = 100_000
+	lookupMax   = 1000    // the most ranges that Lookup returns
+	allocateMax = 100_000 // the most ids that one call of AllocateIDs hands out
 )
 
 // Heartbeat stores a store's report and returns the cluster's members and the scheduling steps for the store. It does
@@ -42,7 +42,7 @@ func (d *Driver) Heartbeat(
 	}
 	if req.GetChangesOnly() &&
 		(!m.reported || boot != m.bootEpoch || req.GetSequence() != m.sequence+1) {
-		resp.WantsAll = true
+		resp.WantsAll = true // this driver lacks the report that the changes are based on
 		return resp, nil
 	}
 	draining := req.GetDraining() || req.GetSlowDisk() || req.GetLowDisk()
@@ -58,8 +58,8 @@ func (d *Driver) Heartbeat(
 	m.unreached = req.GetUnreached()
 	a.updateNode(m, req.GetNode())
 	if issue := req.GetStore().GetIssue(); issue > m.rec.GetIssue() {
-		// Issue is the certificate's number. After a restore from a copy, the node may hold a newer certificate than
-		// the restored record shows.
+		// Issue numbers the certificates that the node was given. If the records were restored from an older copy, the
+		// node may hold a newer certificate than its record shows.
 		rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 		rec.Issue = issue
 		m.rec = rec
@@ -83,7 +83,7 @@ func (d *Driver) Heartbeat(
 	return resp, nil
 }
 
-// applyReports stores the ranges of a heartbeat, and updates the set of ranges that the member leads.
+// applyReports stores the range reports of a heartbeat, and updates the set of ranges that the member leads.
 func (a *activation) applyReports(m *member, req *internalpb.HeartbeatRequest) {
 	notLed := map[proto.RangeID]struct{}{} // ranges that the member no longer leads
 	if !req.GetChangesOnly() {
