@@ -87,6 +87,7 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 	}
 }
 
+// spread returns the difference between the highest and the lowest count among the stores.
 func spread(stores []*load, count func(*load) int) int {
 	lo, hi := count(stores[0]), count(stores[0])
 	for _, l := range stores {
@@ -95,14 +96,15 @@ func spread(stores []*load, count func(*load) int) int {
 	return hi - lo
 }
 
-// hop is one transfer of a chain.
+// hop is one transfer in a chain: the range to transfer, and the store that leads it now.
 type hop struct {
 	from proto.StoreID
 	r    *Range
 }
 
 // transferChain begins the shortest chain of transfers from the given store to any store whose leader count is lower by
-// more than the tolerance. It returns the number of transfers that it began.
+// more than the tolerance. It searches breadth first through led, which lists the movable ranges that each store leads.
+// It returns the number of transfers that it began.
 func (p *Planner) transferChain(led map[proto.StoreID][]*Range, from *load, tolerance int) int {
 	cameFrom := map[proto.StoreID]hop{from.ID: {}}
 	queue := []proto.StoreID{from.ID}
@@ -129,6 +131,7 @@ func (p *Planner) transferChain(led map[proto.StoreID][]*Range, from *load, tole
 	return 0
 }
 
+// beginChain begins all transfers of the chain that transferChain has found, and returns their number.
 func (p *Planner) beginChain(cameFrom map[proto.StoreID]hop, from, to proto.StoreID) int {
 	n := 0
 	for at := to; at != from; at = cameFrom[at].from {
@@ -170,7 +173,8 @@ func (p *Planner) balanceReplicas(c *Cluster) {
 	}
 }
 
-// moveOne begins the move of one replica. It returns false if no move is possible or needed.
+// moveOne begins the move of one replica, to a store with fewer than limit incoming replicas. ranges lists the movable
+// ranges on each store. moveOne returns false if no move is possible or needed.
 func (p *Planner) moveOne(ranges map[proto.StoreID][]*Range, stores []*load, tolerance, limit int) bool {
 	slices.SortFunc(stores, func(a, b *load) int {
 		return cmp.Or(cmp.Compare(b.replicas, a.replicas), cmp.Compare(a.ID, b.ID))
@@ -199,8 +203,8 @@ func (p *Planner) moveOne(ranges map[proto.StoreID][]*Range, stores []*load, tol
 }
 
 // pickReplica chooses a replica to move from the source store (from) to the target store (to), and returns it with its
-// range. The range must have no replica on the target, and the move must not make its replicas share more locality
-// levels. pickReplica prefers ranges that the source does not lead.
+// range. The range must have no replica on the target, and the move must not put more of its replicas into the same
+// failure domains (sharedLevels). pickReplica prefers ranges that the source does not lead.
 func (p *Planner) pickReplica(ranges []*Range, from, to *load) (*Range, *internalpb.Replica) {
 	var fallback *Range
 	for _, r := range ranges {

@@ -23,7 +23,8 @@ func (v *view) healthy(r *Range) (liveVoters int, ok bool) {
 	return liveVoters, ok
 }
 
-// replicaGroups groups a range's replicas by role and state of the store.
+// replicaGroups groups a range's replicas by their role and the state of their store. Learners on unreachable stores
+// are in no group.
 type replicaGroups struct {
 	voters       []*internalpb.Replica // voters on live and unreachable stores
 	unreachable  int                   // number of voters on unreachable stores
@@ -115,6 +116,7 @@ func (p *Planner) blockedReason(r *Range) string {
 	return fmt.Sprintf("its leader's store %d is %s", r.Leader, p.view.state(r.Leader))
 }
 
+// noHeartbeatText names the stores of the range's voters that are not live.
 func (v *view) noHeartbeatText(r *Range) string {
 	var ids []proto.StoreID
 	for _, rep := range r.Desc.GetReplicas() {
@@ -125,9 +127,10 @@ func (v *view) noHeartbeatText(r *Range) string {
 	return "no heartbeat from " + storeList(ids)
 }
 
-// grow returns the operator that brings a range to Config.Replicas voters in one joint step, in which lost voters leave
-// (I3). It promotes existing learners first. If there are too few stores, the returned note says so. In that case the
-// operator is nil, except that a range with a single voter still gets a learner as a second copy.
+// grow returns the operator that brings a range to Config.Replicas voters in one joint step, which also removes the
+// lost voters (I3). It promotes existing learners before it adds new ones. If there are too few stores, the returned
+// note says so. In that case the operator is nil, except that a range with a single voter still gets a learner as a
+// second copy.
 func (p *Planner) grow(r *Range, m *replicaGroups, need int) (o *operator, note string) {
 	v := p.view
 	taken, others := map[proto.StoreID]bool{}, []proto.StoreID{}

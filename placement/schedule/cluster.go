@@ -9,7 +9,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// StoreState is the driver's judgement of a store.
+// StoreState says whether a store is alive, as far as the driver can tell from its heartbeats.
 type StoreState uint8
 
 // The states of a store. The zero value is the safest assumption.
@@ -96,6 +96,7 @@ func (r *Range) replica(id uint64) *internalpb.Replica {
 	return nil
 }
 
+// joint reports whether the range is in a joint configuration.
 func (r *Range) joint() bool {
 	for _, rep := range r.Desc.GetReplicas() {
 		switch rep.GetRole() {
@@ -117,8 +118,8 @@ func (r *Range) progress(id uint64) *internalpb.ReplicaProgress {
 }
 
 // caughtUp reports whether a replica is active and at most lag entries behind the leader (I2). The replica must also
-// have acknowledged an entry. Otherwise an empty learner could pass: raft counts a new learner as active before its
-// first answer, and a young range has fewer than lag entries in all.
+// have acknowledged an entry. Otherwise an empty learner could count as caught up: raft regards a new learner as active
+// before its first answer, and the whole log of a new range may be shorter than lag.
 func (r *Range) caughtUp(id uint64, lag uint64) bool {
 	p := r.progress(id)
 	return p.GetRecentlyActive() && p.GetMatch() > 0 && !r.lags(id, lag)
@@ -131,6 +132,7 @@ func (r *Range) lags(id uint64, lag uint64) bool {
 	return p != nil && (p.GetInSnapshot() || p.GetMatch()+lag < r.Applied)
 }
 
+// match returns the last log index that a replica has acknowledged, or 0 if that is unknown.
 func (r *Range) match(id uint64) uint64 { return r.progress(id).GetMatch() }
 
 // inOldHalf and inNewHalf select the voters of the two halves of a joint configuration. Outside of one, both select
@@ -143,21 +145,21 @@ func inNewHalf(rep *internalpb.Replica) bool {
 	return rep.GetRole() == internalpb.ReplicaRole_VOTER || rep.GetRole() == internalpb.ReplicaRole_VOTER_INCOMING
 }
 
-// Config configures a Planner. The driver sets the length of a tick: 200 ms by default.
+// Config configures a Planner. Times are in ticks, whose length the driver sets: 200 ms by default.
 type Config struct {
 	// Replicas is how many voters a range should have: 3 by default. It must be odd.
 	Replicas int
 	// AddsPerStoreMax is how many replicas a store may receive at once: 4 by default. Moves for balance use half of it.
 	AddsPerStoreMax int
-	// ChecksPerTick is how many ranges in need of repair are checked in one tick: 1000 by default. It bounds the
-	// duration of a tick. The number of repairs is usually bounded by AddsPerStoreMax.
+	// ChecksPerTick is how many ranges in need of repair are checked in one tick: 1000 by default. It bounds the work
+	// that one call of Tick does. The number of concurrent repairs is usually bounded by AddsPerStoreMax instead.
 	ChecksPerTick int
 	// TransfersPerTick is how many leader transfers for balance may begin in one tick: 4 by default.
 	TransfersPerTick int
 	// DrainsPerTick is how many leader transfers off draining stores may begin in one tick: 64 by default.
 	DrainsPerTick int
-	// LeaderTolerance and ReplicaTolerance are the largest differences between two stores that need no balancing: 1 by
-	// default.
+	// LeaderTolerance and ReplicaTolerance are how much the numbers of leaders, and of replicas, may differ between two
+	// stores before balancing starts: 1 by default.
 	LeaderTolerance, ReplicaTolerance int
 	// TolerancePercent expresses the tolerance as a percentage of the mean number of leaders or replicas per store: 2
 	// by default. The larger of the absolute and the relative tolerance applies.

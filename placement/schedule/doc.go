@@ -3,7 +3,8 @@
 // deterministic and PURE: no clock, no locks, no I/O, and no output depends on the order of a map.
 //
 // Package placement collects the state of the cluster and sends the steps to leaders. Stores split ranges by themselves
-// (package raftstore). Ranges are not merged, and not moved by load.
+// (package raftstore). Ranges are never merged, and balancing looks only at the numbers of replicas and leaders, not at
+// traffic.
 //
 // A store is live, unreachable or lost, depending on how long ago it last sent a heartbeat (StoreState). A draining
 // store is one that should give up its leaders. Voters are replaced through a Raft joint configuration, whose old half
@@ -18,7 +19,7 @@
 //  3. It moves leaders off draining stores and balances them (drainLeaders, balanceLeaders).
 //  4. It balances the replicas (balanceReplicas).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
-//     the descriptor shows that it is done. Steps are idempotent, so resending is safe.
+//     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
 // The number of replicas is Config.Replicas, three by default. On fewer than three stores, a range has one voter: two
 // voters would be less available, because the range would stop when either of them is lost. A second store gets a
@@ -33,10 +34,10 @@
 //	    snapshot, and is close to the leader's applied index.
 //	I3. A dead voter leaves in the same joint step in which its replacement becomes a voter, never before.
 //	I4. Every step carries the epoch of the descriptor that the decision was based on.
-//	I5. A range has at most one operator. It is cancelled when the range is split or merged, or when another request
-//	    changes its replicas.
-//	I6. Balancing moves a leader or replica only if the counts of two stores differ by more than the tolerance. Running
-//	    operators count as if they were done. So a balanced cluster stays unchanged.
+//	I5. A range has at most one operator. It is cancelled when the range is split or merged, or when its replicas are
+//	    changed by a request that is not one of the operator's steps.
+//	I6. Balancing moves a leader or replica only if the counts of two stores differ by more than the tolerance. The
+//	    counts include the effects of running operators. So a balanced cluster stays unchanged.
 //	I7. When a range needs a change that cannot be made now, Planner.Note says why.
 //
 // Goroutines and locks: none; the caller serialises calls.

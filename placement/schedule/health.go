@@ -14,15 +14,15 @@ type Health struct {
 	// WithoutLeader counts the ranges that no leader on a live store has reported. Their keys can be neither read nor
 	// written.
 	WithoutLeader uint32
-	// WithoutQuorum counts those ranges without a leader that also have too few live voters to elect a leader.
+	// WithoutQuorum counts the ranges in WithoutLeader that have too few live voters to elect a leader.
 	WithoutQuorum uint32
 	// UnderReplicated counts the ranges with fewer live, up-to-date voters than they should have, given Config.Replicas
 	// and the number of stores.
 	UnderReplicated uint32
 }
 
-// Assess counts a range in h and describes its problem. It returns "" when the range has a leader and Config.Replicas
-// live, up-to-date voters. It uses the stores of the last Tick.
+// Assess adds a range to the counts in h, and describes the range's problem. It returns "" when the range has a leader
+// and Config.Replicas live, up-to-date voters. It uses the stores' states as of the last Tick.
 func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 	v := p.view
 	h.Ranges++

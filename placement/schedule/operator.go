@@ -53,7 +53,7 @@ type operator struct {
 	version, conf uint64
 
 	progressTick uint64 // tick of the last progress
-	matchSum     uint64 // sum of the match indexes of learners that catch up; any change is progress
+	matchSum     uint64 // sum of the lagging learners' match indexes; a change counts as progress
 }
 
 func newOperator(r *Range, kind Kind, reason string, steps ...step) *operator {
@@ -63,6 +63,7 @@ func newOperator(r *Range, kind Kind, reason string, steps ...step) *operator {
 	}
 }
 
+// done reports whether the range's last report shows that the step has taken effect.
 func (s *step) done(r *Range) bool {
 	switch s.action {
 	case addLearner:
@@ -135,7 +136,7 @@ func (o *operator) timedOut(r *Range, tick uint64, cfg *Config) bool {
 	return tick-o.progressTick > limit
 }
 
-// targets returns the stores that the remaining steps need.
+// targets returns the stores on which the remaining steps add a learner, promote one, or place the leader.
 func (o *operator) targets() []proto.StoreID {
 	var out []proto.StoreID
 	for _, s := range o.steps[o.current:] {

@@ -10,7 +10,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Event records that an operator began or ended. It is for the events log.
+// Event records that an operator began or ended. The driver logs it.
 type Event struct {
 	Range proto.RangeID
 	Kind  Kind
@@ -70,7 +70,8 @@ func (p *Planner) Tick(c *Cluster) []Event {
 // Skip advances the time by one tick without any decision.
 func (p *Planner) Skip() { p.tick++ }
 
-// BusyRanges counts the running operators and the ranges that back off. While it is not 0, Tick has work to do.
+// BusyRanges counts the running operators and the ranges that are backing off after a timeout. While it is not 0, Tick
+// has work to do.
 func (p *Planner) BusyRanges() int { return len(p.ops) + len(p.backoff) }
 
 // Note describes the running operator of a range, or the reason why a needed change is not made. Administrators see it.
@@ -116,6 +117,7 @@ func (p *Planner) busy(id proto.RangeID) bool {
 	return ok
 }
 
+// advance advances all operators, and ends those that are done, cancelled or timed out.
 func (p *Planner) advance(c *Cluster) {
 	keep := p.ops[:0]
 	for _, o := range p.ops {
@@ -182,6 +184,7 @@ func (p *Planner) note(r *Range, text string) {
 	}
 }
 
+// noteOperator adds the operator's current step, and the reason why it waits, if any, to the range's note.
 func (p *Planner) noteOperator(o *operator, r *Range) {
 	text := string(o.kind) + ": "
 	if before := p.notes[o.rangeID]; before != "" {
@@ -228,8 +231,9 @@ func (p *Planner) repairOne(r *Range) {
 	p.begin(o, r)
 }
 
-// triage sorts the ranges that need repair by urgency: the system range, then those with the fewest live voters.
-// Ranges without a live leader come last, because nothing can be done for them now.
+// triage finds the ranges that need repair, and groups them by urgency. The most urgent group comes first: the system
+// range, then those with the fewest live voters. Ranges without a live leader come last, because nothing can be done
+// for them now.
 func (p *Planner) triage(c *Cluster) [][]*Range {
 	levels := make([][]*Range, p.cfg.Replicas+3)
 	for _, r := range c.Ranges {

@@ -8,7 +8,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// load is a store with its number of replicas and leaders. Running operators count as if they were done.
+// load is a store together with its numbers of replicas and leaders. The numbers include the effects of running
+// operators.
 type load struct {
 	Store
 	replicas int
@@ -189,6 +190,7 @@ func (v *view) transferBlocked(o *operator, r *Range) string {
 	return ""
 }
 
+// hasSpace reports whether a store has enough free disk space for a new replica, or has not reported its capacity.
 func (v *view) hasSpace(l *load) bool {
 	return l.CapacityBytes == 0 || l.AvailableBytes >= l.CapacityBytes/100*uint64(v.cfg.LowSpacePercent)
 }
@@ -197,8 +199,8 @@ func (v *view) hasSpace(l *load) bool {
 // Stores in the taken set are excluded.
 //
 // Of the live stores with space, only those that share the fewest locality levels with the other replicas are
-// candidates. Of the candidates with fewer than addsMax incoming replicas, it picks the one with the fewest
-// replicas. If all candidates are busy, it returns no store rather than one with worse isolation. When it returns no
+// candidates. Of the candidates with fewer than addsMax incoming replicas, it picks the one with the fewest replicas.
+// If all candidates are at that limit, it returns no store rather than one that shares more levels. When it returns no
 // store, it also returns the reason, which is empty if there are simply too few live stores.
 func (v *view) pickTarget(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
 	var eligible []*load
@@ -242,7 +244,8 @@ func (v *view) pickTarget(taken map[proto.StoreID]bool, others []proto.StoreID, 
 	return nil, why
 }
 
-// sharedLevels counts the locality levels that a store shares with each of the others. Fewer is safer.
+// sharedLevels counts the locality levels, such as zone or rack, that a store shares with each of the others, and
+// returns the sum. The lower the sum, the fewer replicas one failure can affect.
 func (v *view) sharedLevels(id proto.StoreID, others []proto.StoreID) int {
 	l := v.load(id)
 	n := 0
@@ -260,8 +263,8 @@ func (v *view) sharedLevels(id proto.StoreID, others []proto.StoreID) int {
 	return n
 }
 
-// tolerance returns the largest difference between two stores that needs no balancing, given the mean number of leaders
-// or replicas per store.
+// tolerance returns how much the numbers of leaders or replicas may differ between two stores before balancing starts.
+// mean is the mean number per store.
 func (v *view) tolerance(configured int, mean int) int {
 	return max(configured, mean*v.cfg.TolerancePercent/100)
 }
