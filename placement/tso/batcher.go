@@ -11,8 +11,8 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// Fetch takes count consecutive timestamps from the oracle. It finds the node that serves, and retries within ctx as
-// it sees fit.
+// Fetch takes count consecutive timestamps from the oracle. It finds the node on which the oracle serves, and may retry
+// until ctx ends.
 type Fetch func(ctx context.Context, count uint32) (first proto.Timestamp, err error)
 
 // BatcherConfig configures a Batcher.
@@ -40,7 +40,7 @@ func DefaultBatcherConfig() BatcherConfig {
 // Validate checks the config.
 func (c BatcherConfig) Validate() error {
 	if c.CallsMax < 1 || c.BatchMax < 1 || c.BatchMax > CountMax || c.QueueMax < 1 || c.CallTimeout <= 0 {
-		return fmt.Errorf("tso: batcher limits out of range: %+v", c)
+		return fmt.Errorf("tso: batcher limits must be positive, and BatchMax at most CountMax: %+v", c)
 	}
 	return nil
 }
@@ -154,6 +154,7 @@ func (b *Batcher) takeBatch() (batch []*request, count int) {
 	return batch, count
 }
 
+// call fetches count timestamps in one call, and divides them among the requests of the batch.
 func (b *Batcher) call(ctx context.Context, fetch Fetch, batch []*request, count int) {
 	callCtx, cancel := b.cfg.Wait.WithTimeout(ctx, b.cfg.CallTimeout)
 	defer cancel()

@@ -4,9 +4,9 @@ package tso
 // 1/slewDivisor of a second.
 const slewDivisor = 10
 
-// Clock is the cluster's time as one oracle keeps it: it follows elapsed time, but runs slightly faster or slower until
-// it reaches a target. It reads no clock itself: callers pass mono, the reading of a monotonic clock. All times are in
-// microseconds. The zero value begins at 0.
+// Clock is the cluster's time as one oracle keeps it. It advances with a monotonic clock, but runs slightly faster or
+// slower until it has reached a target (see Aim). It reads no clock itself: callers pass mono, the reading of the
+// monotonic clock. All times are in microseconds. The zero value begins at 0.
 type Clock struct {
 	baseTime int64 // the cluster's time when the monotonic clock showed baseMono
 	baseMono int64 // the monotonic clock at the last Aim or Forward
@@ -21,7 +21,9 @@ func (c *Clock) At(mono int64) int64 {
 	return c.baseTime + elapsed + min(max(c.gap, -slewMax), slewMax)
 }
 
-// Aim makes the time drift into [low, high] from now on. Inside that span the time runs as fast as the monotonic clock.
+// Aim sets the target: from now on the time runs faster while it is below low, and slower while it is above high. Both
+// limits are given as of mono, and advance with the monotonic clock. Between them, the time runs as fast as the
+// monotonic clock.
 func (c *Clock) Aim(mono, low, high int64) {
 	elapsed := max(0, mono-c.baseMono)
 	// Clock.At divides the elapsed time by slewDivisor and rounds down. Carry the remainder over to the next period, or

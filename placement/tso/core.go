@@ -9,9 +9,11 @@ import (
 )
 
 const (
+	// logicalMax is the number of timestamps in one millisecond.
 	logicalMax = 1 << proto.TimestampLogicalBits
 
-	// DefaultWindowMs is how far the saved bound lies ahead of the time. A new leader skips at most that much.
+	// DefaultWindowMs is how far the saved bound lies ahead of the cluster's time. Timestamps jump forward by about
+	// that much at most when the leader changes.
 	DefaultWindowMs = 3000
 	// CountMax is the most timestamps that one call may take. They must fit into one millisecond.
 	CountMax = logicalMax - 1
@@ -34,8 +36,8 @@ const (
 	serving                // hands out timestamps
 )
 
-// PendingSave describes one write of the bound. Version is that write's MVCC timestamp: a timestamp below the new bound
-// and above all timestamps taken so far. It is never handed out to a caller.
+// PendingSave describes one write of the bound. Like any write, it needs an MVCC timestamp, which is Version. Version
+// is below the new bound and above all timestamps taken so far, and is never handed out to a caller.
 type PendingSave struct {
 	Generation uint64
 	Term       uint64
@@ -54,8 +56,8 @@ type Core struct {
 	retiredTerm uint64 // Start refuses terms up to this one; raised by Stop
 
 	// physical and logical are the next free timestamp. They never go back, not even when a new incarnation begins.
-	physical int64
-	logical  int64
+	physical int64 // milliseconds since 1970
+	logical  int64 // the counter within that millisecond
 	// bound is the highest bound of this incarnation whose save was acknowledged (I1), or 0 before the first.
 	bound  int64
 	saving bool // a save is in flight; there is at most one
@@ -170,8 +172,8 @@ func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.physical+headroomMs) }
 
 // Extend returns the next save if one is due and none is in flight. A save is due when the bound is within half a
-// window of nowMs, or within half of headroomMs of the next timestamp. The caller sets force to make it due at once,
-// when the list of members that is saved with the bound has changed.
+// window of nowMs, or within half of headroomMs of the next timestamp. If force is true, a save is due at once. The
+// caller sets force when Bound.Members has changed.
 func (c *Core) Extend(nowMs int64, force bool) (PendingSave, bool) {
 	if c.phase != serving || c.saving {
 		return PendingSave{}, false

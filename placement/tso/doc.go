@@ -2,9 +2,9 @@
 // leader. It also keeps the cluster's time, which no single node's clock can move.
 //
 // The oracle serves on the node that leads the system range. It saves one record, the bound, which is an upper limit on
-// all timestamps handed out. It does so through a Saver, which refuses writes of a node that no longer leads.
-// Package kv/member implements the Saver with the system range. The oracle never reads a wall clock: nodes report
-// theirs.
+// all timestamps handed out. It saves the bound through a Saver, which refuses writes of a node that no longer leads.
+// Package kv/member implements the Saver with the system range. The oracle never reads a wall clock: the nodes report
+// their wall clocks to it.
 //
 // A timestamp consists of a physical part, in milliseconds since 1970, and a logical counter. An incarnation is one run
 // of the oracle, from Start to Stop; a number called its generation identifies it. A block is a run of consecutive
@@ -26,32 +26,32 @@
 //  3. Heartbeat responses carry Oracle.Time, which each node keeps in memory.
 //  4. A new oracle continues from the time that its node remembers (timekeeper.begin).
 //
-// After a full stop, no node remembers the time. It then starts near the saved bound, and jumps forward once a majority
-// has reported its clocks. While it may still jump, the time is called uncertain.
+// After a full stop, no node remembers the time. The cluster's time then starts near the saved bound, and jumps forward
+// once a majority of the nodes have reported their clocks. While the time may still jump, it is called uncertain.
 //
 // Invariants:
 //
 //	I1. Every timestamp handed out has a physical part below a bound whose save was acknowledged.
 //	I2. An incarnation starts above the bound that it loaded, and serves only after its own first bound was saved.
-//	I3. Within an incarnation every block lies above all earlier ones. Right after a failover the cluster's time may be
-//	    below the old bound, but timestamps stay above that bound.
-//	I4. The outcome of a load or save counts only for the incarnation that started it: each carries its generation. A
-//	    late outcome of an older incarnation changes nothing.
-//	I5. A block is handed out only after this node is known to have led the system range, in the oracle's term, at a
-//	    moment after the block was taken. Otherwise the block is discarded.
+//	I3. Within an incarnation every block lies above all earlier ones. Right after a failover the cluster's time may
+//	    be below the previous incarnation's bound, but timestamps are still above that bound.
+//	I4. The outcome of a load or save counts only for the incarnation that started the load or save, as identified by
+//	    its generation. A late outcome of an older incarnation changes nothing.
+//	I5. A block is handed out only if this node confirms, after taking the block, that it still leads the system range
+//	    in the oracle's term. Otherwise the block is discarded.
 //	I6. (Batcher) A request gets its timestamps from a call to the oracle that was sent after the request arrived.
 //	    Nothing is cached.
-//	I7. While a minority of the members' clocks is wrong, the time stays within the span of the correct ones. Without
-//	    readings from a majority it advances by elapsed time alone.
+//	I7. As long as only a minority of the nodes have wrong clocks, the cluster's time stays between the earliest and
+//	    the latest correct clock. Without readings from a majority, it advances at the rate of the monotonic clock.
 //	I8. The Clock advances by 0.9 to 1.1 seconds per elapsed second, and never goes back. It jumps forward only after
 //	    a full stop or at an administrator's request (Oracle.Correct).
 //	I9. Nodes never remember an uncertain time (see Oracle.Time).
 //
 // Correctness across leaders also depends on the contract of Saver.
 //
-// Goroutines and locks: Core, Clock and timekeeper have neither; a simulator drives them directly. Oracle.mu guards
-// them and is never held across Saver or Confirm calls. Oracle.Run is one loop that extends the bound and follows the
-// clocks. Batcher.mu guards the queue; Batcher.Run owns the loops that fetch.
+// Goroutines and locks: Core, Clock and timekeeper have no goroutines or locks; a simulator drives them directly.
+// Oracle.mu guards them and is never held across Saver or Confirm calls. Oracle.Run is one loop that extends the bound
+// and follows the clocks. Batcher.mu guards the queue; Batcher.Run owns the loops that fetch.
 //
 // How to test it: `go test -race ./placement/tso`. TestLeadersInSequence and TestWrongClocksDoNotMoveTheTime check the
 // main properties. ADR 0008 and 0012 record the decisions.

@@ -28,12 +28,12 @@ var ErrFewClocks = errors.New("too few nodes reported their clocks lately to cor
 type Bound struct {
 	Ms uint64 // all timestamps handed out are below this millisecond; 0 before the first
 	// Members are the nodes whose clocks determine the cluster's time. They are saved here because the next oracle may
-	// start before Config.Members can list them.
+	// start before its node's placement driver is active, and so before Config.Members can list them.
 	Members []proto.NodeID
 }
 
 // Saver keeps the bound. Both calls are fenced by the term: they fail without effect when the node does not lead the
-// system range in that term. A save of an older term never takes effect after a load of a newer one has answered.
+// system range in that term. Once LoadBound has returned in some term, no save of an older term takes effect.
 type Saver interface {
 	// LoadBound returns the newest saved bound, or the zero value when none was saved.
 	LoadBound(ctx context.Context, term uint64) (Bound, error)
@@ -158,7 +158,7 @@ func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
 		return fmt.Errorf("load the bound: %w", err)
 	}
 	if bound.Ms > math.MaxInt64>>proto.TimestampLogicalBits {
-		return fmt.Errorf("load the bound: %d ms is not a time", bound.Ms)
+		return fmt.Errorf("load the bound: %d ms is too large for a timestamp", bound.Ms)
 	}
 	s, members, err := o.begin(generation, bound)
 	if err != nil {
@@ -278,6 +278,7 @@ func (o *Oracle) take(
 	return 0, 0, o.mu.changed, nil
 }
 
+// signalLocked wakes the waiting requests and Run.
 func (o *Oracle) signalLocked() {
 	close(o.mu.changed)
 	o.mu.changed = make(chan struct{})
@@ -303,6 +304,7 @@ func (o *Oracle) Run(ctx context.Context) error {
 	return nil
 }
 
+// extend saves a new bound if one is due, and reports whether the save failed.
 func (o *Oracle) extend(ctx context.Context) (failed bool) {
 	o.mu.Lock()
 	members := o.mu.time.members

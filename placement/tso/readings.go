@@ -8,7 +8,8 @@ import (
 
 const (
 	usPerMs = 1000
-	// timeMaxMs is the latest time that is accepted from a node: the year 2527. Timestamps end in the year 3084.
+	// timeMaxMs caps the times that nodes report, at the year 2527. That leaves room, because timestamps can represent
+	// times up to the year 3084.
 	timeMaxMs = 1 << 44
 )
 
@@ -76,8 +77,8 @@ func (r *readings) rememberedTime(members []proto.NodeID, mono int64) (time int6
 
 // estimate is the time according to the members' wall clocks.
 type estimate struct {
-	// [low, high] is the interval in which the cluster's time should lie. A minority of wrong clocks cannot push its
-	// start above all correct clocks, or its end below them all.
+	// [low, high] is the interval in which the cluster's time should lie. If only a minority of the clocks is wrong,
+	// low is at or before the latest correct clock, and high is at or after the earliest correct clock.
 	low, high int64
 	// median is the median of the reported clocks. For an even count it is the earlier of the two middle ones.
 	median int64
@@ -99,9 +100,9 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	}
 	slices.Sort(clocks)
 	middle := (n - 1) / 2
-	// A jump forward cannot be undone, so low is a time that a strict majority of the members has reached. Even if half
-	// of the clocks run fast, they cannot cause a jump. Half can be fast when a member is lost, and two wrong clocks
-	// out of five become two out of four.
+	// A jump forward cannot be undone, so low is a time that the clocks of a strict majority of the members have
+	// reached. Then fast clocks cannot cause a jump even if they are exactly half of all clocks. That case arises when
+	// a correct member is dropped from the list: two wrong clocks out of five become two out of four.
 	aheadMax := len(members) / 2
 	return estimate{
 		low: clocks[min(middle, n-aheadMax-1)], high: clocks[max(n/2, wrongMax)],

@@ -35,6 +35,8 @@ func (o *Oracle) steer() {
 // loggedJumpMs is the size above which a jump of the time is logged.
 const loggedJumpMs = 1000
 
+// steerWith is steer for the given members. It returns the cluster's time before and after the adjustment, in
+// milliseconds.
 func (o *Oracle) steerWith(members []proto.NodeID) (from, to int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,7 +63,8 @@ func (o *Oracle) Time() (ms int64, certain, ok bool) {
 }
 
 // Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. offsets[n] is node n's clock minus
-// the cluster's time. lag is the majority's time minus the cluster's time. certain means the same as in Time.
+// the cluster's time. lag is how far the cluster's time is behind the time on which a majority of the clocks agree; it
+// is negative if the cluster's time is ahead. certain means the same as in Time.
 func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -77,8 +80,8 @@ func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain b
 const upperBoundAheadMaxMs = 365 * 24 * 3600 * 1000
 
 // TrueTimeUpperBound returns an upper limit for the true time, in milliseconds since 1970, that holds even if any
-// minority of the clocks is wrong. It is at most upperBoundAheadMaxMs after the cluster's time. Use it for periods that
-// must not end too early.
+// minority of the clocks is wrong. It is at most upperBoundAheadMaxMs after the cluster's time. Use it as the start of
+// a period that must not end too early.
 func (o *Oracle) TrueTimeUpperBound() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

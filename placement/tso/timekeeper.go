@@ -2,8 +2,8 @@ package tso
 
 import "github.com/vipkv/vipkv/proto"
 
-// clockSkewMaxUs is the largest difference between correct clocks. After a full stop the time stays uncertain while the
-// reported clocks differ by more and some members have not reported.
+// clockSkewMaxUs is the largest difference that is expected between correct clocks. After a full stop, if the reported
+// clocks differ by more than this, the time stays uncertain until all members have reported.
 const clockSkewMaxUs = 10 * 1000 * usPerMs
 
 // timekeeper derives the cluster's time from the clocks that all nodes report. Callers pass mono, the monotonic clock
@@ -17,8 +17,8 @@ type timekeeper struct {
 	certain bool
 }
 
-// begin starts the time of a new oracle. It starts at the time that this node remembers, or at floor if that is later.
-// floor is a time that an earlier oracle had reached. members are the cluster's nodes as far as they are known.
+// begin starts the time of a new oracle. The time starts at the value that this node remembers, or at floor if that is
+// later. floor is a time that an earlier oracle had reached. members are the cluster's nodes as far as they are known.
 func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.NodeID) {
 	t.members, t.certain = members, self.ClusterMs > 0
 	t.readings.put(self, mono)
@@ -39,7 +39,7 @@ func (t *timekeeper) steer(mono int64) {
 	case 2*count > len(t.members):
 		t.clock.Forward(mono, remembered)
 		t.certain = true
-	// If only a minority remembers a time, that time is clamped to the span of the wall clocks.
+	// If only a minority remembers a time, that time is clamped to [e.low, e.high].
 	case majority && count > 0:
 		t.clock.Forward(mono, min(max(remembered, e.low), e.high))
 		t.certain = true
