@@ -90,7 +90,7 @@ func (g *gate) checkMember(member authority.Member, p peering.Process) error {
 	// A data directory lists the processes that ran on it, each with a boot id and a growing generation. A process
 	// writes both there before it reports them. So if the process last heard from is missing from the list, or has a
 	// lower generation there, the directory is an old copy.
-	if len(state.GetBoot()) > 0 && !p.Follows(state.Boot, state.Generation) {
+	if len(state.GetBoot()) > 0 && !p.DescendsFrom(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
 			"another process has already reached generation %d", member.Node, p.Generation, state.Generation)
 	}

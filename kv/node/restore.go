@@ -234,7 +234,7 @@ func checkNoStaleCopy(stores []*openedCopy) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", other.DataDir, err)
 			}
-			if !p.Follows(state.Boot, state.Generation) {
+			if !p.DescendsFrom(state.Boot, state.Generation) {
 				return fmt.Errorf("%s is older than %s: node %d kept running after it was copied. "+
 					"Copies must be "+
 					"made while all nodes are stopped", other.DataDir, o.DataDir, other.id.NodeID)

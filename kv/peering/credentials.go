@@ -16,8 +16,8 @@ import (
 // answerTimeout bounds the called node's side of a handshake, including the time in which the caller sends its Hello.
 const answerTimeout = 5 * time.Second
 
-// handshakesMax bounds the handshakes in progress from one address. These callers have not proved yet that they are
-// members.
+// handshakesMax bounds the handshakes in progress from one address. The limit is needed because any caller can start a
+// handshake: membership is proved only at its end.
 const handshakesMax = 256
 
 // Client returns the credentials for connections to the given node. Node id 0 accepts any member.
@@ -29,8 +29,8 @@ func (h *Handshaker) Client(node proto.NodeID) credentials.TransportCredentials 
 // method is called once the caller has proved its membership, to tell the listener not to evict the connection.
 func (h *Handshaker) Server() credentials.TransportCredentials { return transport{h: h} }
 
-// Greet performs one handshake as the called node and closes the connection. It is for a node that does not serve
-// calls yet.
+// Greet performs one handshake as the called node and closes the connection. A starting node uses Greet to answer
+// handshakes before its gRPC server runs.
 func (h *Handshaker) Greet(raw net.Conn) {
 	_, _, _ = h.answer(raw) // the result does not matter: the connection is closed in any case
 	_ = raw.Close()
@@ -82,7 +82,7 @@ func (t transport) ClientHandshake(
 func (t transport) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
 	if !t.h.handshakes.begin(host) {
-		return nil, nil, errors.Join(errors.New("too many connections from one address"), raw.Close())
+		return nil, nil, errors.Join(errors.New("too many handshakes from one address"), raw.Close())
 	}
 	defer t.h.handshakes.end(host)
 	conn, from, err := t.h.answer(raw)

@@ -1,5 +1,9 @@
 // Package peering lets two nodes verify that they belong to the same cluster before they exchange anything else. They
-// use mutual TLS with member certificates, and then one message each way that identifies the sending process.
+// use mutual TLS with member certificates. Then each side sends one message that identifies its process.
+//
+// A member is a node that belongs to the cluster. Its member certificate holds its ids, and is signed by the cluster's
+// certificate authority ("the authority"). The keyfile holds the cluster's root encryption keys, and every node has a
+// copy.
 //
 // A process is one run of a node. It is identified by its boot id, a random number chosen at startup. The generation is
 // a counter in the data directory that grows while the node runs, so an old copy of the directory has a lower one. The
@@ -14,18 +18,17 @@
 //     with a Welcome, which describes its own process or gives the reason for a refusal.
 //  5. The caller asks its own Gate to admit the called process. Only then does gRPC take over the connection.
 //
-// A joining node has no member certificate, and presents a self-signed one. It checks the authority
-// against the fingerprint in its join token, sends its request in the Hello and gets its member
-// certificate in the Welcome. Then the connection ends. So a caller without a member certificate
-// never reaches gRPC, and can only send one message of up to HelloBytesMax bytes. Config.JoinsMax
-// bounds the concurrent join requests, and handshakesMax the concurrent handshakes from one
-// address.
+// A joining node has no member certificate, and presents a self-signed one. It checks the called node's authority
+// against the fingerprint in its join token, sends its request in the Hello, and gets its member certificate in the
+// Welcome. Then the connection ends. So a caller without a member certificate never reaches gRPC, and can only send one
+// message of up to HelloBytesMax bytes. Config.JoinsMax bounds the concurrent join requests, and handshakesMax bounds
+// the concurrent handshakes from one address.
 //
 // Invariants:
 //
-//	I1. Nothing that a caller sends is acted on before its certificate was checked. The exception is a join request: it
+//	I1. The called node checks the caller's certificate before it acts on the Hello. The exception is a join request: it
 //	    goes to Config.Join, which checks the token.
-//	I2. A caller sends nothing about itself, and no token, before it has checked the certificate of the called node.
+//	I2. A caller checks the certificate of the called node before it sends the Hello, which may contain a token.
 //	I3. A connection belongs to one process as long as it lasts. PeerOf returns that process.
 //
 // How to test it: go test ./kv/peering.

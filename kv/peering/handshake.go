@@ -33,19 +33,19 @@ const (
 	// welcomeBytesMax bounds a Welcome. It is large because the Welcome for a joining node lists all members.
 	welcomeBytesMax = 16 << 20
 
-	// protocol is the ALPN name. It makes the TLS handshake fail for clients that ask for another protocol, because
-	// they connected to this port by mistake.
+	// protocol is the ALPN name. If a client connects to this port by mistake and asks for another protocol, the TLS
+	// handshake fails.
 	protocol = "vipkv-peer"
 )
 
-// errEnded closes a connection that was opened only for the handshake, for example to join.
-var errEnded = errors.New("the connection was only for a handshake, which is complete")
+// errHandshakeOnly closes a connection that was opened only for the handshake, for example to join.
+var errHandshakeOnly = errors.New("the connection was opened only for a handshake")
 
 // RefusedError means that a node does not accept another one. A refused join request may succeed later. Other refusals
 // last until an operator acts.
 type RefusedError struct {
 	Reason string
-	ByPeer bool // the other node refused
+	ByPeer bool // true if the other node refused this node; false for the reverse
 }
 
 func (e *RefusedError) Error() string { return "refused: " + e.Reason }
@@ -59,58 +59,8 @@ func Refuse(format string, args ...any) error {
 type Identity struct {
 	Member      authority.Member
 	Key         *ecdsa.PrivateKey
-	Certificate *x509.Certificate // of Key, signed by Authority
-	Authority   *x509.Certificate
-}
-
-// Process identifies one run of a node on its data directory. The fields are those of the protobuf message Process.
-type Process struct {
-	Boot       [16]byte             // random id, chosen when the process starts
-	Generation uint64               // counter in the data directory; grows while a node runs
-	History    string               // see AddToHistory
-	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
-}
-
-// Follows reports whether p is the process bootID, or a later process on the same data directory.
-// If p's directory was copied before process bootID reached generation, Follows returns false.
-func (p Process) Follows(bootID []byte, generation uint64) bool {
-	if string(p.Boot[:]) == string(bootID) {
-		return true
-	}
-	for h := []byte(p.History); len(h) >= entryLen; h = h[entryLen:] {
-		if bytes.HasPrefix(bootID, h[:bootPrefixLen]) {
-			return binary.BigEndian.Uint64(h[bootPrefixLen:]) >= generation
-		}
-	}
-	return false
-}
-
-// The history of a data directory has an entry for each process that other nodes may remember: the first bytes of its
-// boot id, and the last generation that it wrote.
-const (
-	bootPrefixLen   = 8
-	entryLen        = bootPrefixLen + 8
-	historyBytesMax = 512 * entryLen
-)
-
-// AddToHistory returns a data directory's history with an entry for a new process appended.
-// heartbeatBootID identifies the last process that may have sent a heartbeat. If that is the
-// previous process, its entry gets its final generation, prevGeneration. Otherwise no other node
-// remembers the previous process, and its entry is dropped. This keeps a node that crashes at every
-// start from pushing the useful entries out of the bounded history.
-func AddToHistory(
-	history []byte, prevGeneration uint64, heartbeatBootID []byte, bootID [16]byte, generation uint64,
-) []byte {
-	history = bytes.Clone(history)
-	if n := len(history); n >= entryLen {
-		if bytes.HasPrefix(heartbeatBootID, history[n-entryLen:n-8]) {
-			binary.BigEndian.PutUint64(history[n-8:], prevGeneration)
-		} else { // the previous process never sent a heartbeat, so drop its entry
-			history = history[:n-entryLen]
-		}
-	}
-	history = binary.BigEndian.AppendUint64(append(history, bootID[:bootPrefixLen]...), generation)
-	return history[max(0, len(history)-historyBytesMax):]
+	Certificate *x509.Certificate // the member certificate for Key, signed by Authority
+	Authority   *x509.Certificate // the certificate of the cluster's authority
 }
 
 // Gate decides which processes a node accepts.
@@ -122,7 +72,7 @@ type Gate interface {
 // Config configures a Handshaker. All fields are required.
 type Config struct {
 	Identity Identity
-	// Secrets are shared by all members, one for each root key of the keyfile. Each side proves that it knows its
+	// Secrets has one secret for each root key in the keyfile. Each side of a connection proves that it knows its
 	// secrets, and the two sides must have at least one in common.
 	Secrets [][]byte
 	// Self returns the current state of this process.
@@ -138,13 +88,13 @@ type Config struct {
 // Handshaker performs the handshakes of a node, and makes its gRPC transport credentials.
 type Handshaker struct {
 	cfg        Config
-	strangers  chan struct{} // semaphore for join requests, with capacity JoinsMax
+	joinSlots  chan struct{} // semaphore for join requests, with capacity JoinsMax
 	handshakes handshakes
 }
 
 // New returns a Handshaker.
 func New(cfg Config) *Handshaker {
-	return &Handshaker{cfg: cfg, strangers: make(chan struct{}, cfg.JoinsMax),
+	return &Handshaker{cfg: cfg, joinSlots: make(chan struct{}, cfg.JoinsMax),
 		handshakes: handshakes{byHost: map[string]int{}}}
 }
 
@@ -174,25 +124,33 @@ func newPeer(m authority.Member, p Process) Peer {
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
 }
 
-func (i *Identity) tlsConfig() *tls.Config {
+// baseTLSConfig returns the TLS settings that members and joining nodes have in common. chain holds the DER-encoded
+// certificates that this side presents.
+func baseTLSConfig(key *ecdsa.PrivateKey, chain ...[]byte) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, ClientAuth: tls.RequestClientCert,
-		Certificates: []tls.Certificate{{
-			Certificate: [][]byte{i.Certificate.Raw, i.Authority.Raw}, PrivateKey: i.Key}},
-		// Standard verification is off. memberOf checks the certificate against the cluster's authority,
-		// without a clock. TLS still proves that the other side has the private key.
-		InsecureSkipVerify:     true,
-		SessionTicketsDisabled: true,
-		CurvePreferences:       []tls.CurveID{tls.X25519},
-		VerifyPeerCertificate:  checkKeyType,
+		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
+		Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}},
+		// Standard verification is off. Instead, memberOf or Join checks the certificate against the cluster's authority,
+		// in a way that does not depend on a clock. TLS still proves that the other side has the private key.
+		InsecureSkipVerify: true,
 	}
+}
+
+// tlsConfig returns the TLS settings of a member, both as caller and as called node.
+func (i *Identity) tlsConfig() *tls.Config {
+	c := baseTLSConfig(i.Key, i.Certificate.Raw, i.Authority.Raw)
+	c.ClientAuth = tls.RequestClientCert
+	c.SessionTicketsDisabled = true
+	c.CurvePreferences = []tls.CurveID{tls.X25519}
+	c.VerifyPeerCertificate = checkKeyType
+	return c
 }
 
 // checkKeyType accepts only ECDSA P-256 keys. Otherwise any caller could waste this node's CPU time by presenting a key
 // whose signatures are expensive to verify.
 func checkKeyType(chain [][]byte, _ [][]*x509.Certificate) error {
 	if len(chain) > 2 {
-		return errors.New("too many certificates")
+		return errors.New("the other node presented more than two certificates")
 	}
 	for _, der := range chain {
 		c, err := x509.ParseCertificate(der)
@@ -206,12 +164,12 @@ func checkKeyType(chain [][]byte, _ [][]*x509.Certificate) error {
 	return nil
 }
 
-// prove returns a proof for each secret, which shows that this side has the secret. The proofs are bound to the TLS
-// connection and to the side (role).
+// prove returns a proof for each secret, which shows that this side has the secret. A proof is valid only on this TLS
+// connection and for this role (caller or called), so it cannot be replayed or sent back.
 func prove(state tls.ConnectionState, secrets [][]byte, role string) (proofs [][]byte, err error) {
 	exported, err := state.ExportKeyingMaterial("EXPORTER-vipkv-peer", nil, sha256.Size)
 	if err != nil {
-		return nil, fmt.Errorf("export a key of the TLS connection: %w", err)
+		return nil, fmt.Errorf("export keying material from the TLS connection: %w", err)
 	}
 	for _, secret := range secrets {
 		mac := hmac.New(sha256.New, secret)
@@ -240,7 +198,7 @@ func checkProofs(state tls.ConnectionState, secrets [][]byte, role string, proof
 		"every node needs a copy of the cluster's keyfile")
 }
 
-// memberOf checks the other side's certificate and returns its member.
+// memberOf checks the other side's certificate and returns the member that the certificate names.
 func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error) {
 	if len(state.PeerCertificates) == 0 {
 		return authority.Member{}, Refuse("the other node presented no certificate")
@@ -257,9 +215,10 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 }
 
 // Call performs the caller's side of the handshake on a new connection to the given node, and
-// returns the process that answered. Node id 0 accepts any member. Unless purpose is TALK, Call
-// skips the Gate and the called node closes the connection. If either side refuses, the error is a
-// *RefusedError. If the called node refuses, the result's Member field still identifies that node.
+// returns the process that answered. Node id 0 accepts any member. The purpose TALK means that gRPC calls follow. For
+// any other purpose, Call does not consult this node's Gate, and the called node closes the connection after the
+// handshake. If either side refuses, the error is a *RefusedError. If the called node refuses, the result's Member
+// field still identifies that node.
 func (h *Handshaker) Call(
 	ctx context.Context, raw net.Conn, node proto.NodeID, purpose internalpb.Purpose,
 ) (net.Conn, Peer, error) {
@@ -340,7 +299,7 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 			// Certify the key from the TLS handshake: the caller has proved that it owns that key.
 			hello.Join.PublicKey = certs[0].RawSubjectPublicKeyInfo
 		}
-		return nil, Peer{}, h.admitStranger(ctx, conn, hello)
+		return nil, Peer{}, h.answerJoin(ctx, conn, hello)
 	}
 	from, err := h.admit(ctx, conn, hello)
 	if err := errors.Join(err, h.welcome(conn, &internalpb.Welcome{Process: encode(h.cfg.Self())},
@@ -348,7 +307,7 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 		return nil, Peer{}, err
 	}
 	if hello.Purpose != internalpb.Purpose_TALK {
-		return nil, Peer{}, errEnded
+		return nil, Peer{}, errHandshakeOnly
 	}
 	return conn, from, nil
 }
@@ -368,6 +327,7 @@ func (h *Handshaker) welcome(conn *tls.Conn, w *internalpb.Welcome, refusal erro
 	return write(conn, w)
 }
 
+// admit checks the certificate of a caller that is not joining, and asks the Gate to admit the caller's process.
 func (h *Handshaker) admit(
 	ctx context.Context, conn *tls.Conn, hello *internalpb.Hello,
 ) (Peer, error) {
@@ -379,38 +339,38 @@ func (h *Handshaker) admit(
 	if err != nil {
 		return Peer{}, err
 	}
-	// A probe only asks which process runs here. It skips the Gate, because Admit may itself send a probe, and two
-	// nodes could then wait for each other.
+	// A probe only asks which process runs here, so the Gate is not consulted. Gate.Admit may itself send a probe to
+	// the caller, and the two nodes could then wait for each other.
 	if hello.Purpose != internalpb.Purpose_PROBE {
 		err = h.cfg.Gate.Admit(ctx, m, p)
 	}
 	return newPeer(m, p), err
 }
 
-// admitStranger answers a joining node. It always returns an error, because the connection ends with the answer.
-func (h *Handshaker) admitStranger(
+// answerJoin answers a joining node. It always returns an error, because the connection ends with the answer.
+func (h *Handshaker) answerJoin(
 	ctx context.Context, conn *tls.Conn, hello *internalpb.Hello,
 ) error {
 	select {
-	case h.strangers <- struct{}{}:
-		defer func() { <-h.strangers }()
+	case h.joinSlots <- struct{}{}:
+		defer func() { <-h.joinSlots }()
 	default:
-		refusal := Refuse("too many nodes join at once; try again")
-		return errors.Join(h.welcome(conn, nil, refusal), errEnded)
+		refusal := Refuse("too many nodes are joining at once; try again")
+		return errors.Join(h.welcome(conn, nil, refusal), errHandshakeOnly)
 	}
 	resp, err := h.cfg.Join(ctx, hello.Token, hello.Join)
-	return errors.Join(h.welcome(conn, &internalpb.Welcome{Join: resp}, err), errEnded)
+	return errors.Join(h.welcome(conn, &internalpb.Welcome{Join: resp}, err), errHandshakeOnly)
 }
 
-// Joiner is a node without a certificate.
+// Joiner describes a node that wants to join a cluster, and has no member certificate yet.
 type Joiner struct {
-	Fingerprint string // of the authority of the cluster to join
+	Fingerprint string // fingerprint of the cluster's authority, from the join token
 	Key         *ecdsa.PrivateKey
 	Secrets     [][]byte // as in Config
 }
 
-// Join asks a member for a certificate, on a new connection. Errors: *RefusedError, which may be temporary here, and
-// those of the network.
+// Join asks a member for a certificate, on a new connection. It returns a *RefusedError or a network error. A later
+// attempt may succeed after either.
 func Join(
 	ctx context.Context, raw net.Conn, joiner Joiner, hello *internalpb.Hello,
 ) (*internalpb.JoinResponse, error) {
@@ -418,11 +378,7 @@ func Join(
 	if err != nil {
 		return nil, err
 	}
-	conn := tls.Client(raw, &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
-		InsecureSkipVerify: true, // checked below, by the fingerprint
-		Certificates:       []tls.Certificate{{Certificate: [][]byte{own}, PrivateKey: joiner.Key}},
-	})
+	conn := tls.Client(raw, baseTLSConfig(joiner.Key, own))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
 	}
@@ -447,7 +403,7 @@ func Join(
 	return w.Join, nil
 }
 
-// closeOnCancel closes conn if ctx ends before stop is called. That ends its pending reads and writes.
+// closeOnCancel closes conn if ctx ends before stop is called. Closing unblocks the pending reads and writes on conn.
 func closeOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx,
 		func() { _ = conn.Close() })
@@ -484,7 +440,7 @@ func read(r io.Reader, m gproto.Message, limit uint32) error {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > limit {
-		return fmt.Errorf("a message of %d bytes, the limit is %d", n, limit)
+		return fmt.Errorf("the message has %d bytes, but the limit is %d", n, limit)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {

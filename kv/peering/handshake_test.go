@@ -283,7 +283,7 @@ func TestProbeIsAnsweredWithoutTheGate(t *testing.T) {
 		_, found, err = caller.Call(ctx, raw, 1, internalpb.Purpose_PROBE)
 		return err
 	})
-	if err != nil || found.Process != server.Self() || !errors.Is(serveErr, errEnded) {
+	if err != nil || found.Process != server.Self() || !errors.Is(serveErr, errHandshakeOnly) {
 		t.Errorf("found %+v, %v; server %v", found, err, serveErr)
 	}
 }
@@ -316,14 +316,14 @@ func TestRootKeyIsReplacedNodeByNode(t *testing.T) {
 func TestRefusedJoinIsNoConnection(t *testing.T) {
 	cfg := config(t, newAuthority(t), authority.Member{Node: 1, Store: 1})
 	server := New(cfg)
-	server.strangers <- struct{}{} // another node is joining
+	server.joinSlots <- struct{}{} // another node is joining
 	as := Joiner{Fingerprint: credential.Fingerprint(cfg.Identity.Authority), Key: cfg.Identity.Key,
 		Secrets: cfg.Secrets}
 	_, err, serveErr := meet(t, server, func(ctx context.Context, raw net.Conn) error {
 		_, err := Join(ctx, raw, as, &internalpb.Hello{Join: &internalpb.JoinRequest{}})
 		return err
 	})
-	if err == nil || !strings.Contains(err.Error(), "too many") || !errors.Is(serveErr, errEnded) {
+	if err == nil || !strings.Contains(err.Error(), "too many") || !errors.Is(serveErr, errHandshakeOnly) {
 		t.Errorf("caller %v, server %v", err, serveErr)
 	}
 }

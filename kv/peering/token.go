@@ -22,7 +22,7 @@ const tokenScheme = "vipkvjoin1"
 //
 // Any member can check a token without asking other nodes. The joining node uses the fingerprint to verify the cluster.
 type Token struct {
-	Fingerprint string // of the cluster's authority
+	Fingerprint string // fingerprint of the cluster's certificate authority
 	Expires     time.Time
 	// Node is 0 in a token for new nodes. Otherwise the token only lets that existing member get a new certificate.
 	Node proto.NodeID

@@ -48,7 +48,7 @@ func TestFollows(t *testing.T) {
 		{three, 99, true}, // the process itself
 		{[16]byte{4}, 1, false},
 	} {
-		if got := p.Follows(c.boot[:], c.generation); got != c.want {
+		if got := p.DescendsFrom(c.boot[:], c.generation); got != c.want {
 			t.Errorf("process %d at generation %d: %v", c.boot[0], c.generation, got)
 		}
 	}
@@ -56,7 +56,7 @@ func TestFollows(t *testing.T) {
 	for i := range 1000 {
 		h = AddToHistory(h, 20, two[:], [16]byte{9, byte(i), byte(i >> 8)}, 21)
 	}
-	if p.History = string(h); len(h) != 3*entryLen || !p.Follows(two[:], 20) {
+	if p.History = string(h); len(h) != 3*entryLen || !p.DescendsFrom(two[:], 20) {
 		t.Errorf("%d bytes", len(h))
 	}
 	for i := range 1000 {

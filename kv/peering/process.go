@@ -1,0 +1,61 @@
+package peering
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// Process identifies one run of a node on its data directory. The fields are those of the protobuf message Process.
+type Process struct {
+	Boot       [16]byte             // random id, chosen when the process starts
+	Generation uint64               // counter in the data directory; grows while a node runs
+	History    string               // processes that have run on the directory; see AddToHistory
+	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
+}
+
+// DescendsFrom reports whether p is the process with the given boot id, or was started on a data directory in which
+// that process had reached at least the given generation. So it returns false if p runs on a copy of the directory that
+// was made before that point.
+func (p Process) DescendsFrom(bootID []byte, generation uint64) bool {
+	if string(p.Boot[:]) == string(bootID) {
+		return true
+	}
+	for h := []byte(p.History); len(h) >= entryLen; h = h[entryLen:] {
+		if bytes.HasPrefix(bootID, h[:bootPrefixLen]) {
+			return binary.BigEndian.Uint64(h[bootPrefixLen:]) >= generation
+		}
+	}
+	return false
+}
+
+// The history of a data directory lists the processes that have run on it and that other nodes may remember. Each entry
+// holds the first bytes of the process's boot id, and the last generation that the process wrote.
+const (
+	bootPrefixLen   = 8
+	entryLen        = bootPrefixLen + 8
+	historyBytesMax = 512 * entryLen
+)
+
+// AddToHistory returns a data directory's history with an entry appended for a new process, given by bootID and
+// generation.
+//
+// It first updates the entry of the previous process. heartbeatBootID identifies the last process that may have sent a
+// heartbeat to the placement driver. If that is the previous process, the entry gets that process's final generation,
+// prevGeneration. Otherwise no other node remembers the previous process, and the entry is dropped. The history has a
+// size limit, so without this a node that crashes at every start would push the useful entries out.
+func AddToHistory(
+	history []byte, prevGeneration uint64, heartbeatBootID []byte, bootID [16]byte, generation uint64,
+) []byte {
+	history = bytes.Clone(history)
+	if n := len(history); n >= entryLen {
+		if bytes.HasPrefix(heartbeatBootID, history[n-entryLen:n-8]) {
+			binary.BigEndian.PutUint64(history[n-8:], prevGeneration)
+		} else { // the previous process never sent a heartbeat, so drop its entry
+			history = history[:n-entryLen]
+		}
+	}
+	history = binary.BigEndian.AppendUint64(append(history, bootID[:bootPrefixLen]...), generation)
+	return history[max(0, len(history)-historyBytesMax):]
+}
