@@ -36,7 +36,7 @@ func newClusterInit(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.runOrder(c.Context(), dir, identity.Order{Init: true}, wait); err != nil {
+			if err := a.runOrder(c.Context(), dir, identity.Instruction{Init: true}, wait); err != nil {
 				return err
 			}
 			credential := cfg.AdminCredentialOut
@@ -88,7 +88,7 @@ func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 // runOrder stores an instruction to create or join a cluster in the identity directory of a node, and waits until the
 // node has carried it out.
 func (a *app) runOrder(
-	ctx context.Context, dir identity.Dir, o identity.Order, wait time.Duration,
+	ctx context.Context, dir identity.Dir, o identity.Instruction, wait time.Duration,
 ) error {
 	member, err := dir.Member()
 	if err != nil {
@@ -98,7 +98,7 @@ func (a *app) runOrder(
 		return failf(exitConflict, "vipkv status shows its cluster",
 			"this node already belongs to a cluster, as %v", member.Member)
 	}
-	if err := dir.SetOrder(o); err != nil {
+	if err := dir.SetInstruction(o); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
@@ -106,7 +106,7 @@ func (a *app) runOrder(
 	t := time.NewTicker(100 * time.Millisecond)
 	defer t.Stop()
 	for {
-		pending, err := dir.Order()
+		pending, err := dir.Instruction()
 		if err != nil {
 			return err
 		}

@@ -46,7 +46,7 @@ func newNodeJoin(a *app) *cobra.Command {
 			if len(join) == 0 {
 				return usagef("peer addresses of the cluster's nodes, host:port", "--join is missing")
 			}
-			order := identity.Order{Join: join, Token: text}
+			order := identity.Instruction{Join: join, Token: text}
 			if err := a.runOrder(c.Context(), dir, order, wait); err != nil {
 				return err
 			}

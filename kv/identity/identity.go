@@ -1,16 +1,16 @@
 // Package identity manages a node's identity directory, which is kept outside the data directory. It holds:
 //   - The node's private key and member certificate, by which other nodes recognise it. A copy of the data directory
-//     lacks them, so a node that is started on such a copy cannot connect to the cluster.
+//     lacks both, so a node that is started on such a copy cannot connect to the cluster.
 //   - The generation, a counter that a running node regularly increments in both directories. If the data directory has
-//     the lower number, it has been replaced by an old copy.
-//   - An order, which is an operator's instruction to create or join a cluster.
+//     the lower number, then that directory has been replaced by an old copy.
+//   - An operator's instruction to create or join a cluster, until the node has carried it out.
 //
 // Files of the directory, all readable only by the owner:
 //
 //	member.pem   key, member certificate and the authority's certificate of a node that belongs to a cluster
-//	pending.pem  key of a joining node; Certify adds the two certificates once it is admitted
+//	pending.pem  key of a joining node; Certify adds the two certificates once the cluster admits the node
 //	generation   a copy of the data directory's generation
-//	order.json   an operator's order for a node without a cluster: make one, or join one
+//	order.json   an operator's instruction to create or join a cluster (see Instruction)
 //
 // Invariants:
 //
@@ -42,10 +42,10 @@ import (
 )
 
 const (
-	memberFile     = "member.pem"
-	pendingFile    = "pending.pem"
-	generationFile = "generation"
-	orderFile      = "order.json"
+	memberFile      = "member.pem"
+	pendingFile     = "pending.pem"
+	generationFile  = "generation"
+	instructionFile = "order.json"
 
 	keyBlock, certificateBlock = "PRIVATE KEY", "CERTIFICATE"
 )
@@ -71,8 +71,8 @@ func (d Dir) Member() (*peering.Identity, error) {
 	return id, err
 }
 
-// Pending returns the identity of a node that is joining: a key, and the certificates once it was admitted. It
-// returns nil if there is none.
+// Pending returns the identity of a node that is joining: a key and, once the cluster has admitted the node, the
+// certificates. It returns nil if there is no pending identity.
 func (d Dir) Pending() (*peering.Identity, error) { return d.load(pendingFile) }
 
 // EnsurePending returns the pending identity. If there is none, it creates one with a new private key.
@@ -149,44 +149,45 @@ func (d Dir) SetGeneration(n uint64) error {
 	return d.write(generationFile, strconv.AppendUint(nil, n, 10))
 }
 
-// Order is an operator's order for a node that belongs to no cluster. The zero value is no order.
-type Order struct {
-	// Init orders the node to make a new cluster.
+// Instruction tells a node that belongs to no cluster to create or join one. An operator writes it with `vipkv cluster
+// init` or `vipkv node join`. The zero value means that there is no instruction.
+type Instruction struct {
+	// Init tells the node to make a new cluster.
 	Init bool `json:"init,omitempty"`
 	// Join lists peer addresses of the cluster to join. Token is the join token to present there.
 	Join  []string `json:"join,omitempty"`
 	Token string   `json:"token,omitempty"`
 }
 
-// IsSet reports whether the order asks for anything.
-func (o Order) IsSet() bool { return o.Init || o.Token != "" }
+// IsSet reports whether the instruction asks the node to create or join a cluster.
+func (in Instruction) IsSet() bool { return in.Init || in.Token != "" }
 
-// Order returns the operator's order, or the zero value if there is none.
-func (d Dir) Order() (o Order, err error) {
-	b, err := encryption.ReadPrivate(d.file(orderFile))
+// Instruction returns the operator's instruction, or the zero value if there is none.
+func (d Dir) Instruction() (in Instruction, err error) {
+	b, err := encryption.ReadPrivate(d.file(instructionFile))
 	if errors.Is(err, os.ErrNotExist) {
-		return o, nil
+		return in, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(b, &o)
+		err = json.Unmarshal(b, &in)
 	}
 	if err != nil {
-		return Order{}, fmt.Errorf("%s: %w", d.file(orderFile), err)
+		return Instruction{}, fmt.Errorf("%s: %w", d.file(instructionFile), err)
 	}
-	return o, nil
+	return in, nil
 }
 
-// SetOrder stores an order for the node. It replaces an earlier one.
-func (d Dir) SetOrder(o Order) error {
-	b, err := json.Marshal(o)
+// SetInstruction stores an instruction for the node. It replaces an earlier one.
+func (d Dir) SetInstruction(in Instruction) error {
+	b, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	return d.write(orderFile, b)
+	return d.write(instructionFile, b)
 }
 
-// ClearOrder removes the order.
-func (d Dir) ClearOrder() error { return d.remove(orderFile) }
+// ClearInstruction removes the instruction.
+func (d Dir) ClearInstruction() error { return d.remove(instructionFile) }
 
 func (d Dir) write(name string, content []byte) error {
 	if err := d.Make(); err != nil {

@@ -95,18 +95,18 @@ func TestGenerationAndOrder(t *testing.T) {
 	if n, err := d.Generation(); n != 17 || err != nil {
 		t.Errorf("generation %d, %v", n, err)
 	}
-	want := Order{Join: []string{"a:1", "b:2"}, Token: "t"}
-	if err := d.SetOrder(want); err != nil {
+	want := Instruction{Join: []string{"a:1", "b:2"}, Token: "t"}
+	if err := d.SetInstruction(want); err != nil {
 		t.Fatal(err)
 	}
-	if o, err := d.Order(); err != nil || !reflect.DeepEqual(o, want) || !o.IsSet() {
-		t.Errorf("order %+v, %v", o, err)
+	if o, err := d.Instruction(); err != nil || !reflect.DeepEqual(o, want) || !o.IsSet() {
+		t.Errorf("instruction %+v, %v", o, err)
 	}
-	if err := d.ClearOrder(); err != nil {
+	if err := d.ClearInstruction(); err != nil {
 		t.Fatal(err)
 	}
-	if o, err := d.Order(); err != nil || o.IsSet() {
-		t.Errorf("order %+v, %v", o, err)
+	if o, err := d.Instruction(); err != nil || o.IsSet() {
+		t.Errorf("instruction %+v, %v", o, err)
 	}
 	// A damaged file is an error, never an empty result.
 	if err := os.WriteFile(d.file(generationFile), []byte("x"), 0o600); err != nil {

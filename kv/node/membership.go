@@ -36,7 +36,7 @@ type situation struct {
 	store   *engine.Identity  // nil: the data directory is empty, or its creation was interrupted
 	member  *peering.Identity // the node's identity; nil if it is not a member
 	pending *peering.Identity // the identity of a node that is joining; nil: none
-	order   identity.Order
+	order   identity.Instruction
 	// credentialFile is the path of the admin credential's file, or "" if the file does not exist. The file shows that
 	// this machine has made a cluster.
 	credentialFile string
@@ -135,8 +135,8 @@ func (n *Node) readSituation() (s situation, err error) {
 	if s.pending, err = n.identityDir.Pending(); err != nil {
 		return s, err
 	}
-	if s.order, err = n.identityDir.Order(); err == nil && !s.order.IsSet() {
-		s.order = identity.Order{Init: n.cfg.Init, Join: n.cfg.Join, Token: n.cfg.JoinToken}
+	if s.order, err = n.identityDir.Instruction(); err == nil && !s.order.IsSet() {
+		s.order = identity.Instruction{Init: n.cfg.Init, Join: n.cfg.Join, Token: n.cfg.JoinToken}
 		if _, err := os.Stat(n.cfg.AdminCredentialOut); err == nil {
 			s.credentialFile = n.cfg.AdminCredentialOut
 		}
@@ -160,7 +160,7 @@ func (n *Node) becomeMember(ctx context.Context) error {
 			if s.order.Init {
 				return nil // writeAdminCredential removes the order later
 			}
-			return n.identityDir.ClearOrder()
+			return n.identityDir.ClearInstruction()
 		case confirm:
 			err = n.identityDir.Confirm()
 		case create:
@@ -355,7 +355,7 @@ func Invite(keyfile string, memberDir, joinerDir identity.Dir, seeds []string) e
 	if err != nil {
 		return err
 	}
-	return joinerDir.SetOrder(identity.Order{Join: seeds, Token: token})
+	return joinerDir.SetInstruction(identity.Instruction{Join: seeds, Token: token})
 }
 
 // handleJoin answers a request to join, after checking its token.

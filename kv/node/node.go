@@ -427,7 +427,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 // lost. This grants no new access: starting a node requires the keyfile, which already decrypts all data.
 func (n *Node) writeAdminCredential(ctx context.Context) error {
 	path := n.cfg.AdminCredentialOut
-	order, err := n.identityDir.Order()
+	order, err := n.identityDir.Instruction()
 	if err != nil {
 		return err
 	}
@@ -438,7 +438,7 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 		return nil
 	}
 	if _, err := os.Stat(path); err == nil {
-		return n.identityDir.ClearOrder()
+		return n.identityDir.ClearInstruction()
 	}
 	for {
 		c, err := n.registry.BootstrapAdmin(ctx)
@@ -447,7 +447,7 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 				return fmt.Errorf("write the admin credential: %w", err)
 			}
 			n.log.Info("admin credential written", "file", path)
-			return n.identityDir.ClearOrder()
+			return n.identityDir.ClearInstruction()
 		}
 		if ctx.Err() != nil {
 			return nil
