@@ -24,7 +24,7 @@ type location struct {
 	leader       proto.StoreID // 0: not known
 	lastAnswerMs int64         // when the leader last answered, by MonotonicMs
 	next         int           // index of the replica to try while no leader is known; wraps around
-	nextTried    bool          // an attempt on that replica has failed
+	nextTried    bool          // an attempt on the replica at index next has failed
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -35,16 +35,16 @@ func (l *location) candidate() proto.StoreID {
 	return proto.StoreID(l.desc.Replicas[l.next%len(l.desc.Replicas)].StoreId)
 }
 
-// locate returns the location of the route's range and the store to try. If the cache has a gap there, locate looks
-// the range up.
+// locate returns the location of the route's range and the store to try. On a cache miss, locate asks the placement
+// driver.
 func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto.StoreID, error) {
 	for {
 		if loc, store := r.cached(route); loc != nil {
 			return loc, store, nil
 		}
-		gap, underWay := r.startLookup(route)
-		if underWay != nil {
-			if err := r.cfg.Wait.Await(ctx, underWay); err != nil {
+		gap, inProgress := r.startLookup(route)
+		if inProgress != nil {
+			if err := r.cfg.Wait.Await(ctx, inProgress); err != nil {
 				return nil, 0, fmt.Errorf("look a range up: %w", err)
 			}
 			continue
@@ -70,13 +70,13 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 	return loc.desc, nil
 }
 
-// startLookup lets concurrent requests share one lookup for each gap, the uncached span between two cached ranges. If a
-// lookup for the route's gap is in progress, underWay is closed when it ends. Otherwise underWay is nil, and the caller
-// must do the lookup and then call endLookup.
+// startLookup lets concurrent requests share one lookup for each gap. A gap is an uncached span between two cached
+// ranges. If a lookup for the route's gap is already in progress, startLookup returns a channel that is closed when
+// that lookup ends. Otherwise the channel is nil, and the caller must do the lookup and then call endLookup.
 //
 // After a leader fails, all requests on a node may need the same route. A separate lookup for each would overload a
 // newly elected placement driver.
-func (r *Router) startLookup(route mvcc.Route) (gap string, underWay <-chan struct{}) {
+func (r *Router) startLookup(route mvcc.Route) (gap string, inProgress <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at := &location{desc: &internalpb.Descriptor{Start: route.Key}}
@@ -113,9 +113,10 @@ func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 // lookupLimit is the number of ranges that a lookup asks for.
 const lookupLimit = 16
 
-// lookupKey returns the key to look up for a route. If route.Before is set, the route selects the range with the keys
-// just below route.Key. The result then only approximates the predecessor of route.Key, and may fall in an earlier
-// range. That rarely matters: a lookup returns lookupLimit consecutive ranges.
+// lookupKey returns the key to look up for a route. Normally that is route.Key. If route.Before is set, the route
+// selects the range with the keys just below route.Key, so lookupKey returns a slightly smaller key. The exact
+// predecessor of a key cannot always be constructed, so the result may fall in an earlier range. That rarely matters,
+// because a lookup also returns the following ranges, up to lookupLimit.
 func lookupKey(route mvcc.Route) []byte {
 	key := bytes.Clone(route.Key)
 	n := len(key)
@@ -211,7 +212,7 @@ func (r *Router) confirmLeader(loc *location, store proto.StoreID) {
 }
 
 // LeaderChanged records that this node's replica of a range has a new leader. It cancels the range's attempts in flight
-// on other remote stores, because the old leader may be stopped or cut off and never answer.
+// on all remote stores except the new leader's, because the old leader may be stopped or cut off and never answer.
 func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	r.mu.Lock()
 	if loc, ok := r.cache.Get(&location{desc: d}); ok && loc.desc.RangeId == d.RangeId {
@@ -242,7 +243,7 @@ func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreI
 		return
 	}
 	if !loc.nextTried && len(loc.desc.Replicas) > 0 {
-		return // a cached leader has failed, and the candidate has not had its turn
+		return // the cached leader has failed; try the current candidate before moving on
 	}
 	loc.next, loc.nextTried = loc.next+1, false
 	if loc.next%max(len(loc.desc.Replicas), 1) == 0 {
@@ -250,7 +251,8 @@ func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreI
 	}
 }
 
-func (r *Router) forget(loc *location) {
+// evict removes a location from the cache, so that the range is looked up again.
+func (r *Router) evict(loc *location) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.removeLocked(loc)
@@ -269,8 +271,8 @@ const (
 	routesMax     = 1000
 )
 
-// Routes answers a Locate. It returns the ranges of the requested span, clipped to the keys of the caller's tenant
-// (I4).
+// Routes answers a client's Locate request. It returns the ranges of the requested span, clipped to the keys of the
+// caller's tenant (I4).
 func (r *Router) Routes(
 	ctx context.Context, p authz.Principal, req *vipkvpb.LocateRequest,
 ) ([]*vipkvpb.RangeRoute, error) {

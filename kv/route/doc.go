@@ -5,7 +5,9 @@
 // the leader's node.
 //
 // A command's route (mvcc.Route) is the key that selects its range. A location is a cached range descriptor, together
-// with the range's last known leader.
+// with the range's last known leader. The placement driver is the service that knows the location of every range. A
+// range's epoch is a version number in its descriptor; the leader uses it to detect commands that were routed before a
+// split.
 //
 // The life of a command (Router.Send):
 //  1. If the command is a follower read, readLocal first tries this node's replica.
@@ -17,10 +19,10 @@
 //
 //	I1. A write is sent again only under the same request id, so it takes effect once. Writes without an id (Truncate,
 //	    Redact) are idempotent.
-//	I2. If an attempt at a write may have been executed and no answer has settled its outcome, the caller gets
-//	    AmbiguousError.
+//	I2. If an attempt at a write may have been executed, and no later answer shows whether the write took effect, the
+//	    caller gets an AmbiguousError.
 //	I3. An older descriptor never replaces a newer one in the cache.
-//	I4. Routes that a tenant sees are clipped to its keys.
+//	I4. The range boundaries that Router.Routes shows to a tenant are clipped to that tenant's keys.
 //
 // Goroutines and locks: none of its own; Router.mu guards the cache and is not held during calls.
 //

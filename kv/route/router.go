@@ -41,7 +41,7 @@ type Config struct {
 	// 10 s.
 	Timeout time.Duration
 	// AttemptTimeout is the time limit of one attempt, so that a hanging node does not use up the deadline. Repeated
-	// timeouts may mean that the leader is busy or the command is slow, so after n timeouts the limit is n *
+	// timeouts may mean that the leader is busy or the command is slow. So after n timeouts, the limit grows to n times
 	// AttemptTimeout. Default 1 s.
 	AttemptTimeout time.Duration
 	// BackoffMin and BackoffMax bound the pause between attempts. Default 5 ms and 200 ms.
@@ -69,11 +69,11 @@ type Router struct {
 	cfg Config
 
 	mu    sync.Mutex
-	cache *btree.BTreeG[*location] // by start; spans do not overlap
+	cache *btree.BTreeG[*location] // ordered by start key; spans do not overlap
 	// lookups has a channel for each lookup in progress, closed when the lookup ends. It is indexed by gap (see
 	// startLookup); a gap is identified by the start key of the cached range before it.
 	lookups map[string]chan struct{}
-	remote  wait.Attempts[attemptTarget] // in flight on other nodes; see LeaderChanged
+	remote  wait.Attempts[attemptTarget] // attempts in flight on other nodes; see LeaderChanged
 }
 
 // attemptTarget says where an attempt runs.
@@ -98,9 +98,9 @@ func New(cfg Config) *Router {
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
 //
-// Send returns mvcc.ErrMultiRange if the command has to be divided: either cmd.Oversized is set, or cmd.OneRange is set
-// and some of the keys lie outside the range. A split can cause this between two attempts. If an earlier attempt may
-// have been executed, ErrMultiRange is joined with an AmbiguousError.
+// Send returns mvcc.ErrMultiRange if the caller must divide the command. There are two cases: cmd.Oversized is set, or
+// cmd.OneRange is set and some of the keys lie outside the range. The second case can also arise between two attempts,
+// if the range splits. If an earlier attempt may have been executed, ErrMultiRange is joined with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), false)
@@ -216,9 +216,9 @@ func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) er
 // AllowAll allows all commands. Pass it to Run for the cluster's own work, which needs no permission.
 func AllowAll(*mvcc.Command) error { return nil }
 
-// ambiguous returns the AmbiguousError of a write: an attempt got no answer, and the last error does not settle the
-// outcome of the write. Package admission removes that error's text before a tenant sees it, because it may name other
-// nodes.
+// ambiguous returns the AmbiguousError for a write whose outcome is unknown: an earlier attempt got no answer, and the
+// last error does not show whether the write took effect. The text of the last error is appended. That text may name
+// other nodes, so package admission removes it before a tenant sees the error.
 func ambiguous(last error) error {
 	unknown := rpcerr.Ambiguous("an earlier attempt got no answer, and the last error does not " +
 		"say whether the write took effect")
@@ -255,11 +255,12 @@ func (r *Router) handleError(
 		if errors.As(err, &notLeader) {
 			r.tryElsewhere(loc, store, proto.StoreID(notLeader.LeaderStore))
 		} else {
-			r.forget(loc)
+			r.evict(loc)
 		}
 		return true, false
 	case rpcerr.Later:
-		var throttled *rpcerr.ThrottledError // other causes last too long to retry here
+		// Retry only after throttling. The other errors of this class last too long to wait for.
+		var throttled *rpcerr.ThrottledError
 		return errors.As(err, &throttled), false
 	case rpcerr.Unknown:
 		if !timedOut || !r.answeredRecently(loc, store) {
@@ -281,8 +282,9 @@ func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
 		r.cfg.MonotonicMs()-loc.lastAnswerMs < r.cfg.AttemptTimeout.Milliseconds()/2
 }
 
-// deadlineError returns the error for a command whose deadline has passed. If a write may have taken effect, that is an
-// AmbiguousError. Otherwise it is the last error if that is an rpcerr.Error, or else the code Unavailable.
+// deadlineError returns the error for a command whose deadline has passed. If a write may have taken effect (unknown is
+// true), the result is an AmbiguousError. Otherwise, if last is an rpcerr.Error, the result is last. In all other cases
+// the result has the code Unavailable.
 func (r *Router) deadlineError(ctx context.Context, last error, unknown bool) error {
 	if unknown {
 		noAnswer := rpcerr.Ambiguous("there was no answer before the deadline")

@@ -18,7 +18,8 @@ type Ranges struct {
 	Locations  []*internalpb.RangeLocation
 	Lookups    int                                                // the number of calls of Lookup
 	Run        func(store proto.StoreID, cmd *mvcc.Command) error // decides the error of each Execute
-	// Returned if Run succeeds; nil: an empty response.
+	// Answer is the response of Execute if Run succeeds. If it is nil, Execute returns an empty
+	// response.
 	Answer *mvcc.Response
 	Asked  []proto.StoreID // the store of each Execute, in order
 	IDs    [][]byte        // request ids of the Puts
