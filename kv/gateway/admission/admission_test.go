@@ -63,20 +63,20 @@ func newControl(change func(*Config)) *Control {
 // One greedy party gets half of a pool. Several get equal shares, and the same amount stays free.
 func TestShares(t *testing.T) {
 	for _, greedy := range []int{1, 2, 3, 9} {
-		p := newPool(amounts{places: 1000})
+		p := newPool(amounts{slots: 1000})
 		for more := true; more; {
 			more = false
 			for n := range greedy {
-				more = p.take(party{tenant: proto.TenantID(n + 1)}, places, 1) || more
+				more = p.take(party{tenant: proto.TenantID(n + 1)}, slots, 1) || more
 			}
 		}
 		for n := range greedy {
-			held := p.held[party{tenant: proto.TenantID(n + 1)}][places]
+			held := p.held[party{tenant: proto.TenantID(n + 1)}][slots]
 			if fair := int64(1000 / (greedy + 1)); held < fair-1 || held > fair+1 {
 				t.Errorf("of %d parties one holds %d of 1000", greedy, held)
 			}
 		}
-		if !p.take(party{tenant: 99}, places, 1) {
+		if !p.take(party{tenant: 99}, slots, 1) {
 			t.Errorf("%d parties keep another one out", greedy)
 		}
 	}
@@ -86,7 +86,7 @@ func TestShares(t *testing.T) {
 func TestTenantsCannotKeepOthersOut(t *testing.T) {
 	c := newControl(func(c *Config) { c.RequestsMax = 64 })
 	for n := range 64 {
-		for c.tenants.take(party{tenant: proto.TenantID(n + 1)}, places, 1) {
+		for c.tenants.take(party{tenant: proto.TenantID(n + 1)}, slots, 1) {
 		}
 	}
 	do := func(method, credential string) error {
@@ -199,13 +199,13 @@ func TestPipesOfOneTenantAreFew(t *testing.T) {
 	})
 }
 
-// A caller without a credential can neither hold more connections than strangersMax nor keep others of its address
+// A caller without a credential can neither hold more connections than anonymousMax nor keep others of its address
 // out.
 func TestConnectionsOfStrangers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newControl(nil)
 		var all []*Connection
-		for i := range strangersMax {
+		for i := range anonymousMax {
 			_, n := connect(c, fmt.Sprintf("10.0.0.1:%d", 1000+i))
 			all = append(all, n)
 		}
@@ -222,7 +222,7 @@ func TestConnectionsOfStrangers(t *testing.T) {
 		if _, n := connect(c, "10.0.0.1:100"); n == nil {
 			t.Error("a connection with a credential counts as a stranger's")
 		}
-		time.Sleep(strangerGrace)
+		time.Sleep(anonymousGrace)
 		if _, n := connect(c, "10.0.0.1:101"); n == nil {
 			t.Error("idle strangers keep others out")
 		}
@@ -232,7 +232,7 @@ func TestConnectionsOfStrangers(t *testing.T) {
 		for n := range c.mu.connections {
 			_ = n.Close() // frees the pipe
 		}
-		if len(c.mu.connections)+len(c.mu.strangers)+len(c.tenants.held) != 0 {
+		if len(c.mu.connections)+len(c.mu.anonymous)+len(c.tenants.held) != 0 {
 			t.Error("closed connections are still counted")
 		}
 	})
@@ -298,7 +298,7 @@ func TestStrangersAreReadSlowly(t *testing.T) {
 		}()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if total < strangerBytes || total > strangerBytes+strangerRate+1<<10 {
+		if total < anonymousBytes || total > anonymousBytes+anonymousBytesPerSec+1<<10 {
 			t.Errorf("%d bytes were read in a second", total)
 		}
 		call := Call{Method: vipkvpb.KV_Get_FullMethodName, Credential: "tenant 1", From: n}

@@ -11,8 +11,8 @@ type Answer struct {
 	lastProgress time.Time // when a part of it was last sent; guarded by conn.mu
 }
 
-// register attaches the answer, which is already charged, to its connection. If the connection has ended, it
-// releases the charge.
+// register attaches the answer, which is already charged, to its connection. If the connection has already ended,
+// register releases the charge.
 func (a *Answer) register() {
 	a.conn.mu.Lock()
 	a.lastProgress, a.conn.mu.answers[a] = time.Now(), struct{}{}

@@ -32,21 +32,21 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Connection is a client's connection. Until a call on it has authenticated, it is called a stranger. The number of
-// strangers from one address is limited, and so is the rate at which they may send.
+// Connection is a client's connection. It is anonymous until a call on it has authenticated. The number of anonymous
+// connections from one address is limited, and so is the rate at which they may send.
 type Connection struct {
 	net.Conn
 	control    *Control
 	address    string    // see AddressOf
 	acceptedAt time.Time // when it was accepted
 
-	owner atomic.Pointer[owner] // nil until authenticated; Close sets an empty owner
-	// writeStartNs is the start of the write in progress, in nanoseconds since 1970, or 0.
+	owner atomic.Pointer[owner] // nil while anonymous; Close stores a zero owner to block setOwner
+	// writeStartNs is the start time of the write in progress, in nanoseconds since 1970, or 0 if there is none.
 	writeStartNs atomic.Int64
 	closed       chan struct{} // closed by Close
 	once         sync.Once
 
-	strangerBytesRead int64 // bytes read before authentication; used only by Read
+	anonymousBytesRead int64 // bytes read before authentication; used only by Read
 
 	mu struct {
 		sync.Mutex
@@ -96,25 +96,25 @@ func AddressOf(a net.Addr) string {
 	return network.String()
 }
 
-// connect admits a new connection. If the remote address already has strangersMax unauthenticated connections, connect
-// closes the oldest to make room. But if the oldest is younger than strangerGrace, connect closes the new connection
-// instead and returns nil.
+// connect admits a new connection. If the remote address already has anonymousMax anonymous connections, connect closes
+// the oldest to make room. But if the oldest is younger than anonymousGrace, connect closes the new connection instead
+// and returns nil.
 func (c *Control) connect(conn net.Conn) *Connection {
 	n := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()),
 		acceptedAt: time.Now(), closed: make(chan struct{})}
 	n.mu.answers = map[*Answer]struct{}{}
 	c.mu.Lock()
-	strangers := c.mu.strangers[n.address]
+	anonymous := c.mu.anonymous[n.address]
 	var oldest *Connection
-	if len(strangers) >= strangersMax {
-		if oldest = strangers[0]; n.acceptedAt.Sub(oldest.acceptedAt) < strangerGrace {
+	if len(anonymous) >= anonymousMax {
+		if oldest = anonymous[0]; n.acceptedAt.Sub(oldest.acceptedAt) < anonymousGrace {
 			c.mu.Unlock()
 			c.refused.WithLabelValues(connections.String()).Inc()
 			_ = conn.Close() // nothing was sent on it
 			return nil
 		}
 	}
-	c.mu.strangers[n.address] = append(strangers, n)
+	c.mu.anonymous[n.address] = append(anonymous, n)
 	c.mu.connections[n] = struct{}{}
 	c.mu.Unlock()
 	if oldest != nil {
@@ -123,9 +123,9 @@ func (c *Control) connect(conn net.Conn) *Connection {
 	return n
 }
 
-// leaveStrangersLocked removes the connection from the strangers of its address.
-func (c *Control) leaveStrangersLocked(n *Connection) {
-	left := c.mu.strangers[n.address]
+// removeAnonymousLocked removes the connection from the list of anonymous connections of its address.
+func (c *Control) removeAnonymousLocked(n *Connection) {
+	left := c.mu.anonymous[n.address]
 	for i, other := range left {
 		if other == n {
 			left = append(left[:i:i], left[i+1:]...)
@@ -133,10 +133,10 @@ func (c *Control) leaveStrangersLocked(n *Connection) {
 		}
 	}
 	if len(left) == 0 {
-		delete(c.mu.strangers, n.address)
+		delete(c.mu.anonymous, n.address)
 		return
 	}
-	c.mu.strangers[n.address] = left
+	c.mu.anonymous[n.address] = left
 }
 
 // setOwner sets the owner of the connection, after its first call with a valid credential. It returns false if the
@@ -151,7 +151,7 @@ func (c *Connection) setOwner(by owner) bool {
 	}
 	c.control.mu.Lock()
 	defer c.control.mu.Unlock()
-	c.control.leaveStrangersLocked(c)
+	c.control.removeAnonymousLocked(c)
 	if k, ok := c.Conn.(interface{ Keep() }); ok {
 		k.Keep()
 	}
@@ -166,7 +166,7 @@ func (c *Connection) Close() error {
 		c.control.mu.Lock()
 		delete(c.control.mu.connections, c)
 		if by == nil {
-			c.control.leaveStrangersLocked(c)
+			c.control.removeAnonymousLocked(c)
 		}
 		c.control.mu.Unlock()
 		if by != nil {
@@ -196,7 +196,7 @@ func (c *Connection) Read(b []byte) (int, error) {
 	}
 	n, err := c.Conn.Read(b)
 	if c.owner.Load() == nil {
-		c.strangerBytesRead += int64(n)
+		c.anonymousBytesRead += int64(n)
 	}
 	return n, err
 }
@@ -204,7 +204,7 @@ func (c *Connection) Read(b []byte) (int, error) {
 // mayRead reports whether the node may read from the connection now. It limits memory use in two cases:
 //   - A write is blocked because the client is not reading. gRPC keeps the data of a refused call until it has written
 //     the refusal, so reading more calls would pile up data.
-//   - The connection is unauthenticated and has used up its allowance: strangerBytes, plus strangerRate per second.
+//   - The connection is anonymous and has used up its allowance (see anonymousBytes).
 func (c *Connection) mayRead() bool {
 	if began := c.writeStartNs.Load(); began != 0 && time.Since(time.Unix(0, began)) > slowWrite {
 		return false
@@ -212,7 +212,8 @@ func (c *Connection) mayRead() bool {
 	if c.owner.Load() != nil {
 		return true
 	}
-	return c.strangerBytesRead < strangerBytes+int64(time.Since(c.acceptedAt).Seconds()*strangerRate)
+	allowance := anonymousBytes + int64(time.Since(c.acceptedAt).Seconds()*anonymousBytesPerSec)
+	return c.anonymousBytesRead < allowance
 }
 
 // Write implements net.Conn.

@@ -26,9 +26,10 @@ const (
 	// partBytes is the approximate memory that one part of a request takes after decoding. A part is a nested message
 	// or a list element.
 	partBytes = 128
-	// partsMax bounds the number of parts in a request. It allows the largest Commit, with 100,000 mutations and 10,000
-	// records. The charge for that Commit, commitBytesMax plus partBytes for each part, still fits into one tenant's
-	// half of the default ReceivedBytesMax.
+	// partsMax bounds the number of parts in a request. It is high enough for the largest Commit, which has 100,000
+	// mutations and 10,000 stream records. It is also low enough that the charge for that Commit (commitBytesMax,
+	// plus partBytes for each part) fits into half of the default ReceivedBytesMax, which is the most that one
+	// tenant can get.
 	partsMax = 1 << 17
 	// A request is large if its encoded size is at least largeBytes, or if it has at least largeParts parts. The node
 	// executes at most largeRequestsMax large requests of one party at a time. The others wait, which leaves CPU,
@@ -44,25 +45,27 @@ const (
 	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers up to 64 KiB for each pipe,
 	// and this memory is not charged to any party. A client that is refused a pipe makes ordinary unary calls.
 	pipesMax = 2048
-	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close it before then.
+	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close an idle pipe
+	// before this time has passed.
 	PipeIdleMax = 5 * time.Minute
-	// stallTimeout is how long a client may read nothing of an answer before its connection is closed.
+	// stallTimeout is how long the sending of an answer may make no progress before the connection is closed.
 	stallTimeout = 20 * time.Second
 	// answerOverhead is the memory that an answer needs besides its encoded bytes.
 	answerOverhead = 1 << 10
-	// One page of a scan or stream read may use 1/pagesAtATime of the party's remaining budget for answers. The limit
-	// is never lower than pageBytesMin.
+	// One page of a scan or stream read may use 1/pagesAtATime of the party's remaining budget for answers. This
+	// limit is raised to pageBytesMin if it would be lower.
 	pagesAtATime = 32
 	pageBytesMin = 64 << 10
 
-	// strangersMax bounds the connections of one address on which no call has authenticated. At the limit, a new
-	// connection replaces the oldest one if that is older than strangerGrace, and is refused otherwise.
-	strangersMax  = 256
-	strangerGrace = 5 * time.Second
-	// An unauthenticated connection may send strangerBytes, and strangerRate more for each second since it was
-	// accepted.
-	strangerBytes = 64 << 10
-	strangerRate  = 16 << 10
+	// anonymousMax bounds the connections of one address on which no call has authenticated. At the limit, a new
+	// connection replaces the oldest one. But if the oldest one is younger than anonymousGrace, the new one is
+	// refused.
+	anonymousMax   = 256
+	anonymousGrace = 5 * time.Second
+	// An anonymous connection may send anonymousBytes at first, and a further anonymousBytesPerSec for each second
+	// since it was accepted.
+	anonymousBytes       = 64 << 10
+	anonymousBytesPerSec = 16 << 10
 	// publicBytesMax is the size of the largest request without a credential.
 	publicBytesMax = 4 << 10
 
@@ -70,8 +73,9 @@ const (
 	slowWrite = 200 * time.Millisecond // a write blocked for this long pauses reading
 )
 
-// Authenticator turns credentials into principals. Its errors carry the gRPC code Unauthenticated, or say that a
-// credential cannot be checked now.
+// Authenticator turns credentials into principals. A principal is an authenticated caller's tenant and role. An
+// error either has the gRPC code Unauthenticated, or says that the tenant is not active or that the credential
+// cannot be checked now.
 type Authenticator interface {
 	// AuthenticateCached checks a credential using only the cache. ok is false for a credential that must be looked up.
 	AuthenticateCached(credential string) (p authz.Principal, err error, ok bool)
@@ -90,7 +94,8 @@ type Config struct {
 	// RequestsMax, ReceivedBytesMax, UnsentBytesMax and ConnectionsMax bound the resources of all tenants together:
 	// calls in progress, bytes of requests, bytes of answers not yet sent, and connections. ConnectionsMax also bounds
 	// the pipes, up to 2,048. One tenant gets at most half of each resource. Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
-	// RequestsMax applies separately to each of the two kinds of waits for locks (Share.WaitForLock).
+	// Calls that wait for an advisory lock are counted apart from other calls, in two groups (see
+	// Share.WaitForLock). Each group may also have up to RequestsMax calls.
 	RequestsMax                      int
 	ReceivedBytesMax, UnsentBytesMax int64
 	ConnectionsMax                   int
@@ -100,7 +105,7 @@ type Config struct {
 	Wait wait.Scheduler
 }
 
-// DefaultConfig returns the defaults; the other fields are required.
+// DefaultConfig returns the default limits. The caller must set the other required fields.
 func DefaultConfig() Config {
 	return Config{RequestsMax: 4096, ReceivedBytesMax: 64 << 20, UnsentBytesMax: 64 << 20,
 		ConnectionsMax: 8192, DeadlineMax: time.Minute}
@@ -113,8 +118,8 @@ type Control struct {
 	// Each call is charged to one of three pools:
 	//   - tenants, for calls with a tenant's credential,
 	//   - operators, for calls with an admin credential,
-	//   - strangers, for calls without a credential, and while a credential is being looked up.
-	tenants, operators, strangers *pool
+	//   - anonymous, for calls without a credential, and while a credential is being looked up.
+	tenants, operators, anonymous *pool
 	turns                         *wait.Turns[party] // limits concurrent large requests
 	latency                       *prometheus.HistogramVec
 	refused                       *prometheus.CounterVec
@@ -123,7 +128,7 @@ type Control struct {
 	mu struct {
 		sync.Mutex
 		connections map[*Connection]struct{} // all open ones
-		strangers   map[string][]*Connection // unauthenticated, by address; the oldest first
+		anonymous   map[string][]*Connection // unauthenticated, by address; the oldest first
 	}
 }
 
@@ -131,13 +136,13 @@ type Control struct {
 func New(cfg Config) *Control {
 	cfg.Wait = wait.Or(cfg.Wait)
 	c := &Control{cfg: cfg, rules: authz.Rules(), usage: newUsage(),
-		tenants: newPool(amounts{places: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
+		tenants: newPool(amounts{slots: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
 			firstLocks: int64(cfg.RequestsMax), furtherLocks: int64(cfg.RequestsMax),
 			pipes: int64(min(cfg.ConnectionsMax, pipesMax))}),
-		operators: newPool(amounts{places: 512, received: 16 << 20, unsent: 64 << 20,
+		operators: newPool(amounts{slots: 512, received: 16 << 20, unsent: 64 << 20,
 			connections: 1024, pipes: 1024}),
-		strangers: newPool(amounts{places: 2048, received: 4 << 20, unsent: 4 << 20}),
+		anonymous: newPool(amounts{slots: 2048, received: 4 << 20, unsent: 4 << 20}),
 		turns:     wait.NewTurns[party](largeRequestsMax, cfg.Wait),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "vipkv_gateway_request_seconds",
@@ -145,10 +150,11 @@ func New(cfg Config) *Control {
 			Buckets: prometheus.ExponentialBuckets(0.0002, 2, 16)}, []string{"method", "code"}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "vipkv_gateway_refusals_total",
-			Help: "Refused calls and connections, by resource; stalled: clients did not read answers.",
+			Help: "Refused calls and connections, by resource. The value stalled counts " +
+				"connections that were closed because the client did not read its answers.",
 		}, []string{"resource"})}
 	c.mu.connections = map[*Connection]struct{}{}
-	c.mu.strangers = map[string][]*Connection{}
+	c.mu.anonymous = map[string][]*Connection{}
 	cfg.Registerer.MustRegister(c.latency, c.refused, c.gauge(received), c.gauge(unsent),
 		c.usage)
 	return c
@@ -162,7 +168,7 @@ func (c *Control) gauge(r resource) prometheus.Collector {
 }
 
 func (c *Control) held(r resource) int64 {
-	return c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.strangers.totalHeld(r)
+	return c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.anonymous.totalHeld(r)
 }
 
 // Held returns the bytes charged for requests in progress and for answers not yet sent.
@@ -172,9 +178,9 @@ func (c *Control) Held() (ofRequests, ofAnswers int64) { return c.held(received)
 type Call struct {
 	// Method is the full gRPC name, such as "/vipkv.v1.KV/Get".
 	Method string
-	// Credential of the caller; empty: none was given.
+	// Credential is the caller's credential, or empty if the caller gave none.
 	Credential string
-	// From is the connection on which the call came. Nil: it came from this process.
+	// From is the connection on which the call came. It is nil for a call from this process.
 	From *Connection
 	// Stream is true for a streaming call. DeadlineMax does not bound it.
 	Stream bool
@@ -183,8 +189,9 @@ type Call struct {
 // Work executes an admitted call. It charges the memory of its messages to the share.
 type Work func(context.Context, *Share) error
 
-// Do admits a call and passes it to work. It returns the error for the caller, which has a gRPC status and, if a
-// program can act on it, a typed detail of package rpcerr. The message of a refused call is never read.
+// Do admits a call and passes it to work. It returns the error for the caller, which always has a gRPC status.
+// Errors that a client program can act on also have a typed detail from package rpcerr. The message of a refused
+// call is never read.
 func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	began := time.Now()
 	s := &Share{control: c, call: call, Rule: c.rules[call.Method]}
@@ -222,14 +229,14 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 func (c *Control) throttled(r resource) error {
 	c.refused.WithLabelValues(r.String()).Inc()
 	switch r {
-	case places:
+	case slots:
 		return rpcerr.Throttled("too many requests are in progress", 50*time.Millisecond)
 	case firstLocks, furtherLocks:
-		return rpcerr.Throttled("too many calls wait for locks", 50*time.Millisecond)
+		return rpcerr.Throttled("too many calls are waiting for locks", 50*time.Millisecond)
 	case received:
 		return rpcerr.Throttled("too many bytes of requests are in progress", 200*time.Millisecond)
 	case unsent:
-		return rpcerr.Throttled("too many bytes of answers wait to be read", 200*time.Millisecond)
+		return rpcerr.Throttled("too many bytes of answers are still unread", 200*time.Millisecond)
 	}
 	return rpcerr.Throttled("there are too many "+r.String(), time.Second)
 }

@@ -8,30 +8,30 @@
 //   - A party is the unit to which limits apply: a tenant or, for unauthenticated callers, a network address.
 //   - A pool is a budget of calls, bytes and connections that several parties share.
 //   - To charge a resource is to count it as held by a party until it is released.
-//   - A place is a slot in a pool for one call in progress. A Share records all charges of one call.
-//   - A stranger is a caller or connection that has not authenticated. An operator is a caller with the admin role.
+//   - A slot is a pool's capacity for one call in progress. A Share records all charges of one call.
+//   - A caller or connection is anonymous until it has authenticated. An operator is a caller with the admin role.
 //   - A pipe is a gRPC stream that carries many calls (see package pipe).
 //
 // The life of a call:
-//  1. The listener from Control.Listen accepts the connection. It limits the strangers from each address.
+//  1. The listener from Control.Listen accepts the connection. It limits the anonymous connections from each address.
 //  2. Do authenticates the caller before it reads any byte of the request. This blocks only if the credential is not
 //     cached.
 //  3. Package authz decides whether the caller's role may call the method.
-//  4. The call takes a place in its party's pool.
+//  4. The call takes a slot in its party's pool.
 //  5. Share.Receive charges the request before it is read. If the request is large, Share.WaitForTurn waits for the
 //     party's other large requests. Share.ChargeDecoding charges the memory needed to decode it.
 //  6. After the call has executed, Share.Answer charges the answer until it is sent.
-//  7. Do releases the place and the request's charge, logs administrative calls, and updates the metrics. It removes
+//  7. Do releases the slot and the request's charge, logs administrative calls, and updates the metrics. It removes
 //     internal details from the error that the caller gets.
 //
-// Tenants, operators and strangers have separate pools, so tenants cannot lock out an operator or a health check. A
-// party may hold no more of a pool than remains free; this limit is its quota. So one greedy tenant gets half of the
-// pool, and two get a third each.
+// Tenants, operators and anonymous callers have separate pools, so tenants cannot lock out an operator or a health
+// check. A party's quota is dynamic: it gets more of a resource only if it then holds no more than the amount that
+// remains free in the pool. So one greedy tenant gets half of the pool, and two get a third each.
 //
 // Invariants:
 //
-//	I1. Each charge is released exactly once. A request is released when its call ends. An answer is released when
-//	    it has been sent or its connection ends.
+//	I1. Each charge is released exactly once. A request's charge is released when its call ends. An answer's charge is
+//	    released when the answer has been sent or its connection ends.
 //	I2. The answer to a write that was executed is always sent: only answers to reads are refused for their size.
 //	I3. The resources that callers without a credential hold are limited per address.
 //	I4. Errors from calls inside the cluster may contain node addresses, so only operators see their text. All callers

@@ -16,20 +16,20 @@ type party struct {
 type resource int
 
 const (
-	places       resource = iota // calls in progress
+	slots        resource = iota // calls in progress
 	received                     // bytes of requests that are being received or executed
 	unsent                       // bytes of answers not yet sent
 	connections                  // connections on which a call has authenticated
 	pipes                        // streams that carry other calls
 	firstLocks                   // calls that wait for the first advisory lock of a transaction
-	furtherLocks                 // calls that wait for a lock while they hold others
+	furtherLocks                 // calls that wait for an advisory lock while they hold other locks
 	resourceCount
 )
 
 // String names the resource in metrics.
 func (r resource) String() string {
 	switch r {
-	case places:
+	case slots:
 		return "requests"
 	case received:
 		return "request_bytes"
@@ -46,17 +46,18 @@ func (r resource) String() string {
 // amounts holds a number for each resource.
 type amounts [resourceCount]int64
 
-// pool divides resources among parties. A party gets more of a resource only if it then holds no more than remains
-// free. So n greedy parties hold 1/(n+1) of it each, and the same amount is free for the next party.
+// pool divides resources among parties. A party gets more of a resource only if it then holds no more than the
+// amount that remains free. So n greedy parties each hold 1/(n+1) of the total, and another 1/(n+1) is free for
+// the next party.
 type pool struct {
 	total amounts // immutable
 
 	mu   sync.Mutex
 	used amounts
 	held map[party]*amounts // parties that hold something
-	// predictions predicts the size of each party's next answer to a read. After each answer, the prediction becomes
-	// that answer's size or half of the old prediction, whichever is larger. Predictions up to predictionMin are not
-	// stored.
+	// predictions has, for each party, the predicted size in bytes of the answer to its next read. After each
+	// answer, the prediction becomes that answer's size or half of the old prediction, whichever is larger.
+	// Predictions up to predictionMin are not stored.
 	predictions map[party]int
 }
 
@@ -69,25 +70,25 @@ func newPool(total amounts) *pool {
 	return &pool{total: total, held: map[party]*amounts{}, predictions: map[party]int{}}
 }
 
-// predictedBytes returns the expected size of the next answer to a read of the party, in bytes.
-func (p *pool) predictedBytes(who party) int {
+// predictedBytes returns the predicted size in bytes of the answer to the party's next read.
+func (p *pool) predictedBytes(by party) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(p.predictions[who], predictionMin)
+	return max(p.predictions[by], predictionMin)
 }
 
-// observeAnswer updates the expected size after an answer of n bytes to a read.
-func (p *pool) observeAnswer(who party, n int) {
+// observeAnswer updates the party's prediction after a read whose answer had n bytes.
+func (p *pool) observeAnswer(by party, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n = max(n, p.predictions[who]/2); n <= predictionMin {
-		delete(p.predictions, who)
+	if n = max(n, p.predictions[by]/2); n <= predictionMin {
+		delete(p.predictions, by)
 		return
 	}
 	if len(p.predictions) >= predictionsMax {
 		clear(p.predictions)
 	}
-	p.predictions[who] = n
+	p.predictions[by] = n
 }
 
 // take charges n units to the party if its quota allows it, and reports whether it did. With n = 0, it reports

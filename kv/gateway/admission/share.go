@@ -22,8 +22,8 @@ type Share struct {
 	Rule authz.Rule
 
 	owner                  // the party that pays for the call, and its pool
-	entered       bool     // the call holds a place
-	place         resource // what the call counts as: places, pipes, or a wait for a lock
+	holdsSlot     bool     // the call holds a slot
+	slot          resource // the kind of slot: slots, pipes, firstLocks or furtherLocks
 	requestCharge int64    // bytes charged for the newest message received
 	holdsTurn     bool     // the call holds one of its party's turns (see WaitForTurn)
 
@@ -33,11 +33,11 @@ type Share struct {
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
 }
 
-// enter authenticates the caller, checks that it may call the method, and takes a place for the call.
+// enter authenticates the caller, checks that it may call the method, and takes a slot for the call.
 func (s *Share) enter(ctx context.Context) error {
 	c := s.control
 	if s.Rule.Public {
-		return s.takePlace(c.strangerOwner(s.call.From))
+		return s.takeSlot(c.anonymousOwner(s.call.From))
 	}
 	p, err, known := c.cfg.Authenticator.AuthenticateCached(s.call.Credential)
 	if !known {
@@ -57,7 +57,7 @@ func (s *Share) enter(ctx context.Context) error {
 	if from := s.call.From; from != nil && from.owner.Load() == nil && !from.setOwner(payer) {
 		return c.throttled(connections)
 	}
-	if err := s.takePlace(payer); err != nil {
+	if err := s.takeSlot(payer); err != nil {
 		return err
 	}
 	if p.Role() == authz.RoleTenant {
@@ -66,45 +66,49 @@ func (s *Share) enter(ctx context.Context) error {
 	return nil
 }
 
-// strangerOwner returns the owner that pays for a call without a principal: the address of the caller, which is empty
+// anonymousOwner returns the owner that pays for an anonymous call. The party is the caller's address, which is empty
 // for a caller in this process.
-func (c *Control) strangerOwner(from *Connection) owner {
+func (c *Control) anonymousOwner(from *Connection) owner {
 	if from == nil {
-		return owner{pool: c.strangers}
+		return owner{pool: c.anonymous}
 	}
-	return owner{c.strangers, party{address: from.address}}
+	return owner{c.anonymous, party{address: from.address}}
 }
 
-// lookUp authenticates a credential that is not cached. Meanwhile the call holds a place in the strangers' pool,
-// charged to the caller's address.
+// lookUp authenticates a credential that is not cached. Meanwhile the call holds a slot in the anonymous pool, charged
+// to the caller's address.
 func (c *Control) lookUp(ctx context.Context, call Call) (authz.Principal, error) {
 	share := Share{control: c, call: call}
 	defer share.end()
-	if err := share.takePlace(c.strangerOwner(call.From)); err != nil {
+	if err := share.takeSlot(c.anonymousOwner(call.From)); err != nil {
 		return authz.Principal{}, err
 	}
 	return c.cfg.Authenticator.Authenticate(ctx, call.Credential)
 }
 
-// takePlace counts the call as in progress for the owner. A pipe counts towards pipes instead of places, because it may
-// stay open without a call in progress. takePlace also refuses the call if the party's unsent answers exceed its quota.
-func (s *Share) takePlace(by owner) error {
+// takeSlot counts the call as in progress for the owner. A call that opens a pipe is charged to the resource pipes
+// instead, because a pipe may stay open while it carries no calls. takeSlot also refuses the call if the party's
+// unsent answers exceed its quota.
+func (s *Share) takeSlot(by owner) error {
 	if s.Rule.OpensPipe {
-		s.place = pipes
+		s.slot = pipes
 	}
-	if !by.pool.take(by.party, s.place, 1) {
-		return s.control.throttled(s.place)
+	if !by.pool.take(by.party, s.slot, 1) {
+		return s.control.throttled(s.slot)
 	}
-	s.owner, s.entered = by, true
+	s.owner, s.holdsSlot = by, true
 	if !by.pool.take(by.party, unsent, 0) {
 		return s.control.throttled(unsent)
 	}
 	return nil
 }
 
-// WaitForLock makes the call count as a wait for an advisory lock, and frees its place. Otherwise the waiting calls
-// could take all places, and the lock's owner could neither commit nor release the lock. For the same reason, callers
-// that hold other locks already have a limit of their own.
+// WaitForLock records that the call is going to wait for an advisory lock; it does not block. The call gives up its
+// ordinary slot, and is counted under a separate limit for waiting calls. Otherwise waiting calls could take all slots,
+// and the lock's holder could neither commit nor release the lock.
+//
+// Callers that already hold other locks (holdsOthers) are counted under yet another limit. Otherwise the calls that
+// wait for those locks could use up the limit, and keep the holder from getting its next lock.
 func (s *Share) WaitForLock(holdsOthers bool) error {
 	r := firstLocks
 	if holdsOthers {
@@ -113,18 +117,18 @@ func (s *Share) WaitForLock(holdsOthers bool) error {
 	if !s.pool.take(s.party, r, 1) {
 		return s.control.throttled(r)
 	}
-	s.pool.add(s.party, s.place, -1)
-	s.place = r
+	s.pool.add(s.party, s.slot, -1)
+	s.slot = r
 	return nil
 }
 
 // end releases everything that the call holds, except its answers: they stay charged until they are sent.
 func (s *Share) end() {
-	if s.entered {
+	if s.holdsSlot {
 		s.ReleaseRequest()
 		s.pool.add(s.party, unsent, -s.answerCharge)
-		s.pool.add(s.party, s.place, -1)
-		s.entered = false
+		s.pool.add(s.party, s.slot, -1)
+		s.holdsSlot = false
 	}
 }
 
@@ -153,8 +157,8 @@ func (s *Share) Receive(n int) error {
 // party's quota is used up, ReceiveCalls waits instead. It fails only if the message is too large, the credential is no
 // longer valid, or ctx ends.
 //
-// The charge includes the memory for decoding, which ChargeDecoding charges separately for other messages. With two
-// separate charges, pipes could deadlock, each holding the first charge while waiting for the second.
+// The charge includes the memory for decoding. For other messages, ChargeDecoding charges that memory in a second step.
+// With two separate charges, pipes could deadlock, each holding the first charge while waiting for the second.
 func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	s.ReleaseRequest()
 	if n > RequestBytesMax {
@@ -174,10 +178,12 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	return nil
 }
 
-// WaitForTurn must be called before a message is processed. If the message is large, it waits for a turn: each party
-// may have only largeRequestsMax large messages in progress. The turn ends when the message's charge is released. A
-// pipe's messages need no turn. parts is the number of the message's parts, or 0 if they are not counted yet; a second
-// call may then follow.
+// WaitForTurn must be called before a message is processed. Each party may have only largeRequestsMax large messages in
+// progress, so for a large message WaitForTurn blocks until the party is below that limit. The call then holds a turn
+// until the message's charge is released. Messages on a pipe need no turn.
+//
+// parts is the number of the message's parts (see partBytes). A caller that has not counted them yet passes 0, and
+// calls WaitForTurn again once it has the count.
 func (s *Share) WaitForTurn(ctx context.Context, parts int) error {
 	large := s.requestCharge >= largeBytes || parts >= largeParts
 	if !large || s.holdsTurn || s.Rule.OpensPipe {
@@ -221,8 +227,8 @@ func (s *Share) ReleaseRequest() {
 	s.requestCharge = 0
 }
 
-// Expect charges an answer of n bytes before the work on it begins, so that the node does not prepare many answers
-// only to refuse them. Answer replaces this charge by that of the real size.
+// Expect charges n bytes for an answer before the call executes. This way the node does not prepare many answers only
+// to refuse them afterwards. Share.Answer later replaces this charge with one for the real size.
 func (s *Share) Expect(n int) error {
 	if !s.pool.take(s.party, unsent, int64(n)) {
 		return s.control.throttled(unsent)

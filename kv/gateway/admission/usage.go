@@ -15,7 +15,8 @@ import (
 const (
 	// usageShown is the number of tenants in the metrics. It bounds the series that a node exports.
 	usageShown = 20
-	// usageMax is the number of tenants that are counted. Beyond it, a new tenant replaces one with little traffic.
+	// usageMax is the maximum number of tenants that have counters. At this limit, a new tenant replaces one with
+	// little traffic.
 	usageMax = 1024
 	// usageSample is the number of tenants that an eviction compares. The one with the lowest weight (see below) is
 	// evicted.
@@ -39,8 +40,8 @@ type usage struct {
 type tenantUsage struct {
 	tenant                   proto.TenantID
 	requests, received, sent uint64
-	// minute is the current minute, counted from 1970, as of the last call of roll. weight belongs to that minute, and
-	// prevWeight to the previous one.
+	// minute is the time of the last call of roll, in minutes since 1970. weight is the tenant's traffic in that
+	// minute (see usageRequestBytes), and prevWeight is its traffic in the minute before.
 	minute             int64
 	weight, prevWeight uint64
 }
@@ -48,12 +49,12 @@ type tenantUsage struct {
 func newUsage() *usage {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("vipkv_tenant_"+name+"_total",
-			help+" Only the 20 largest tenants of the last minutes are shown.", []string{"tenant"}, nil)
+			help+" Only the 20 busiest tenants of the last minutes are shown.", []string{"tenant"}, nil)
 	}
 	return &usage{tenants: map[proto.TenantID]*tenantUsage{},
-		requests: desc("requests", "Requests of a tenant to this node, by the tenant's number."),
-		received: desc("received_bytes", "Bytes of these requests."),
-		sent:     desc("sent_bytes", "Bytes of the answers."),
+		requests: desc("requests", "Requests of a tenant to this node, by tenant id."),
+		received: desc("received_bytes", "Bytes of a tenant's requests to this node."),
+		sent:     desc("sent_bytes", "Bytes of this node's answers to a tenant."),
 	}
 }
 
@@ -65,7 +66,7 @@ func (u *usage) add(now time.Time, t proto.TenantID, received, sent int) {
 	one := u.tenants[t]
 	if one == nil {
 		if len(u.tenants) >= usageMax {
-			u.forgetLocked(minute)
+			u.evictLocked(minute)
 		}
 		one = &tenantUsage{tenant: t}
 		u.tenants[t] = one
@@ -88,8 +89,8 @@ func (o *tenantUsage) roll(minute int64) uint64 {
 	return o.prevWeight + o.weight
 }
 
-// forgetLocked evicts the tenant with the lowest weight among a sample of usageSample.
-func (u *usage) forgetLocked(minute int64) {
+// evictLocked evicts the tenant with the lowest weight among a sample of usageSample.
+func (u *usage) evictLocked(minute int64) {
 	var smallest *tenantUsage
 	seen := 0
 	for _, one := range u.tenants {

@@ -12,7 +12,8 @@ import (
 
 // errorForCaller returns the error that the caller may see (I4). Operators see the whole text. For other callers, an
 // rpcerr error is stripped of its wrapping context, and other errors from inside the cluster get a generic text. The
-// original text could name other tenants' ranges or the addresses of nodes. Internal errors are logged.
+// reason is that the original text could name other tenants' ranges or the addresses of nodes. Internal errors are
+// logged.
 func (c *Control) errorForCaller(s *Share, err error) error {
 	var typed rpcerr.Error
 	switch {
@@ -39,7 +40,7 @@ func genericText(code codes.Code) string {
 	case codes.Internal, codes.Unknown:
 		return "internal error; the node's log has the cause"
 	case codes.Unavailable, codes.Aborted, codes.ResourceExhausted:
-		return "no node that can carry out the request was reached in time"
+		return "the node responsible for the request could not be reached in time"
 	case codes.DeadlineExceeded:
 		return "the request was not carried out in time"
 	case codes.Canceled:
