@@ -15,14 +15,14 @@ import (
 
 // Cluster gives Admin access to the placement driver and the timestamp oracle.
 type Cluster interface {
-	// View shows the cluster as the driver sees it.
+	// View returns the placement driver's view of all stores and ranges.
 	View(ctx context.Context) (*internalpb.ClusterViewResponse, error)
 	// PingAll pings all nodes and returns them ordered by id, each with the state live or unreachable. It works
 	// without the placement driver.
 	PingAll(ctx context.Context) []*internalpb.StoreStatus
 	// CorrectClock sets the cluster's time forward to the median of the nodes' clocks.
 	CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error)
-	// RemoveNode ends the membership of a dead node for good.
+	// RemoveNode permanently removes a dead node from the cluster.
 	RemoveNode(
 		ctx context.Context, req *vipkvpb.RemoveNodeRequest,
 	) (*vipkvpb.RemoveNodeResponse, error)
@@ -38,8 +38,8 @@ type Admin struct {
 	Registry *tenant.Registry
 	Cluster  Cluster
 	Steps    RangeSteps
-	ID       string // of the cluster
-	Node     uint64 // this node
+	ID       string // the cluster's id, in hexadecimal
+	Node     uint64 // this node's id
 	Version  string
 	// JoinToken makes a token for joining the cluster. If the node id is 0, the token admits new nodes. Otherwise only
 	// that member can use it.

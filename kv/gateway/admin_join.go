@@ -9,6 +9,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+// The default and the maximum lifetime of a join token.
 const (
 	joinTokenTTL    = time.Hour
 	joinTokenTTLMax = 7 * 24 * time.Hour

@@ -31,13 +31,13 @@ type RangeSteps interface {
 // stepRetry is the pause before a failed step is retried.
 const stepRetry = 100 * time.Millisecond
 
-// findRange returns the store that leads a range, and the request to send there. The store is 0 if the leader is
-// unknown. If the range itself is not known yet, the request's Step is nil.
+// findRange is a function that looks up a range. It returns the store that leads the range, and the request to send
+// there. The store is 0 if the leader is unknown. If the range itself is not known yet, the request's Step is nil.
 type findRange func(context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error)
 
-// step sends the step that find returns to the range's leader, and retries until it succeeds or is refused. Each retry
-// looks up the leader again. Retries are safe because steps are idempotent.
-func (a *Admin) step(
+// runStep calls find, and sends the resulting request to the range's leader. It retries until the step succeeds or is
+// refused. Each retry looks up the leader again. Retries are safe because steps are idempotent.
+func (a *Admin) runStep(
 	ctx context.Context, find findRange,
 ) (*internalpb.AdminRangeResponse, error) {
 	hint := proto.StoreID(0)
@@ -116,7 +116,7 @@ func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderR
 		return 0, nil, status.Errorf(codes.FailedPrecondition, "store %d has no voter of range %d",
 			req.StoreId, req.RangeId)
 	}
-	if _, err := a.step(ctx, find); err != nil {
+	if _, err := a.runStep(ctx, find); err != nil {
 		return nil, err
 	}
 	return &vipkvpb.TransferLeaderResponse{}, nil
@@ -141,7 +141,7 @@ func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) 
 			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: req.Key}}}
 		return proto.StoreID(found[0].LeaderStore), step, nil
 	}
-	resp, err := a.step(ctx, find)
+	resp, err := a.runStep(ctx, find)
 	if err != nil {
 		return nil, err
 	}

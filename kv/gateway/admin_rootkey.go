@@ -96,8 +96,8 @@ func commonRootKey(keys []*vipkvpb.RootKeyInfo, id string) (encryption.RootKey, 
 		return refuse("no node has a root key %s in its keyfile: add one with vipkv keyfile add, "+
 			"copy the file to all nodes, and restart them one after the other", id)
 	case len(keys) > 1:
-		return refuse("the nodes have different root keys %s: copy one of the keyfiles to all "+
-			"nodes, and restart them one after the other", id)
+		return refuse("the nodes have different root keys with the id %s: copy one of the "+
+			"keyfiles to all nodes, and restart them one after the other", id)
 	case len(keys[0].MissingOn) > 0:
 		return refuse("the nodes %v lack the root key %s: copy the keyfile there, and restart "+
 			"them one after the other; if a node is gone for good, run vipkv node remove",

@@ -39,7 +39,8 @@ func (a *Admin) GetTenant(
 	return a.describe(ctx, rec)
 }
 
-// describe returns the tenant of a record with the number of its credentials and the progress of its deletion.
+// describe converts a tenant's record to its API form. It adds the number of the tenant's credentials and, if the
+// tenant is being deleted, the progress of the deletion.
 func (a *Admin) describe(
 	ctx context.Context, rec *internalpb.TenantRecord,
 ) (*vipkvpb.Tenant, error) {

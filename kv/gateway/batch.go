@@ -23,22 +23,24 @@ import (
 const (
 	// batchTimeout is the default of BatchAppendRequest.timeout_ms.
 	batchTimeout = 5 * time.Second
-	// batchStreamsMax bounds the appends of one command, and so the time for which it holds the latches of its streams.
+	// batchStreamsMax bounds the number of appends in one command. This limits how long the command holds the latches
+	// of its streams.
 	batchStreamsMax = 500
-	// batchWaitsMax is the number of locked streams for which one call waits at a time. This limit is divided among the
-	// ranges in proportion to their appends, rounding up.
+	// batchWaitsMax is the number of locked streams that one BatchAppend waits for concurrently. This limit is divided
+	// among the ranges in proportion to their numbers of appends, rounding up.
 	batchWaitsMax = 256
 )
 
 // batchItem is one append of a BatchAppend.
 type batchItem struct {
 	append  *vipkvpb.AppendRequest
-	outcome *vipkvpb.AppendOutcome // nil: not carried out
+	outcome *vipkvpb.AppendOutcome // nil while the append has not been carried out
 }
 
 // BatchAppend implements vipkvpb.StreamsServer. It groups the appends by range. Different ranges are served in
-// parallel, and the commands for one range are sent one after the other. Once a command has been sent, failures are
-// reported for each append. The whole call then fails only with the code Internal, which leaves all outcomes unknown.
+// parallel, and the commands for one range are sent one after the other. After the first command has been sent,
+// failures are reported in the outcomes of the individual appends. The exception is an unexpected error: it fails the
+// whole call with the code Internal, and all outcomes are then unknown.
 func (g *Gateway) BatchAppend(
 	ctx context.Context, req *vipkvpb.BatchAppendRequest,
 ) (*vipkvpb.BatchAppendResponse, error) {
@@ -57,7 +59,9 @@ func (g *Gateway) BatchAppend(
 		waits := (batchWaitsMax*len(here) + len(items) - 1) / len(items)
 		return g.appendInRange(ctx, here, req.RequestId, waits)
 	})
-	if errors.Is(err, errBatchFailed) { // other errors come from range lookups
+	// Other errors come from range lookups. They leave some appends without an outcome, and these
+	// appends are reported as throttled.
+	if errors.Is(err, errBatchFailed) {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	later := &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
@@ -83,6 +87,7 @@ func (g *Gateway) appendInRange(
 			return err
 		}
 	}
+	// The outcome for a locked stream is Throttled with no delay.
 	locked := slices.DeleteFunc(slices.Clone(items), func(i *batchItem) bool {
 		t := i.outcome.GetError().GetThrottled()
 		return t == nil || t.RetryAfterMs != 0
@@ -106,8 +111,9 @@ func (g *Gateway) appendInRange(
 }
 
 // appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrMultiRange if the items turn out to
-// lie in several ranges, and the caller then regroups and resends them. It never returns that error after an attempt
-// that may have been executed: the resent items may get a new request id, and could be appended twice.
+// lie in several ranges, and the caller then regroups and resends them. If an attempt may have been executed,
+// appendPart reports the outcomes as ambiguous instead. Resending would then be unsafe, because the items may get a new
+// request id and be appended twice.
 func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: id}
 	for _, i := range part {

@@ -5,7 +5,8 @@
 // gateway stores no data.
 //
 // A request that may span several ranges, such as a Scan, is executed as a plan (route.Plan), which yields one command
-// after another. A pipe is a gRPC stream that carries many calls (package pipe).
+// after another. A pipe is a gRPC stream that carries many calls (package pipe). The system range holds the cluster's
+// metadata.
 //
 // The life of a request:
 //  1. The gRPC handler (see NewRegistrar) passes the call's headers to admission.Control.Do.
@@ -20,10 +21,11 @@
 // Invariants:
 //
 //	I1. No message is read before its call is admitted. A command may touch only keys of the caller's tenant (see
-//	    checkOwnership). The one exception is the tenant's record in the system range that Gateway.barriers maintains.
-//	I2. A write takes effect at most once under its request id (package route). execute replaces an id only if the
-//	    gateway generated it and no attempt can have been executed.
-//	I3. A page that spans several ranges is read at one timestamp.
+//	    checkOwnership). The one exception is Gateway.barriers, which reads and writes the tenant's record of barriers
+//	    in the system range.
+//	I2. A write takes effect at most once under its request id (package route). execute retries under a new id only if
+//	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
+//	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.
 //
 // Goroutines and locks: none of its own.
 //

@@ -42,7 +42,8 @@ type Gateway struct {
 	vipkvpb.UnimplementedKVServer
 	vipkvpb.UnimplementedStreamsServer
 	cfg Config
-	// systemTurns allows each tenant one command on the system range at a time, so it cannot fill that range's queue.
+	// systemTurns allows each tenant one command on the system range at a time, so that no tenant can fill that range's
+	// queue.
 	systemTurns *wait.Turns[proto.TenantID]
 }
 
@@ -52,22 +53,23 @@ func New(cfg Config) *Gateway {
 	return &Gateway{cfg: cfg, systemTurns: wait.NewTurns[proto.TenantID](1, cfg.Wait)}
 }
 
-// Register adds the KV and Streams services to s. So that calls pass admission, s must either come from NewRegistrar or
-// use the Unary interceptor.
+// Register adds the KV and Streams services to s. s must either come from NewRegistrar or use the Unary interceptor;
+// otherwise calls would bypass admission.
 func (g *Gateway) Register(s grpc.ServiceRegistrar) {
 	vipkvpb.RegisterKVServer(s, g)
 	vipkvpb.RegisterStreamsServer(s, g)
 }
 
-// idsMax bounds the ids that execute makes for one write.
-const idsMax = 3
+// requestIDsMax bounds the request ids that execute generates for one write.
+const requestIDsMax = 3
 
 // execute carries out a client's request as one command, and returns its answer. If a write has no request id, execute
 // makes one, so that the router can retry the write.
 //
-// If this node's clock is wrong, the range may refuse such an id as too old or too new. Then execute makes a new id
-// from the time in the error. This cannot execute the write twice: if an attempt under the old id may have been
-// executed, the router returns an AmbiguousError instead.
+// A request id contains the time of its creation. If this node's clock is wrong, the range's leader may refuse a
+// generated id as too old or too new. Its error contains the leader's time, and execute retries with a new id made
+// from that time. The retry cannot execute the write twice: if an attempt under the old id may have been executed, the
+// router returns an AmbiguousError instead of the refusal.
 func execute[Answer gproto.Message](
 	ctx context.Context, g *Gateway, request gproto.Message,
 ) (none Answer, err error) {
@@ -91,7 +93,7 @@ func execute[Answer gproto.Message](
 			resp, err = g.commitAcrossRanges(ctx, commit, err)
 		}
 		var outside *rpcerr.RequestOutsideWindowError
-		if !generateID || attempt == idsMax || !errors.As(err, &outside) || outside.ClientId {
+		if !generateID || attempt == requestIDsMax || !errors.As(err, &outside) || outside.ClientId {
 			return mvcc.AnswerOf[Answer](resp), err
 		}
 		fault.Reached("request-id-renewed")
@@ -227,7 +229,7 @@ func (g *Gateway) Begin(
 	ctx context.Context, _ *vipkvpb.BeginRequest,
 ) (*vipkvpb.BeginResponse, error) {
 	at, err := g.cfg.Commits.Begin(ctx)
-	if err != nil { // another node may reach the oracle
+	if err != nil { // Unavailable lets the client retry on a node that can reach the oracle
 		return nil, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
 	}
 	return &vipkvpb.BeginResponse{At: uint64(at)}, nil

@@ -28,12 +28,13 @@ func (g *Gateway) Lock(
 	return resp, nil
 }
 
-// findCycle detects deadlocks by edge chasing. First it records, on each lock that the caller holds, which key the
-// caller is waiting for. Then it asks which key the owner of that key is waiting for, and so on. If this chain leads
-// back to the caller, there is a cycle.
+// findCycle detects deadlocks by edge chasing. The caller is waiting for the lock on req.Key. findCycle first
+// records this wait on each lock that the caller holds, so that other searches can follow it. Then it asks which
+// lock the owner of req.Key is waiting for, then which lock the owner of that lock is waiting for, and so on. If
+// this chain leads back to the caller, there is a cycle.
 //
-// findCycle returns the cycle only if the caller is its youngest transaction, so that just one transaction gives up.
-// The search is best effort and ignores errors.
+// findCycle returns the cycle only if the caller is the youngest transaction in it, so that just one transaction
+// gives up. The search is best effort and ignores errors.
 func (g *Gateway) findCycle(ctx context.Context, req *vipkvpb.LockRequest) []*vipkvpb.LockWait {
 	own := &vipkvpb.LockWait{Owner: req.Owner.Id, Key: req.Key}
 	ownerWait := func(key []byte) *vipkvpb.LockWait {

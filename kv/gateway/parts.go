@@ -28,8 +28,8 @@ func (k *shapes) of(m protoreflect.MessageDescriptor) shape {
 	return s
 }
 
-// newShape builds the shape of a message type. It would recurse for ever on a message that contains itself. No request
-// contains itself (TestPartsOfRequests).
+// newShape builds the shape of a message type. It would never return for a recursive message type. TestPartsOfRequests
+// checks that no request type is recursive.
 func newShape(of protoreflect.MessageDescriptor) shape {
 	s := shape{} // never nil, even for a message without fields
 	for i := range of.Fields().Len() {
@@ -46,8 +46,8 @@ func newShape(of protoreflect.MessageDescriptor) shape {
 	return s
 }
 
-// countParts counts the messages and the elements of lists in an encoded message: decoding allocates memory for each,
-// however short it is on the wire. It stops where the encoding is broken, as decoding does.
+// countParts counts the messages and the elements of lists in an encoded message. Decoding allocates memory for each of
+// these parts, however short the part is on the wire. Like the decoder, countParts stops at the first malformed field.
 func countParts(encoded []byte, of shape) (n int) {
 	for len(encoded) > 0 {
 		number, kind, tag := protowire.ConsumeTag(encoded)

@@ -48,12 +48,13 @@ func (r *Registrar) servePiped(
 	return out, err
 }
 
-// freeDetailBytes is the size up to which an error's detail is sent without being charged. This is safe because a pipe
-// limits the number of queued answers.
+// freeDetailBytes is the size up to which an error's detail is sent without being charged. The uncharged memory is
+// bounded, because a pipe limits the number of queued answers.
 const freeDetailBytes = 512
 
-// chargeError charges an error with a large detail, such as the keys of a deadlock, like an answer. It returns the
-// charge and the error to send. If admission refuses the charge, that refusal replaces err.
+// chargeError charges an error as if it were an answer, if the error has a large detail such as the keys of a
+// deadlock. It returns the charge and the error to send. If admission refuses the charge, that refusal replaces
+// err.
 func chargeError(s *admission.Share, err error) (pipe.Charge, error) {
 	typed, ok := errors.AsType[rpcerr.Error](err)
 	if !ok {

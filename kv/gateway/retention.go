@@ -23,8 +23,8 @@ type Retention struct {
 // retentionPage is the number of streams listed at a time.
 const retentionPage = 1000
 
-// Sweep truncates all streams of a tenant that have expired records, and returns how many it truncated. If a stream
-// fails, Sweep continues with the others and returns the first error at the end.
+// Sweep truncates all streams of a tenant that have expired records, and returns how many it truncated. If truncating
+// one stream fails, Sweep continues with the others and returns the first error at the end.
 func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int, err error) {
 	req := &vipkvpb.ListRequest{Limit: retentionPage}
 	failed, first := 0, error(nil)
@@ -59,7 +59,8 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 			continue
 		}
 		if failed > 0 {
-			return truncated, fmt.Errorf("%d streams could not be truncated; the first: %w", failed, first)
+			return truncated, fmt.Errorf("%d streams could not be truncated; first error: %w",
+				failed, first)
 		}
 		return truncated, nil
 	}
@@ -94,7 +95,7 @@ func (r *Retention) trim(
 	}
 	var conflict *rpcerr.StreamConflictError
 	if errors.As(err, &conflict) {
-		return false, nil // its retention time has changed: the next sweep uses the new one
+		return false, nil // the stream's retention time has changed; the next sweep uses the new one
 	}
 	return err == nil, err
 }

@@ -29,7 +29,8 @@ func ServerOptions() []grpc.ServerOption {
 }
 
 // NewRegistrar returns a registrar that adds services to s. Each of their calls passes through Control.Do before its
-// message is read. It also adds the Pipe service, on which all their unary methods can be called.
+// message is read. NewRegistrar also adds the Pipe service, through which clients can call any unary method of these
+// services.
 func NewRegistrar(c *admission.Control, s grpc.ServiceRegistrar) *Registrar {
 	r := &Registrar{server: s, control: c}
 	r.pipes = pipe.NewServer(r.servePiped)
@@ -37,7 +38,8 @@ func NewRegistrar(c *admission.Control, s grpc.ServiceRegistrar) *Registrar {
 	return r
 }
 
-// Registrar adds services to a server. It implements grpc.ServiceRegistrar.
+// Registrar adds services to a gRPC server, and wraps their handlers in admission control. It implements
+// grpc.ServiceRegistrar.
 type Registrar struct {
 	server  grpc.ServiceRegistrar
 	control *admission.Control
@@ -50,8 +52,8 @@ type Registrar struct {
 func (r *Registrar) Drain() { r.pipes.Drain() }
 
 // RegisterService implements grpc.ServiceRegistrar. gRPC reads the whole message of a unary call before it calls the
-// handler. So all methods are registered as streams, whose handlers read the messages themselves. Clients see no
-// difference.
+// handler, but a call must be admitted before its message is read. So all methods are registered as streams, whose
+// handlers read the messages themselves. Clients see no difference.
 func (r *Registrar) RegisterService(generated *grpc.ServiceDesc, server any) {
 	r.methods.RegisterService(generated, server)
 	served := *generated
@@ -129,8 +131,8 @@ func callOf(ctx context.Context, method string) (admission.Call, error) {
 	return call, nil
 }
 
-// caller identifies who made an admitted call. It is stored in the call's context. Calls on a pipe inherit the pipe's
-// caller.
+// caller identifies the client that made an admitted call. It is stored in the call's context. Calls on a pipe
+// inherit the pipe's caller.
 type caller struct {
 	admission.Call
 	principal authz.Principal
@@ -146,6 +148,7 @@ func principal(ctx context.Context) authz.Principal {
 	return authz.Principal{}
 }
 
+// bearer returns the credential in the call's authorization header, or "" if there is none.
 func bearer(ctx context.Context) string {
 	if v := metadata.ValueFromIncomingContext(ctx, "authorization"); len(v) == 1 {
 		if token, ok := strings.CutPrefix(v[0], "Bearer "); ok {
@@ -155,8 +158,8 @@ func bearer(ctx context.Context) string {
 	return ""
 }
 
-// Unary admits calls with a message that is already decoded, such as those in a simulation. It is a
-// grpc.UnaryServerInterceptor.
+// Unary returns an interceptor that passes calls through admission. It is for servers whose messages are already
+// decoded, as in a simulation.
 func Unary(c *admission.Control) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,

@@ -22,19 +22,20 @@ import (
 
 // transport is gRPC's low-level stream. Unlike grpc.ServerStream, it can read a message's length before the body
 // arrives, so that the message can be charged first. grpc.ServerTransportStreamFromContext returns a value with these
-// methods. Its type is internal to gRPC; the TestHalfMessages tests fail if a new version changes them.
+// methods. The value's type is internal to gRPC. The TestHalfMessages tests fail if a new version of gRPC changes
+// these methods.
 type transport interface {
 	// ReadMessageHeader fills header with the next bytes from the client, or returns io.EOF if the client sends no
 	// more.
 	ReadMessageHeader(header []byte) error
-	// Read returns the next n bytes. It enlarges the stream's window for them.
+	// Read returns the next n bytes. It enlarges the stream's flow control window so that the client can send them.
 	Read(n int) (mem.BufferSlice, error)
 	// WriteStatus ends the stream and unblocks pending reads.
 	WriteStatus(*status.Status) error
 }
 
-// wire reads and writes the messages of an admitted call, and charges them. It is the grpc.ServerStream that handlers
-// of streams get.
+// wire reads and writes the messages of an admitted call, and charges them. Handlers of streaming calls get a wire as
+// their grpc.ServerStream.
 type wire struct {
 	grpc.ServerStream
 	ctx       context.Context
@@ -48,7 +49,7 @@ func newWire(
 ) (*wire, error) {
 	t, ok := grpc.ServerTransportStreamFromContext(ctx).(transport)
 	if !ok {
-		return nil, errors.New("this version of gRPC does not tell how long a message is")
+		return nil, errors.New("this version of gRPC cannot report a message's length in advance")
 	}
 	return &wire{ss, ctx, t, s, known}, nil
 }
@@ -89,8 +90,8 @@ func (w *wire) readSingle() (encoded mem.Buffer, err error) {
 }
 
 // RecvMsg implements grpc.ServerStream. Once the header of a message has arrived, the rest must arrive within
-// admission.ReceiveTimeout. The wait for a header is limited only on a pipe, by admission.PipeIdleMax. RecvMsg first
-// releases the charge of the previous message, so the handler must be done with that message.
+// admission.ReceiveTimeout. On a pipe, the header must arrive within admission.PipeIdleMax; other streams have no such
+// limit. RecvMsg first releases the charge of the previous message, so the handler must be done with that message.
 func (w *wire) RecvMsg(into any) error {
 	w.share.ReleaseRequest()
 	if w.share.Rule.OpensPipe {
@@ -147,7 +148,8 @@ func decode(
 	if !ok {
 		return fmt.Errorf("a request is a %T, not a message", into)
 	}
-	if err := s.WaitForTurn(ctx, 0); err != nil { // counting the parts of a large message is work, too
+	// Counting the parts of a large message is expensive, so wait for a turn before counting.
+	if err := s.WaitForTurn(ctx, 0); err != nil {
 		return err
 	}
 	parts := countParts(encoded, known.of(message.ProtoReflect().Descriptor()))
@@ -157,8 +159,9 @@ func decode(
 	if err := s.ChargeDecoding(parts); err != nil {
 		return err
 	}
-	// Discard unknown fields, which could keep memory in use after its charge is released. That happens with calls on a
-	// pipe, and with a Commit whose cleanup continues after the answer: both outlive the charge of their message.
+	// Discard unknown fields. Some decoded data outlives the charge of its message: the calls in a message on a pipe,
+	// and a Commit whose cleanup continues after the answer. Unknown fields in that data would hold memory that is not
+	// charged.
 	options := gproto.UnmarshalOptions{DiscardUnknown: true}
 	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")

@@ -6,17 +6,17 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// expectedBatchBytes is charged for the answer to a batch of reads, or a list of streams, before its size is known.
-// When the answer is ready, a charge for its real size replaces it. Answers to most writes have only a few bytes and
-// are not charged in advance.
+// expectedBatchBytes is the advance charge for an answer that may be large, such as that of a batch of reads or a list
+// of streams. When the answer is ready, a charge for its real size replaces the advance charge. Answers to most writes
+// have only a few bytes and are not charged in advance.
 const expectedBatchBytes = 512 << 10
 
 // outcomeBytes is the approximate size of the answer to one append of a batch.
 const outcomeBytes = 64
 
 // chargeExpected charges the expected size of a request's answer before the request is executed. For a paged read, it
-// may also lower the page size to fit the tenant's remaining budget. The client then simply needs more pages. A request
-// for a lock counts towards the limit on lock waits instead.
+// may also lower the page size to fit the tenant's remaining budget. The client then simply needs more pages. For a
+// request that acquires a lock, chargeExpected calls Share.WaitForLock instead.
 func chargeExpected(s *admission.Share, request any) error {
 	switch r := request.(type) {
 	case *vipkvpb.ScanRequest:
@@ -30,7 +30,7 @@ func chargeExpected(s *admission.Share, request any) error {
 			return s.WaitForLock(len(r.Holds) > 0)
 		}
 	case *vipkvpb.DeleteRangeRequest:
-		return s.Expect(expectedBatchBytes) // covers the tombstones that it will write
+		return s.Expect(expectedBatchBytes) // for the memory of the tombstones, not the answer
 	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest,
 		*vipkvpb.VersionsRequest, *vipkvpb.LocksRequest:
 		return s.Expect(expectedBatchBytes)
@@ -41,8 +41,8 @@ func chargeExpected(s *admission.Share, request any) error {
 	return s.ExpectPredicted()
 }
 
-// chargePage sets and charges the size of a page. If the requested size is invalid, it does nothing: the handler
-// refuses it.
+// chargePage sets and charges the size of a page. If the requested size is too large, chargePage does nothing, because
+// the handler will refuse the request.
 func chargePage(s *admission.Share, maxBytes *uint32) error {
 	if *maxBytes > mvcc.MaxPageBytes {
 		return nil
