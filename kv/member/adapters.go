@@ -15,7 +15,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// replication implements txn.Engine on top of the raftstore. Only Begin needs an adapter.
+// replication implements txn.Engine on top of the raftstore. raftstore.Calls provides all methods; only the result
+// of Begin needs converting.
 type replication struct{ *raftstore.Calls }
 
 // Begin implements txn.Engine.
@@ -43,7 +44,8 @@ func (t *timestamps) Timestamps(ctx context.Context, count int) (proto.Timestamp
 	return t.batcher.Timestamps(ctx, count)
 }
 
-func draw(b []byte) { _, _ = rand.Read(b) } // never fails
+// fillRandom fills b with random bytes from a cryptographic source.
+func fillRandom(b []byte) { _, _ = rand.Read(b) } // never fails
 
 // systemRange reads and writes plain keys of the system tenant while this node leads the system range.
 type systemRange struct {

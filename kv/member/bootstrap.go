@@ -19,7 +19,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// bootstrapTime is the version of a new cluster's first records, below every timestamp of an oracle.
+// bootstrapTime is the version of a new cluster's first records. It is lower than any timestamp that an oracle
+// returns.
 const bootstrapTime = proto.Timestamp(1 << proto.TimestampLogicalBits)
 
 // Bootstrap writes the first two ranges of a new cluster, with the driver's first records and the certificate
@@ -87,5 +88,5 @@ func EvaluateOffline(
 		return nil, err
 	}
 	return mvcc.Evaluate(&mvcc.Env{Reader: r, Sealer: system, Tenant: proto.SystemTenant,
-		Start: d.Start, End: d.End, Now: bootstrapTime, Draw: draw}, cmd)
+		Start: d.Start, End: d.End, Now: bootstrapTime, Draw: fillRandom}, cmd)
 }

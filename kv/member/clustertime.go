@@ -18,37 +18,44 @@ type clusterTime struct {
 
 	mu struct {
 		sync.Mutex
-		ms, at  int64 // the time in the answer, and monotonicMs at its arrival; 0: no answer yet
-		certain bool  // false if the answer was provisional
+		answerMs  int64 // the cluster's time in the last answer; 0: no answer yet
+		arrivedMs int64 // monotonicMs when that answer arrived
+		certain   bool  // false if the answer was provisional
 	}
 }
 
-// observe records the cluster's time from a heartbeat response. A time is provisional while it may still jump, and
-// certain afterwards (see tso.Oracle.Time). A provisional time comes from a new oracle. If this node's estimate is
-// already certain, the node keeps it and sends it to that oracle in the next heartbeat.
+// observe records the cluster's time from a heartbeat response. A newly started oracle reports a provisional time,
+// which may still jump, until enough nodes have reported their clocks. After that its time is certain (see
+// tso.Oracle.Time). If this node's estimate is already certain, observe ignores a provisional time. The node then
+// sends its own estimate to the new oracle in the next heartbeat.
 func (t *clusterTime) observe(resp *internalpb.HeartbeatResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if resp.ClusterMs == 0 || resp.ClusterMsProvisional && t.mu.certain {
 		return
 	}
-	t.mu.ms, t.mu.at, t.mu.certain = resp.ClusterMs, t.monotonicMs(), !resp.ClusterMsProvisional
+	t.mu.answerMs, t.mu.arrivedMs = resp.ClusterMs, t.monotonicMs()
+	t.mu.certain = !resp.ClusterMsProvisional
 }
 
-// nowMs returns the cluster's time in milliseconds since 1970, or the wall clock's before the first answer.
+// nowMs returns the cluster's time in milliseconds since 1970, or the wall clock's time if the oracle has not
+// answered yet.
 func (t *clusterTime) nowMs() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.mu.ms == 0 {
+	if t.mu.answerMs == 0 {
 		return t.wallMs()
 	}
 	return t.estimateLocked()
 }
 
 // estimateLocked returns the time in the last answer plus the time since then.
-func (t *clusterTime) estimateLocked() int64 { return t.mu.ms + t.monotonicMs() - t.mu.at }
+func (t *clusterTime) estimateLocked() int64 {
+	return t.mu.answerMs + t.monotonicMs() - t.mu.arrivedMs
+}
 
-// reading returns this node's clocks for the oracle. ClusterMs is 0 unless the estimate is certain.
+// reading returns this node's wall clock and its estimate of the cluster's time, to be reported to the oracle.
+// ClusterMs is 0 unless the estimate is certain.
 func (t *clusterTime) reading(node proto.NodeID) tso.Reading {
 	r := tso.Reading{Node: node, WallMs: t.wallMs()}
 	t.mu.Lock()

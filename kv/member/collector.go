@@ -29,7 +29,8 @@ import (
 const (
 	restNormal  = 19
 	restLowDisk = 1
-	// The pause before a round is collector.history / roundsInHistory, but at most roundPauseMax.
+	// A round is one pass over all ranges that this node leads. The pause before a round is collector.history /
+	// roundsInHistory, but at most roundPauseMax.
 	roundsInHistory = 15
 	roundPauseMax   = time.Minute
 )
@@ -62,14 +63,16 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// peak is the largest size of a replica since its last compaction. epoch is the range's epoch version, which shows
-// whether the replica has shrunk merely because of a split.
+// peak is the largest size of a replica since its last compaction. epoch is the range's epoch version. A change of
+// epoch shows that the replica may have shrunk because of a split, and not because data was deleted.
 type peak struct{ bytes, epoch uint64 }
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
 const reclaimBytesMin = 4 << 20
 
-// shrunkReplicas returns the replicas that have lost half of their largest size, or an eighth while disk space is low.
+// shrunkReplicas returns the replicas that are worth compacting: those that have shrunk by more than half of their peak
+// size, and by more than reclaimBytesMin. While disk space is low, shrinking by more than an eighth is enough. It also
+// updates c.peaks.
 func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
 	low, largest := c.diskIsLow(), map[proto.RangeID]peak{}
 	c.store.Statuses(func(st *replica.Status) bool {
@@ -89,8 +92,9 @@ func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
 	return shrunk
 }
 
-// reclaim compacts the replicas that have shrunk, and their raft logs, which also held the data. This is needed because
-// the engine starts compactions only when new data arrives, and a node with a full disk accepts no new data.
+// reclaim frees the disk space of deleted data. It compacts the replicas that have shrunk. It also compacts their raft
+// logs, because the deleted data passed through these logs. This is needed because the engine starts compactions only
+// when new data arrives, and a node with a full disk accepts no new data.
 func (c *collector) reclaim(ctx context.Context) error {
 	for _, st := range c.shrunkReplicas() {
 		begun := c.monotonicMs()
@@ -149,8 +153,8 @@ func (c *collector) ledRanges() (led []*replica.Status) {
 
 func byRange(a, b *replica.Status) int { return cmp.Compare(a.Range, b.Range) }
 
-// round walks once over all ranges that this node leads. The walks share one timestamp and one read of the barriers, so
-// that an idle range costs no call to another node.
+// round collects the garbage of each range that this node leads, once. It takes one timestamp and reads the barriers
+// once for all ranges, so that an idle range causes no call to another node.
 func (c *collector) round(ctx context.Context) {
 	now, err := c.oracle.Timestamps(ctx, 1)
 	if err != nil {
@@ -162,11 +166,11 @@ func (c *collector) round(ctx context.Context) {
 		return
 	}
 	for _, st := range c.ledRanges() {
-		// The safe point stays valid after a split, which only shrinks the span.
+		// The safe point stays valid if the range splits, because the range then holds a subset of the same tenants.
 		safe, splitKey := points.forRange(st.Descriptor)
 		if splitKey != nil {
 			_, err := c.ranges.split(ctx, st.Range, splitKey)
-			c.warn(ctx, "a tenant with a barrier did not get ranges of its own", st.Range, err)
+			c.warn(ctx, "cannot split off the keys of a tenant with a barrier", st.Range, err)
 		}
 		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, safe))
 	}
@@ -204,9 +208,10 @@ func (c *collector) walk(
 	return nil
 }
 
-// truncate removes the garbage of the streams that Executor.Collect has found, and reports whether all of it is gone. A
-// truncation first raises the stream's floor, and then deletes records in other ranges. If raising the floor fails, the
-// tenant's other streams are left to the next round. A later failure skips only that stream.
+// truncate runs the stream truncations that Executor.Collect has planned, and reports whether all of them succeeded. A
+// truncation first raises the stream's floor (its first readable sequence number), and then deletes the records below
+// the floor, which may lie in other ranges. If raising the floor fails, truncate skips the tenant's other streams until
+// the next round. If deleting records fails, it skips only that stream.
 func (c *collector) truncate(
 	ctx context.Context, id proto.RangeID, plans []*mvcc.TruncatePlan,
 ) (finished bool) {
@@ -227,8 +232,8 @@ func (c *collector) truncate(
 	return finished
 }
 
-// truncateTimeout bounds each command of a truncation. The command may go to a range without a quorum, and blocks this
-// node's garbage collection while it waits.
+// truncateTimeout bounds each command of a truncation. Without the limit, a command for a range that has no quorum
+// would block all garbage collection on this node.
 const truncateTimeout = time.Second
 
 // runTruncation sends the commands of a plan, each with a time limit of its own.
@@ -241,7 +246,7 @@ func (c *collector) runTruncation(ctx context.Context, plan *mvcc.TruncatePlan) 
 	return err
 }
 
-// nextCommand is a plan that consists of the next command of another plan.
+// nextCommand wraps a plan and yields only its next command, so that Router.Run sends one command and returns.
 type nextCommand struct {
 	route.Plan
 	taken bool
@@ -269,6 +274,6 @@ func (c *collector) rest(tookMs int64) time.Duration {
 func (c *collector) register(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_gc_removed_bytes_total",
-		Help: "Keys and values of old versions that were removed from ranges that this node leads.",
+		Help: "Bytes of old versions, keys included, that garbage collection on this node removed.",
 	}, func() float64 { return float64(c.removedBytes.Load()) }))
 }

@@ -106,7 +106,7 @@ func oneStoreRouter(t *testing.T) (*route.Router, clock) {
 	cfg := txn.DefaultConfig()
 	last := make(chan proto.Timestamp, 1)
 	last <- 0
-	cfg.Engine, cfg.Oracle, cfg.Draw = replication{store.Calls}, clock{last}, draw
+	cfg.Engine, cfg.Oracle, cfg.Draw = replication{store.Calls}, clock{last}, fillRandom
 	cfg.Recover = txntest.NoTransactions
 	cfg.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return nullSealer{}, nil }
 	rc := route.DefaultConfig()

@@ -41,11 +41,11 @@ type reporter struct {
 	wake      chan struct{} // capacity 1: requests a heartbeat at once
 	announced chan struct{} // capacity 1: the driver was told that this node is stopping
 	slow      slowDisk      // owned by run
-	reported  bool          // the driver has accepted the previous heartbeat; owned by run
+	reported  bool          // the driver has the previous report, so send only changes; owned by run
 
 	mu sync.Mutex
-	// running is the set of ranges with a step in progress. It contains the special key allRanges while shedLeaders
-	// runs.
+	// running is the set of ranges with a step in progress. It also contains the special key allRanges while
+	// shedLeaders runs.
 	running      map[proto.RangeID]bool
 	everAnswered bool                      // the driver has answered at least one heartbeat
 	lastAnswerMs int64                     // time of the driver's last answer, if everAnswered
@@ -93,6 +93,7 @@ func (r *reporter) retire(ctx context.Context) {
 	_ = r.wait.Await(ctx, r.announced) // best effort
 }
 
+// beat sends one heartbeat and acts on the answer.
 func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	beatCtx, cancel := r.wait.WithTimeout(ctx, 4*r.interval+time.Second)
 	defer cancel()
@@ -102,7 +103,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		return err
 	}
 	wasSlow := r.slow.isSlow
-	slow := r.slowDisk()
+	slow := r.checkSlowDisk()
 	if slow && !wasSlow {
 		r.shedLeaders(ctx)
 	}
@@ -113,7 +114,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.Draining, req.SlowDisk, req.Unreached = r.retiring.Load(), slow, r.links.unreached()
 	var resp *internalpb.HeartbeatResponse
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
-		clocks := r.time.reading(r.info.NodeID) // anew for each attempt
+		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt
 		req.ClockMs, req.ClusterMs = clocks.WallMs, clocks.ClusterMs
 		if driver == nil {
 			resp, err = r.client.self.Heartbeat(ctx, req)
@@ -126,7 +127,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		return err
 	}
 	r.time.observe(resp)
-	if resp.WantsAll {
+	if resp.WantsAll { // the driver lacks the previous report, so send a full one
 		return r.beat(ctx, sequence)
 	}
 	r.reported = true
@@ -145,8 +146,8 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	return r.peers.Update(resp)
 }
 
-// slowDisk reports whether this store's disk was slow recently, and logs changes.
-func (r *reporter) slowDisk() bool {
+// checkSlowDisk reports whether this store's disk was slow recently. It logs when the result changes.
+func (r *reporter) checkSlowDisk() bool {
 	before := r.slow.isSlow
 	if r.slow.recentlySlow(r.store.SlowDisk(), r.monotonicMs()) == before {
 		return before
@@ -197,7 +198,7 @@ func (r *reporter) startStep(ctx context.Context, step *internalpb.AdminRangeReq
 	})
 }
 
-// beginLocked runs f in the background. drain waits for it.
+// beginLocked runs f in the background, and keeps id in r.running until f returns.
 func (r *reporter) beginLocked(id proto.RangeID, f func()) {
 	r.running[id] = true
 	r.wait.Go(func() {
@@ -212,10 +213,9 @@ func (r *reporter) beginLocked(id proto.RangeID, f func()) {
 // allRanges is the key in reporter.running for a step that concerns all ranges of this store.
 const allRanges proto.RangeID = 0
 
-// shedLeaders transfers the leadership of all ranges in the background, because the disk is slow. Without this, the
-// store would keep leading an idle range until the disk delays a write of that range too, or until the driver moves the
-// leader. This matters most for the system range, which is often idle, but whose leader issues the timestamps for all
-// writes.
+// shedLeaders transfers the leadership of all ranges in the background, because the disk is slow. Otherwise the store
+// would give up an idle range only after a write to that range has been delayed, or when the driver moves the leader.
+// This matters most for the system range: it is often idle, but its leader issues the timestamps for all writes.
 func (r *reporter) shedLeaders(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -17,16 +17,17 @@ import (
 )
 
 // pingEvery is the interval at which each other node is pinged, and pingTimeout is how long to wait for the answer. A
-// broken link is detected within their sum. Calls that are already in flight are not cancelled; they time out. Both
-// values can be short, because a false alarm only costs an extra hop through a third node.
+// broken link is detected within their sum. Calls that are already in flight on that link are not cancelled; they time
+// out. Both values can be short, because a false alarm only costs an extra hop through a third node.
 const (
 	pingEvery   = 300 * time.Millisecond
 	pingTimeout = 600 * time.Millisecond
 )
 
 // links records which other nodes this node reaches, and finds a third node that can relay calls to unreachable nodes.
-// It judges by pings alone: a request may be slow for many reasons, but a slow ping means that the connection or the
-// whole node is in trouble. Each node judges its own direction, so two nodes may disagree about the link between them.
+// It uses only pings to decide this: a request may be slow for many reasons, but a slow ping means that the connection
+// or the whole node has a problem. Each node uses only its own pings, so two nodes may disagree about the link between
+// them.
 type links struct {
 	peers *Peers
 	// dial returns the direct connection to another node.
@@ -45,8 +46,8 @@ type links struct {
 type link struct {
 	Target
 	state linkState
-	// reaches has the ids of the nodes that the other node can reach according to its last ping response, in ascending
-	// order.
+	// reaches lists the nodes that the other node can reach, as reported in its last ping response. The ids are in
+	// ascending order.
 	reaches []uint64
 	// unreached is true after two pings in a row without an answer, until the next answer. Each change is logged.
 	unreached bool
@@ -112,7 +113,7 @@ func (l *links) sendPing(ctx context.Context, to Target) (*internalpb.PingRespon
 func (l *links) ping(ctx context.Context, k *link) {
 	resp, err := l.sendPing(ctx, k.Target)
 	if ctx.Err() != nil {
-		return // this node stops
+		return // this node is stopping
 	}
 	state := linkWorks
 	if err != nil {

@@ -37,7 +37,8 @@ type Config struct {
 	Connect func(to Target) (grpc.ClientConnInterface, error)
 	// OnRemoved, if set, is called when the membership of another node has ended.
 	OnRemoved func(proto.NodeID)
-	Wait      wait.Scheduler
+	// Wait starts goroutines and provides timers. Default wait.Real.
+	Wait wait.Scheduler
 	// NowMs is the wall clock, MonotonicMs a monotonic clock, both in milliseconds.
 	NowMs, MonotonicMs func() int64
 	// AttemptTimeout bounds one attempt of the router. 0: the router's default.
@@ -54,18 +55,19 @@ type Config struct {
 	Placement placement.Config
 	// History is how long past versions stay readable. 0 selects the default of txn.Config.
 	History time.Duration
-	// EvaluationsMax bounds the concurrent evaluations of one tenant; see txn.Config. 0 selects the default there.
+	// EvaluationsMax bounds how many commands of one tenant are evaluated concurrently; see txn.Config. 0 selects the
+	// default there.
 	EvaluationsMax int
-	// NewestBytes bounds the cache of the newest versions of keys. 0 selects the default of txn.Config.
+	// NewestBytes is the size of the cache that holds the newest versions of keys. 0 selects the default of txn.Config.
 	NewestBytes int64
-	// HeartbeatInterval is the time between two heartbeats. A replica without a leader for OrphanTicks asks the
-	// placement driver whether it was removed.
+	// HeartbeatInterval is the time between two heartbeats. If a replica has had no leader for OrphanTicks raft ticks,
+	// the heartbeat asks the placement driver whether that replica was removed from its range.
 	HeartbeatInterval time.Duration
 	OrphanTicks       int
 	Logger            *slog.Logger
-	// OnElected, if set, is called when this node becomes leader of the system range, before the oracle hands out the
-	// timestamps that writes need. get reads a plain key of the system tenant, or returns nil if the key does not
-	// exist.
+	// OnElected, if set, is called when this node becomes leader of the system range. The oracle returns no timestamps,
+	// and so no write can proceed, until OnElected has succeeded. get reads a plain key of the system tenant, or
+	// returns nil if the key does not exist.
 	OnElected func(ctx context.Context, get func(context.Context, string) ([]byte, error)) error
 	// SignServer signs the certificate that another node shows to its clients. The certificate's lifetime starts at the
 	// given time. SignServer reads the certificate authority with get, which works as described for OnElected. In a
@@ -120,8 +122,8 @@ func (s StoreInfo) report() *internalpb.StoreInfo {
 	return r
 }
 
-// Open returns a member without a store. Until Assemble is called, it can only call the placement driver, for example
-// to join a cluster and allocate range ids.
+// Open returns a member without a store. Until Assemble is called, the member can only call the placement driver, for
+// example to join a cluster or to allocate range ids.
 func Open(cfg Config) (*Member, error) {
 	p, err := OpenPeers(cfg.Engine)
 	if err != nil {
@@ -155,7 +157,7 @@ func (m *Member) AllocateRange(ctx context.Context) (proto.RangeID, error) {
 }
 
 // ServerCertificate asks the placement driver to sign the certificate that this node shows to its clients. It returns
-// that certificate, followed by those of its signers.
+// the certificate chain, starting with the node's own certificate.
 func (m *Member) ServerCertificate(
 	ctx context.Context, publicKey []byte, names []string,
 ) (chain [][]byte, err error) {
@@ -281,8 +283,8 @@ func (m *Member) Register(s grpc.ServiceRegistrar) {
 	internalpb.RegisterRelayServer(s, &relayServer{links: m.links})
 }
 
-// Dial returns the connection to the node that has the given store. Calls on it go through a third node while the node
-// does not answer; streams do not.
+// Dial returns the connection to the node that has the given store. While that node does not answer pings, unary calls
+// are relayed through a third node. Streams are never relayed.
 func (m *Member) Dial(store proto.StoreID) (grpc.ClientConnInterface, error) {
 	return m.links.connectStore(store)
 }
@@ -290,10 +292,10 @@ func (m *Member) Dial(store proto.StoreID) (grpc.ClientConnInterface, error) {
 // Peers returns the address book.
 func (m *Member) Peers() *Peers { return m.peers }
 
-// Cluster returns the calls to the placement driver that administrators need.
+// Cluster returns the client through which gateway.Admin calls the placement driver.
 func (m *Member) Cluster() gateway.Cluster { return m.client }
 
-// Steps returns the calls by which administrators change ranges.
+// Steps returns the client through which gateway.Admin splits ranges and transfers their leadership.
 func (m *Member) Steps() gateway.RangeSteps { return m.rangeClient }
 
 // Leads reports whether this node leads the system range.
@@ -321,7 +323,7 @@ func (m *Member) Oracle() *tso.Oracle { return m.server.oracle }
 // when the driver has answered, or after retireTimeout.
 func (m *Member) Retire(ctx context.Context) { m.reporter.retire(ctx) }
 
-// Close waits for the commands in progress. No new ones may arrive.
+// Close waits for the commands in progress. The caller must ensure that no new commands arrive.
 func (m *Member) Close() {
 	if m.executor != nil {
 		m.commits.Drain()
@@ -330,7 +332,7 @@ func (m *Member) Close() {
 }
 
 // errHeartbeatPending is the reason that Ready gives if the latest heartbeat has neither failed nor been answered.
-var errHeartbeatPending = errors.New("a heartbeat is under way")
+var errHeartbeatPending = errors.New("a heartbeat is in flight")
 
 // Ready returns nil if the node is not stopping and the placement driver has answered recently.
 func (m *Member) Ready() error {

@@ -42,8 +42,9 @@ func (g *gauges[T]) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// RegisterMetrics adds the metrics of the cluster's health as the placement driver last reported it, of this node's
-// clock, and of its store. docs/operations.md says which to alert on.
+// RegisterMetrics registers the metrics of this node's clock, store, garbage collection and reads. It also
+// registers the metrics of the cluster's health, as last reported by the placement driver. docs/operations.md says
+// which metrics to alert on.
 func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerClock(r)
 	m.garbage.register(r)
@@ -66,7 +67,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	}})
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_cluster_report_age_seconds",
-		Help: "Time since the placement driver last answered: the age of the vipkv_cluster metrics.",
+		Help: "Age of the vipkv_cluster metrics: the time since the placement driver last answered.",
 	}, func() float64 {
 		silence, _ := m.reporter.sinceLastAnswer()
 		return silence.Seconds()
@@ -86,19 +87,20 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 		}})
 }
 
-// registerNewest adds the metrics of the cache from which Gets are answered without reading the store.
+// registerNewest adds the metrics of the cache that holds the newest versions of keys. A Get that hits this cache
+// does not read the store.
 func (m *Member) registerNewest(r prometheus.Registerer) {
 	count := func(name, help string, read func(txn.NewestStats) uint64) {
 		o := prometheus.CounterOpts{Name: "vipkv_newest_" + name + "_total", Help: help}
 		r.MustRegister(prometheus.NewCounterFunc(o,
 			func() float64 { return float64(read(m.executor.Newest())) }))
 	}
-	count("hits", "Gets of a newest version that was in memory.",
+	count("hits", "Gets that were answered from the cache of newest versions.",
 		func(s txn.NewestStats) uint64 { return s.Hits })
-	count("misses", "Gets of a newest version that read the store.",
+	count("misses", "Gets that missed the cache of newest versions and read the store.",
 		func(s txn.NewestStats) uint64 { return s.Misses })
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "vipkv_newest_bytes", Help: "Memory of the newest versions that Gets have read.",
+		Name: "vipkv_newest_bytes", Help: "Memory used by the cache of newest versions.",
 	}, func() float64 { return float64(m.executor.Newest().Bytes) }))
 }
 

@@ -34,7 +34,7 @@ type Peers struct {
 	states map[uint64]*internalpb.MemberState // by node id
 }
 
-// Target says whom to connect to: one node or, if Node is 0, any member of the cluster at the address.
+// Target identifies the node to connect to. If Node is 0, any member of the cluster that answers at Addr is accepted.
 type Target struct {
 	Addr string
 	Node proto.NodeID
@@ -84,9 +84,9 @@ type nodeList interface {
 	GetNodeOfStore() []uint64
 }
 
-// Update merges an answer of the placement driver into the address book. An answer without nodes changes nothing. If
-// the book's entry for a node comes from a more recent start of that node, Update keeps the entry, because a new driver
-// may still have the node's old addresses.
+// Update merges an answer of the placement driver into the address book. An answer without nodes changes nothing. A new
+// driver may still have a node's old addresses. So Update keeps the book's entry for a node if that entry comes from a
+// later start of the node (a higher BootEpoch).
 func (p *Peers) Update(t nodeList) error {
 	if len(t.GetNodes()) == 0 {
 		return nil
@@ -129,7 +129,8 @@ func (p *Peers) save() error {
 	return WriteBook(p.engine, book)
 }
 
-// WriteBook writes the address book without a sync. If it is lost, the next start asks the other nodes again.
+// WriteBook writes the address book without a sync. If a crash loses the write, the node learns the addresses from the
+// other nodes again after it restarts.
 func WriteBook(e engine.Engine, book *internalpb.AddressBook) error {
 	v, err := gproto.Marshal(book)
 	if err != nil {
@@ -144,8 +145,8 @@ func WriteBook(e engine.Engine, book *internalpb.AddressBook) error {
 }
 
 // Learn stores the addresses that a known member reports after a restart. The placement driver also distributes
-// addresses, but it runs only with a quorum. If all nodes restart at new addresses, they must find each other directly
-// before they can form that quorum.
+// addresses, but it runs only while the system range has a quorum. If all nodes restart at new addresses, they must
+// find each other directly before they can form that quorum.
 func (p *Peers) Learn(id proto.NodeID, n *internalpb.NodeInfo) error {
 	if n == nil || n.PeerAddress == "" || proto.NodeID(n.NodeId) != id {
 		return nil
@@ -207,7 +208,7 @@ func (p *Peers) TargetOf(store proto.StoreID) (Target, error) {
 	return Target{n.PeerAddress, proto.NodeID(n.NodeId)}, nil
 }
 
-// Others returns a Target for each other member, without removed ones.
+// Others returns a Target for each member other than self. It skips removed members.
 func (p *Peers) Others(self proto.NodeID) (out []Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,7 +26,7 @@ type placementClient struct {
 	links *links
 	self  *placementServer // this node's own driver, called directly; nil before Assemble
 	addr  string           // this node's peer address
-	seeds []string         // from --join
+	seeds []string         // peer addresses from Config.Seeds
 	wait  wait.Scheduler
 
 	tries wait.Attempts[string] // calls in flight to other nodes, by peer address
@@ -73,7 +73,8 @@ func (c *placementClient) call(
 	}
 }
 
-// try calls f on one node. hint is the peer address of the leader if the node names another one.
+// try calls f on one node. If that node answers that another node leads the system range, hint is the peer address of
+// the other node.
 func (c *placementClient) try(ctx context.Context, addr string,
 	f func(context.Context, internalpb.PlacementClient) error) (hint string, err error) {
 	ctx, cancel := c.wait.WithTimeout(ctx, placementAttemptTimeout)
@@ -131,8 +132,8 @@ func (c *placementClient) candidates(yield func(addr string) bool) {
 	_ = each(last, c.addr) && each(c.peers.addresses()...) && each(c.seeds...)
 }
 
-// ask calls a method of the placement driver on the node that runs it. remote is the method for another node, local the
-// one for this node.
+// ask calls a method of the placement driver on the node that runs it. remote and local are the client and server forms
+// of the same method: ask uses local if the driver runs on this node, and remote otherwise.
 func ask[Q, R any](ctx context.Context, c *placementClient,
 	remote func(internalpb.PlacementClient, context.Context, *Q, ...grpc.CallOption) (*R, error),
 	local func(internalpb.PlacementServer, context.Context, *Q) (*R, error), req *Q,

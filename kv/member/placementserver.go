@@ -23,8 +23,8 @@ import (
 )
 
 // Timing of the tasks that run on the leader of the system range (see leaderTask). activationTimeout bounds the start
-// of a task, and activationRetry is the pause after a failed start. While a task is due to start or stop, leadership is
-// checked at intervals of leaderPollFast, and otherwise at intervals of leaderPollSlow.
+// of a task, and activationRetry is the pause after a failed start. Leadership is normally checked at intervals of
+// leaderPollSlow. While a task is waiting to start or stop, the interval is leaderPollFast.
 const (
 	activationRetry   = 500 * time.Millisecond
 	activationTimeout = 10 * time.Second
@@ -33,7 +33,7 @@ const (
 )
 
 // placementServer serves the placement driver and the timestamp oracle while this node leads the system range.
-// Otherwise its answers name the leader.
+// Otherwise it returns errors that redirect the caller to the leader.
 type placementServer struct {
 	internalpb.UnimplementedPlacementServer
 	cfg    *Config
@@ -80,8 +80,8 @@ func (s *placementServer) runOracle(ctx context.Context) error {
 	return s.runWhileLeading(ctx, oracle)
 }
 
-// runDriver runs the placement driver while the oracle serves, because the driver needs timestamps to read its
-// records. A failed activation is retried and does not disturb the oracle.
+// runDriver runs the placement driver only while the oracle is serving, because the driver needs timestamps to read
+// its records. A failed activation is retried and does not disturb the oracle.
 func (s *placementServer) runDriver(ctx context.Context) error {
 	serving := func() uint64 {
 		term, ok := s.oracle.Serving()
@@ -145,8 +145,9 @@ func (s *placementServer) pause(ctx context.Context, active uint64) error {
 // startingPause is how long a caller should wait before it retries a placement driver that is still starting.
 const startingPause = 10 * time.Millisecond
 
-// redirect returns an error that names the leader of the system range, if it is known. The endpoint is
-// a peer address. If this node leads the range, its driver and oracle are starting: the caller should ask again.
+// redirect returns the error for a call that this node's driver or oracle cannot serve. Normally that is a
+// NotLeaderError, with the leader's store and peer address if they are known. If this node leads the system range, its
+// driver and oracle are still starting, and the error is a ThrottledError that tells the caller to retry.
 func (s *placementServer) redirect() error {
 	nl := &vipkvpb.NotLeader{RangeId: uint64(proto.SystemRange)}
 	st, ok := s.store.Status(proto.SystemRange)
@@ -204,12 +205,13 @@ func (s *placementServer) certify(
 	return certificate, signer.Certificate(), err
 }
 
-// verifySender prevents one node from speaking for another. It refuses a heartbeat that names a node other than the
+// verifySender prevents one node from impersonating another. It refuses a heartbeat that names a node other than the
 // caller.
 //
 // A heartbeat also reports the node's certificate number, process and addresses. A forged report could lock the real
-// node out, because members accept only the newest reported certificate and process. So verifySender trusts these
-// fields only on a direct connection, and clears them in a relayed heartbeat.
+// node out, because members accept only the newest reported certificate and process. So on a direct connection,
+// verifySender replaces the certificate number and the boot id with those from the handshake. In a relayed heartbeat,
+// it clears all these fields.
 func verifySender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
@@ -310,8 +312,8 @@ func (s *placementServer) RemoveNode(
 	if err != nil {
 		return nil, s.encodeError(err)
 	}
-	// Other nodes learn of the removal from their next heartbeat's answer. This node refuses the removed one from now
-	// on.
+	// Other nodes learn of the removal from their next heartbeat's answer. Update this node's address book now, so
+	// that it refuses the removed node at once.
 	if err := s.peers.Update(s.driver.Membership()); err != nil {
 		return nil, err
 	}
@@ -323,12 +325,14 @@ func (s *placementServer) ServerCertificate(
 	ctx context.Context, req *internalpb.ServerCertificateRequest,
 ) (*internalpb.ServerCertificateResponse, error) {
 	term := s.leaderTerm()
-	// Signing needs the cluster's time, because this node's clock may be wrong. Refuse until the oracle knows it.
+	// Signing needs the cluster's time, because this node's clock may be wrong. Refuse the request until the oracle
+	// knows the cluster's time.
 	if _, _, ok := s.oracle.Time(); !ok || term == 0 {
 		return nil, rpcerr.Encode(s.redirect())
 	}
 	// Clients check the certificate's expiry against their own clocks, and the cluster's time may lag behind those.
-	// With an upper bound on the true time, the certificate does not expire early.
+	// So the certificate's lifetime is counted from an upper bound on the true time, which ensures that it does not
+	// expire early.
 	chain, err := s.cfg.SignServer(ctx, s.system.inTerm(term).get, req,
 		time.UnixMilli(s.oracle.TrueTimeUpperBound()))
 	if err != nil {

@@ -73,17 +73,18 @@ func (s *rangesServer) step(
 		}
 		return &internalpb.AdminRangeResponse{Desc: d}, nil
 	default:
-		return nil, status.Error(codes.InvalidArgument, "an empty step")
+		return nil, status.Error(codes.InvalidArgument, "the request contains no step")
 	}
 	st, ok := s.store.Status(id)
 	if !ok {
-		return nil, status.Error(codes.NotFound, "no replica of the range is here")
+		return nil, status.Error(codes.NotFound, "this store has no replica of the range")
 	}
 	return &internalpb.AdminRangeResponse{Desc: st.Descriptor}, nil
 }
 
-// split splits a range at a requested key, or at the next key where the range may be split. It returns the left-hand
-// range. If the range begins at that key already, it returns the unchanged range.
+// split splits a range at the requested key. If a split is not allowed at exactly that key, it uses the next key
+// where a split is allowed. If key is empty, the store chooses one. split returns the descriptor of the left-hand
+// range. If the range already begins at the split key, it returns the unchanged descriptor.
 func (s *rangesServer) split(
 	ctx context.Context, id proto.RangeID, key []byte,
 ) (*internalpb.Descriptor, error) {

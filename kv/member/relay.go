@@ -24,7 +24,7 @@ const onBehalfHeader = "vipkv-on-behalf-of"
 // conn is the connection to another node. Calls go directly or, while the node does not answer pings, through a third
 // node. Streams carry raft messages and range snapshots, and always go directly.
 type conn struct {
-	grpc.ClientConnInterface // the direct one
+	grpc.ClientConnInterface // the direct connection
 	to                       Target
 	links                    *links
 }
@@ -47,8 +47,8 @@ func (l *links) connectStore(store proto.StoreID) (grpc.ClientConnInterface, err
 	return l.connect(to)
 }
 
-// Invoke implements grpc.ClientConnInterface. It makes one attempt, directly or through a relay. If a relayed call
-// fails, its outcome is as uncertain as that of a direct call that fails with the same code.
+// Invoke implements grpc.ClientConnInterface. It makes one attempt, directly or through a relay. An error code from a
+// relayed call means the same as from a direct call; in particular, the call may still have been executed.
 func (c *conn) Invoke(
 	ctx context.Context, method string, args, reply any, opts ...grpc.CallOption,
 ) error {
@@ -76,8 +76,8 @@ func (c *conn) Invoke(
 	return nil
 }
 
-// canRelay reports whether calls of a method may go through a third node. Only calls to the placement driver and to
-// ranges may. The relay's own calls may not, so a call is relayed at most once.
+// canRelay reports whether calls of a method may go through a third node. That is true only for the Placement and
+// Ranges services. Calls of the Relay service itself are never relayed, so a call is relayed at most once.
 func canRelay(method string) bool {
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	switch service {
@@ -87,7 +87,7 @@ func canRelay(method string) bool {
 	return false
 }
 
-// relayServer answers pings and makes calls for nodes that do not reach each other.
+// relayServer answers pings and forwards calls between nodes that cannot reach each other.
 type relayServer struct {
 	internalpb.UnimplementedRelayServer
 	links *links

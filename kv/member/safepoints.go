@@ -25,8 +25,8 @@ type heldTenant struct {
 	safe proto.Timestamp
 }
 
-// safePoints reads the barriers of all tenants. The timestamp must have been taken from the oracle before the call (see
-// mvcc.SafePoint).
+// safePoints reads the barriers of all tenants. It returns the safe points at the timestamp now, which must have been
+// taken from the oracle before the call (see mvcc.SafePoint).
 func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePoints, error) {
 	history := c.history.Milliseconds()
 	s := safePoints{usual: mvcc.SafePoint(now, history, nil)}

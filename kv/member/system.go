@@ -36,7 +36,8 @@ func (r *rangeClient) Lookup(
 ) ([]*internalpb.RangeLocation, error) {
 	found, err := r.placement.lookup(ctx, key, limit)
 	for _, f := range found {
-		// Replicas hear of a new leader before the placement driver does.
+		// If this node has a replica of the range, that replica may know a newer leader than the placement
+		// driver does.
 		if leader, term := r.ranges.store.Leader(proto.RangeID(f.Desc.RangeId)); term > f.Term {
 			f.LeaderStore, f.Term = uint64(leader), term
 		}

@@ -28,7 +28,7 @@ func decodeMessage(name string, encoded []byte) (gproto.Message, error) {
 	return m, gproto.Unmarshal(encoded, m)
 }
 
-// encodeCommand converts a command to the message for another node.
+// encodeCommand encodes a command for sending to another node.
 func encodeCommand(cmd *mvcc.Command) (*internalpb.ExecuteRequest, error) {
 	name, message, err := encodeMessage(cmd.Message)
 	if err != nil {
@@ -56,7 +56,7 @@ func decodeCommand(req *internalpb.ExecuteRequest) (*mvcc.Command, error) {
 	})
 }
 
-// encodeResponse converts the response to a command to the message for the node that sent the command.
+// encodeResponse encodes a command's response for the node that sent the command.
 func encodeResponse(resp *mvcc.Response) (*internalpb.ExecuteResponse, error) {
 	name, message, err := encodeMessage(resp.Message)
 	if err != nil {
