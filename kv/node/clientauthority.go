@@ -23,16 +23,16 @@ import (
 // clientAuthorityKey is the key of the ClientAuthorityRecord.
 const clientAuthorityKey = "client-authority"
 
-// authoritySwitchDelay is how long new credentials still name the old authority after a replacement. By then all nodes
-// have a certificate from the new one.
+// authoritySwitchDelay is how long new credentials still name the old authority after a replacement. The delay gives
+// all nodes time to get a certificate from the new authority.
 const authoritySwitchDelay = 2 * time.Minute
 
-// clientAuthority manages the certificate authority that signs the certificates which nodes present to clients. It
-// implements gateway.Authorities.
+// clientAuthority manages the certificate authority for the client port: it signs the certificates that nodes present
+// to clients. It implements gateway.Authorities.
 //
 // Initially this is the cluster's own authority, which also signs the member certificates that nodes present to each
-// other. Replace affects only the certificates for clients. Member certificates can keep the old authority even if its
-// key has leaked, because a node must also prove that it has a root key.
+// other. Replace affects only the certificates for clients. Member certificates keep the original authority. That is
+// safe even if its key has leaked, because a node must also prove that it has a root key.
 type clientAuthority struct {
 	kv       tenant.SystemKV
 	registry *tenant.Registry
@@ -132,7 +132,7 @@ func (a *clientAuthority) fingerprint(ctx context.Context) (string, error) {
 	return current, err
 }
 
-// signers implements serverCertificate.signers.
+// signers returns the certificates that follow a node's own certificate in its chain (see serverCertificate.signers).
 func (a *clientAuthority) signers(ctx context.Context) ([][]byte, error) {
 	s, err := a.load(ctx)
 	if err != nil {

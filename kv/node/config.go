@@ -21,22 +21,22 @@ type Config struct {
 	// Listen is the address for clients, ListenPeer for other nodes, ListenHTTP for metrics and health. Port 0 takes
 	// a free port.
 	Listen, ListenPeer, ListenHTTP string
-	// Advertise, AdvertisePeer and AdvertiseHTTP are the addresses that the node announces. Default: those of its
-	// listeners.
+	// Advertise, AdvertisePeer and AdvertiseHTTP are the corresponding addresses that the node announces to others.
+	// Default: those of its listeners.
 	Advertise, AdvertisePeer, AdvertiseHTTP string
 	// Identity is the directory of the node's private key, outside of DataDir. Default: DataDir with the suffix
 	// ".identity".
 	Identity string
 	// Init makes a new cluster if the node belongs to none. Join and JoinToken let it join one: Join has peer
 	// addresses of some members, JoinToken is printed by `vipkv node join-token create`. Without any of these, a node
-	// that belongs to no cluster waits for an operator's order.
+	// that belongs to no cluster waits for an operator's instruction.
 	Init      bool
 	Join      []string
 	JoinToken string
 	// Locality is the node's location by level, for instance region, zone and rack.
 	Locality map[string]string
-	// Names are additional hosts and addresses by which clients reach the node. Its server certificate covers them
-	// and the names that the node finds itself.
+	// Names are additional hosts and addresses by which clients reach the node. The node's server certificate covers
+	// these names, and the names that the node discovers by itself (see serverNames).
 	Names []string
 	// Plaintext serves clients without TLS, on loopback only.
 	Plaintext bool
@@ -70,8 +70,8 @@ type Network interface {
 // Addresses are the addresses on which a node listens.
 type Addresses struct{ Client, Peer, HTTP string }
 
-// Tunables are settings whose defaults suit almost every cluster. `--set name=value` and the config file's `set`
-// change them.
+// Tunables are settings whose defaults suit almost every cluster. `--set name=value` and the `set` section of the
+// config file change them.
 type Tunables struct {
 	// SplitBytes is the size above which a range splits. Default 128 MiB.
 	SplitBytes uint64
@@ -89,8 +89,8 @@ type Tunables struct {
 	// 100 ms.
 	TickInterval time.Duration
 	// History is how long past versions stay readable, and so how long deleted data still takes space. It must be the
-	// same on all nodes. A write can be retried with its request id for 2/3 of History or 10 minutes, whichever is
-	// less. Default: 15 minutes.
+	// same on all nodes. History also limits how long a write can be retried with its request id: for 2/3 of History,
+	// but at most 10 minutes. Default: 15 minutes.
 	History time.Duration
 	// RequestsMax bounds the client requests in progress on a node. More are refused. Default: 4,096.
 	RequestsMax int
@@ -136,7 +136,7 @@ func settings() map[string]setting {
 		"disk-reserve-bytes": {"free disk space below which the node takes no new data",
 			size(func(t *Tunables) *uint64 { return &t.DiskReserveBytes }, 1)},
 		"cache-bytes": {"the engine's block cache", func(t *Tunables, v string) error {
-			var n Tunables
+			var n Tunables // scratch space: size needs a uint64 field, and CacheBytes is an int64
 			err := size(func(t *Tunables) *uint64 { return &t.SplitBytes }, 1<<20)(&n, v)
 			t.CacheBytes = int64(n.SplitBytes)
 			return err
@@ -164,7 +164,7 @@ func settings() map[string]setting {
 func (t *Tunables) Set(name, value string) error {
 	s, ok := settings()[name]
 	if !ok {
-		return fmt.Errorf("unknown setting %q; there are %v", name, SettingNames())
+		return fmt.Errorf("unknown setting %q; the settings are %v", name, SettingNames())
 	}
 	if err := s.set(t, value); err != nil {
 		return fmt.Errorf("setting %s: %w", name, err)
@@ -181,9 +181,9 @@ func SettingNames() (names []string) {
 	return names
 }
 
-// unreachableAfter returns how long a node may be silent before it counts as unreachable. The argument is the driver's
-// default. unreachableAfter raises it to at least three heartbeat intervals, so that the normal gap between heartbeats
-// does not count, and caps the result at LostAfter.
+// unreachableAfter returns how long a node may be silent before it counts as unreachable. It starts from the placement
+// driver's default, usual. It raises that to at least three heartbeat intervals, so that the normal gap between
+// heartbeats does not make a node unreachable. The result is at most LostAfter.
 func (t *Tunables) unreachableAfter(usual time.Duration) time.Duration {
 	return min(max(usual, 3*t.HeartbeatInterval), t.LostAfter)
 }
@@ -191,7 +191,7 @@ func (t *Tunables) unreachableAfter(usual time.Duration) time.Duration {
 // Validate checks the config.
 func (c *Config) Validate() error {
 	if c.LostAfter < 2*c.HeartbeatInterval {
-		return fmt.Errorf("a node that reports every %v would be lost after %v of silence: "+
+		return fmt.Errorf("heartbeat-interval is %v and lost-after is %v: "+
 			"lost-after must be at least two heartbeat-intervals", c.HeartbeatInterval, c.LostAfter)
 	}
 	if c.DataDir == "" || c.Keyfile == "" {
@@ -199,7 +199,7 @@ func (c *Config) Validate() error {
 	}
 	for _, a := range []string{c.Listen, c.ListenPeer, c.ListenHTTP} {
 		if a == "" {
-			return errors.New("addresses to listen on are needed")
+			return errors.New("listen addresses for clients, peers and HTTP are needed")
 		}
 	}
 	for _, a := range []string{c.Listen, c.Advertise} {

@@ -20,12 +20,12 @@ import (
 )
 
 // peerMessageBytesMax bounds one message between nodes. A log entry of up to 32 MiB is sent in one piece, together with
-// up to 1 MiB of other entries. A heartbeat lists the ranges that a store leads, and the driver's view of the cluster
-// lists all ranges, so both grow with the cluster.
+// up to 1 MiB of other entries. Two other messages grow with the cluster: a heartbeat lists the ranges that a store
+// leads, and the placement driver's view of the cluster lists all ranges.
 const peerMessageBytesMax = 64 << 20
 
-// connections has the connections to the other nodes, one to each. The two frequent calls, commands and requests for
-// timestamps, travel on a pipe.
+// connections holds one gRPC connection to each other node. The two most frequent kinds of call, commands and requests
+// for timestamps, travel on a pipe: a gRPC stream that carries many calls (package pipe).
 type connections struct {
 	net        Network // nil: TCP
 	handshaker *peering.Handshaker
@@ -74,8 +74,8 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	return c.open[to], nil
 }
 
-// forget closes the connections to a node, because it was removed or another process answers for it now. It also closes
-// connections that were made to an address alone, since any node may be at their other end.
+// forget closes the connections to a node, because the node was removed or now runs as another process. It also closes
+// the connections that were dialled without a node id, since they may lead to that node.
 func (c *connections) forget(node proto.NodeID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

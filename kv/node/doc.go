@@ -2,20 +2,22 @@
 // node its identity, serves clients, other nodes and HTTP, and stops cleanly.
 //
 // Package member does the node's work in the cluster, such as executing commands and sending heartbeats. The simulator
-// runs that package too, and does not run this one.
+// (chaos/sim) runs package member without package node.
 //
 // Terms:
 //   - The data directory holds the store. The store's identity is its record of the cluster, node and store ids.
 //   - The identity directory holds the node's identity: its private key and member certificate (package identity).
-//   - An order is an operator's instruction to create or join a cluster.
+//   - An instruction (identity.Instruction) is an operator's request that the node create or join a cluster.
 //   - The keyfile holds the root keys, on which all encryption depends. To seal a value is to encrypt it.
-//   - A door is a listener that limits connections. The gate decides which other processes this node talks to.
+//   - A process is one run of a node. The gate decides which processes of other nodes this node talks to.
+//   - The system range holds the cluster's metadata. The authority is the cluster's certificate authority.
 //
 // The life of a node (Run):
 //
 //  1. open listens on the ports, loads the keyfile and checks the directories.
 //  2. identify calls becomeMember, which returns once the node is a member. If necessary, becomeMember creates a
-//     cluster, joins one, or waits for an order. Then checkIn asks the other members whether they admit this process.
+//     cluster, joins one, or waits for an instruction. Then checkIn asks the other members whether they admit this
+//     process.
 //  3. assemble builds the components, such as the raftstore and the gateway.
 //  4. serve runs them until the context ends or the store fails.
 //  5. close frees them in the opposite order.
@@ -25,17 +27,20 @@
 // Invariants:
 //
 //	I1. No record of an existing store changes before the node has bound its ports and verified the keyfile.
-//	I2. Creating or joining a cluster ends with two writes: first the store's identity, then the node's. After a crash
-//	    before both, the node starts over. After a crash between them, it only has to make the second write.
-//	I3. The client port uses TLS or is on loopback. The private key of its certificate is sealed in the store.
-//	I4. A new cluster is made only on an operator's order, and only if the machine has no sign of an earlier membership
-//	    (situation.next).
+//	I2. Creating or joining a cluster ends with two writes: first the store's identity, then the node's identity. After
+//	    a crash before the first write, the node starts over. After a crash between the two, it only has to make the
+//	    second write.
+//	I3. The client port may be without TLS only on a loopback address. The private key of its certificate is stored
+//	    sealed.
+//	I4. A new cluster is made only on an operator's instruction, and only if the machine has no sign of an earlier
+//	    membership (situation.next).
 //	I5. For each store, the node exchanges messages only with the process that the gate has admitted.
-//	I6. After this node becomes leader of the system range, it reads which root key is active before it returns a
-//	    timestamp (onElected). So no record is sealed with an old root key after the Resealer has rewritten it.
+//	I6. When this node becomes leader of the system range, it switches to the active root key (onElected) before its
+//	    oracle returns any timestamp. Every write needs a timestamp, so a record that tenant.Resealer has rewritten is
+//	    never again sealed with an old root key.
 //
-// Goroutines: serve runs the components in an errgroup and waits for them. The listeners (see door) and the HTTP server
-// start before the group, and end when Run returns. No lock is held across a call or I/O.
+// Goroutines: serve runs the components in an errgroup and waits for them. The listeners (see portListener) and the
+// HTTP server start before the group, and end when Run returns. No lock is held across a call or I/O.
 //
 // How to test it: `go test ./kv/node` runs clusters in one process on real files; chaos/proc runs real processes.
 //

@@ -22,8 +22,9 @@ import (
 const probeTimeout = time.Second
 
 // checkInTimeout bounds how long a starting node waits for the other members to admit or refuse it. The node must be
-// able to start without them, because all may be down after a power cut. This is safe: a member that would have refused
-// the node still refuses its connections later. The only cost is that the operator gets no clear message at startup.
+// able to start without their answers, because all may be down after a power cut. This is safe: a member that would
+// have refused the node still refuses its connections later. The only cost is that the operator gets no clear message
+// at startup.
 const checkInTimeout = 500 * time.Millisecond
 
 // gate decides which processes this node talks to. For each store it admits one process. The process must belong to a
@@ -65,6 +66,7 @@ func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Pro
 	if !met || known == p.Boot {
 		return g.peers.Learn(member.Node, p.Node)
 	}
+	// A new process claims the store. Admit it only if the previous process no longer answers.
 	if found, err := g.probe(ctx, member); err == nil && found.Boot == known {
 		return peering.Refuse("another process with the identity of node %d still answers: two "+
 			"processes must not run with copies of one directory", member.Node)
@@ -87,9 +89,9 @@ func (g *gate) checkMember(member authority.Member, p peering.Process) error {
 		return peering.Refuse("node %d was given a newer certificate, so this one is invalid",
 			member.Node)
 	}
-	// A data directory lists the processes that ran on it, each with a boot id and a growing generation. A process
-	// writes both there before it reports them. So if the process last heard from is missing from the list, or has a
-	// lower generation there, the directory is an old copy.
+	// state holds the boot id and generation that the member last reported in a heartbeat. A process writes both to its
+	// data directory before it reports them. So if p's directory has no record of that boot id, or has a lower
+	// generation for it, the directory is an old copy.
 	if len(state.GetBoot()) > 0 && !p.DescendsFrom(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
 			"another process has already reached generation %d", member.Node, p.Generation, state.Generation)
@@ -111,7 +113,8 @@ func (g *gate) probe(ctx context.Context, member authority.Member) (peering.Proc
 
 // checkIn asks the other members whether they admit this process. Both sides also learn each other's current addresses.
 // seeds are additional addresses of possible members. checkIn returns an error only if a member refuses. Members that
-// do not answer are ignored, since all may be starting.
+// do not answer are ignored, since all nodes may be starting at the same time. A refusal is also ignored if it comes
+// from a removed member or carries an outdated certificate.
 func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	ctx, cancel := context.WithTimeout(ctx, checkInTimeout)
 	defer cancel()
@@ -146,8 +149,8 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	return refusal
 }
 
-// checkCaller fails unless the caller is the admitted process of its store. A process that was paused while another one
-// took over may still have open connections.
+// checkCaller fails unless the caller is the admitted process of its store. The check in the handshake is not enough: a
+// process that was paused while another process took over may still have open connections.
 func (g *gate) checkCaller(ctx context.Context) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {

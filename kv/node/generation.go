@@ -15,8 +15,8 @@ import (
 )
 
 // generationEvery is the time between two increases of the data directory's generation. The generation is a counter
-// kept in both the data directory and the identity directory. It reveals that the data was replaced by a copy, if the
-// copy is older than this interval.
+// kept in both the data directory and the identity directory. If the data directory is replaced by a copy that is older
+// than this interval, the two counters differ, which reveals the replacement.
 const generationEvery = 10 * time.Second
 
 // Names of the store's local records that hold the generation and the processes that have run on the data directory
@@ -27,8 +27,8 @@ const (
 	reportedRecord   = "reported" // boot id of the newest process that may have sent a heartbeat
 )
 
-// ErrOldCopy means that the data directory is an old copy: this node has run on a newer one. The copy lacks entries
-// that the node has acknowledged since, and Raft requires that acknowledged entries stay.
+// ErrOldCopy means that the data directory is an old copy: this node has run on a newer one. The copy lacks log entries
+// that the node has acknowledged since, and Raft is unsafe if a node loses acknowledged entries.
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // beginGeneration adds this process to the history of the data directory and raises the generation, before the

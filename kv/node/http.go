@@ -22,8 +22,8 @@ func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
 		writeHealth(w, ready())
 	})
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, MaxHeaderBytes: 16 << 10}
-	// At its limit the door evicts the oldest connections first, so a reused connection could be closed during a
-	// request.
+	// Keep-alives are off. At its limit the listener evicts the oldest connections first, so a long-lived connection
+	// could be closed during a request.
 	s.SetKeepAlivesEnabled(false)
 	return s
 }
@@ -40,14 +40,14 @@ func writeHealth(w http.ResponseWriter, err error) {
 
 // httpConnectionsMax bounds the connections to the HTTP port: each takes a file descriptor, and the store needs
 // descriptors too. HTTP connections never authenticate, so at the limit a new connection always evicts an old one (see
-// door.admit).
+// portListener.admit).
 const httpConnectionsMax = 128
 
-// startHTTP serves metrics and health from the start, so that operators see why a node waits. The returned function
-// stops the server.
+// startHTTP serves metrics and health even before the node is a member, so that operators can see why the node is
+// waiting. The returned function stops the server.
 func (n *Node) startHTTP() (stop func()) {
 	s := httpServer(n.reg, n.ready)
-	l := newDoor(n.httpL, httpConnectionsMax)
+	l := newPortListener(n.httpL, httpConnectionsMax)
 	l.open()
 	ended := make(chan struct{})
 	go func() { // ends when stop closes the server

@@ -34,8 +34,8 @@ func needRootKey(k *encryption.Keyfile, fingerprint string) error {
 	for _, key := range k.RootKeys() {
 		has = append(has, fmt.Sprintf("%s (%s)", key.ID, key.Fingerprint))
 	}
-	return fmt.Errorf("%w: the one with the fingerprint %s; it has %s", ErrWrongKeyfile,
-		fingerprint, strings.Join(has, ", "))
+	return fmt.Errorf("%w: the missing key has the fingerprint %s; the keyfile has %s",
+		ErrWrongKeyfile, fingerprint, strings.Join(has, ", "))
 }
 
 // writeRootKey stores the fingerprint of the active root key.
@@ -57,10 +57,10 @@ func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member) e
 		engine.Identity{ClusterID: m.Cluster, StoreID: m.Store, NodeID: m.Node})
 }
 
-// bootRecord is the store's local record of the number of its starts.
+// bootRecord names the local record that counts how often the store has been started.
 const bootRecord = "boot"
 
-// nextBoot counts this start of the store, durably, and returns its number.
+// nextBoot durably increments the store's count of starts, and returns the new count.
 func nextBoot(e engine.Engine) (uint64, error) {
 	boot, err := readNumber(e, bootRecord)
 	if err != nil {

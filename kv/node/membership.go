@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// orderPollInterval is the time between two checks of the node's directories while the node waits for an operator.
-	orderPollInterval = 200 * time.Millisecond
+	// idlePollInterval is the time between two checks of the node's directories while the node waits for an operator.
+	idlePollInterval = 200 * time.Millisecond
 	// retryMin and retryMax bound the pause after a failed attempt to join or to check in.
 	retryMin = 200 * time.Millisecond
 	retryMax = 15 * time.Second
@@ -31,14 +31,15 @@ const (
 	joinTimeout = 5 * time.Second
 )
 
-// situation describes the state of a node's data and identity directories, and the operator's order, if any.
+// situation describes the state of a node's data and identity directories, and the operator's instruction, if any.
 type situation struct {
-	store   *engine.Identity  // nil: the data directory is empty, or its creation was interrupted
-	member  *peering.Identity // the node's identity; nil if it is not a member
-	pending *peering.Identity // the identity of a node that is joining; nil: none
-	order   identity.Instruction
-	// credentialFile is the path of the admin credential's file, or "" if the file does not exist. The file shows that
-	// this machine has made a cluster.
+	store       *engine.Identity  // nil: the data directory is empty, or its creation was interrupted
+	member      *peering.Identity // the node's identity; nil if it is not a member
+	pending     *peering.Identity // the identity of a node that is joining; nil: none
+	instruction identity.Instruction
+	// credentialFile is the path of the admin credential's file, or "" if the file does not exist. If the file exists,
+	// this machine has made a cluster before. The field is set only if the identity directory holds no instruction, so
+	// it blocks only Config.Init.
 	credentialFile string
 }
 
@@ -48,10 +49,10 @@ type step uint8
 const (
 	idle    step = iota // wait for an operator
 	ready               // nothing to do: the node is a member
-	confirm             // complete an interrupted join: only the last step is missing
+	confirm             // call identity.Dir.Confirm to complete an interrupted create or join
 	create              // make a new cluster
 	join                // ask a cluster for an identity
-	renew               // ask for a new certificate for the existing data
+	renew               // the node has its data but lost its key: ask for a new certificate
 )
 
 // next returns the next step. If the step is idle, reason explains the problem and its solution.
@@ -61,20 +62,20 @@ func (s situation) next() (next step, reason string) {
 		return idle, fmt.Sprintf("the data directory is empty, but this machine is %v: if its disk is "+
 			"not mounted, mount it; if the data is lost, remove the identity directory and let the node "+
 			"join anew", s.member.Member)
-	case s.store == nil && s.order.Init && s.credentialFile != "":
+	case s.store == nil && s.instruction.Init && s.credentialFile != "":
 		return idle, fmt.Sprintf("there is neither data nor an identity here, but %s shows that this "+
 			"machine has made a cluster before: if a disk is not mounted, mount it; to make another "+
 			"cluster, move that file away", s.credentialFile)
-	case s.store == nil && s.order.Init:
+	case s.store == nil && s.instruction.Init:
 		return create, ""
-	case s.store == nil && s.order.Token != "":
+	case s.store == nil && s.instruction.Token != "":
 		return join, ""
 	case s.store == nil:
 		return idle, "the data directory is empty: make a new cluster with `vipkv cluster init`, or " +
 			"join one with " +
 			"`vipkv node join`"
 	case s.member != nil && belongs(s.store, s.member):
-		if t, err := peering.ParseToken(s.order.Token); err == nil &&
+		if t, err := peering.ParseToken(s.instruction.Token); err == nil &&
 			t.Fingerprint != credential.Fingerprint(s.member.Authority) {
 			return idle, fmt.Sprintf("the join token is for another cluster, but this machine is %v: to "+
 				"give up its data and join, remove the data directory and the identity directory; to keep it, "+
@@ -87,7 +88,7 @@ func (s situation) next() (next step, reason string) {
 			s.store.NodeID, s.store.ClusterID, s.member.Member)
 	case s.pending != nil && s.pending.Certificate != nil && belongs(s.store, s.pending):
 		return confirm, ""
-	case s.order.Token != "":
+	case s.instruction.Token != "":
 		return renew, ""
 	}
 	return idle, fmt.Sprintf("the data directory belongs to node %d, but its key is not on this "+
@@ -96,6 +97,7 @@ func (s situation) next() (next step, reason string) {
 		s.store.NodeID, s.store.NodeID)
 }
 
+// belongs reports whether the store and the node's identity have the same cluster, node and store ids.
 func belongs(store *engine.Identity, id *peering.Identity) bool {
 	m := id.Member
 	return store.ClusterID == m.Cluster && store.NodeID == m.Node && store.StoreID == m.Store
@@ -135,8 +137,8 @@ func (n *Node) readSituation() (s situation, err error) {
 	if s.pending, err = n.identityDir.Pending(); err != nil {
 		return s, err
 	}
-	if s.order, err = n.identityDir.Instruction(); err == nil && !s.order.IsSet() {
-		s.order = identity.Instruction{Init: n.cfg.Init, Join: n.cfg.Join, Token: n.cfg.JoinToken}
+	if s.instruction, err = n.identityDir.Instruction(); err == nil && !s.instruction.IsSet() {
+		s.instruction = identity.Instruction{Init: n.cfg.Init, Join: n.cfg.Join, Token: n.cfg.JoinToken}
 		if _, err := os.Stat(n.cfg.AdminCredentialOut); err == nil {
 			s.credentialFile = n.cfg.AdminCredentialOut
 		}
@@ -157,8 +159,8 @@ func (n *Node) becomeMember(ctx context.Context) error {
 		switch next {
 		case ready:
 			n.id = s.member
-			if s.order.Init {
-				return nil // writeAdminCredential removes the order later
+			if s.instruction.Init {
+				return nil // writeAdminCredential removes the instruction later
 			}
 			return n.identityDir.ClearInstruction()
 		case confirm:
@@ -179,7 +181,7 @@ func (n *Node) becomeMember(ctx context.Context) error {
 			continue
 		}
 		n.setWaitReason(why)
-		d := orderPollInterval
+		d := idlePollInterval
 		if next != idle {
 			d, pause = pause, min(2*pause, retryMax)
 		}
@@ -229,11 +231,12 @@ func (n *Node) createCluster() error {
 }
 
 // errNoAnswer means that no node answered an attempt to join.
-var errNoAnswer = errors.New("it cannot join yet, since no node of the cluster answers")
+var errNoAnswer = errors.New("cannot join yet, since no node of the cluster answers")
 
-// join asks the cluster for a certificate, for a new node or for the node that owns the store.
+// join asks the cluster for a member certificate. If the data directory has a store, the certificate is for that
+// store's node. Otherwise it is for a new node.
 func (n *Node) join(ctx context.Context, s situation) error {
-	token, err := peering.ParseToken(s.order.Token)
+	token, err := peering.ParseToken(s.instruction.Token)
 	if err != nil {
 		return &peering.RefusedError{Reason: err.Error()}
 	}
@@ -248,8 +251,8 @@ func (n *Node) join(ctx context.Context, s situation) error {
 	if s.store != nil {
 		req.Node.NodeId = uint64(s.store.NodeID)
 	}
-	hello := &internalpb.Hello{Join: req, Token: s.order.Token}
-	resp, err := n.joinAny(ctx, s.order.Join, func(ctx context.Context,
+	hello := &internalpb.Hello{Join: req, Token: s.instruction.Token}
+	resp, err := n.joinAny(ctx, s.instruction.Join, func(ctx context.Context,
 		raw net.Conn) (*internalpb.JoinResponse, error) {
 		return peering.Join(ctx, raw, peering.Joiner{Fingerprint: token.Fingerprint, Key: id.Key,
 			Secrets: n.keyfile.PeerSecrets()}, hello)
@@ -293,10 +296,10 @@ func (n *Node) joinAny(
 func (n *Node) saveMembership(s situation, resp *internalpb.JoinResponse) error {
 	id, err := n.identityDir.Certify(resp.Certificate, resp.Authority)
 	if err != nil {
-		return fmt.Errorf("join: the cluster's answer: %w", err)
+		return fmt.Errorf("join: save the certificates from the cluster: %w", err)
 	}
 	if s.store != nil && !belongs(s.store, id) {
-		return fmt.Errorf("join: the store belongs to node %d, but the certificate to %v",
+		return fmt.Errorf("join: the store belongs to node %d, but the certificate is for %v",
 			s.store.NodeID, id.Member)
 	}
 	if err := n.openEngine(); err != nil {
@@ -329,7 +332,7 @@ func JoinToken(keyfile string, home identity.Dir, t peering.Token) (string, erro
 	}
 	id, err := home.Member()
 	if err == nil && id == nil {
-		err = fmt.Errorf("%s: no node of a cluster has its identity here", home)
+		err = fmt.Errorf("%s does not hold the identity of a cluster member", home)
 	}
 	if err != nil {
 		return "", err
@@ -344,9 +347,9 @@ func (n *Node) joinToken(of proto.NodeID, valid time.Duration) (token string, ex
 	return t.Sign(tokenSecrets(n.keyfile, n.id.Member.Cluster)[0]), t.Expires
 }
 
-// Invite orders a node on this machine to join a cluster. memberDir is the identity directory of an existing member,
-// and joinerDir is that of the joining node. seeds lists peer addresses of the cluster. Invite does nothing if the
-// joining node already belongs to a cluster.
+// Invite instructs a node on this machine to join a cluster. memberDir is the identity directory of an existing
+// member, and joinerDir is that of the joining node. seeds lists peer addresses of the cluster. Invite does nothing if
+// the joining node already belongs to a cluster.
 func Invite(keyfile string, memberDir, joinerDir identity.Dir, seeds []string) error {
 	if id, err := joinerDir.Member(); id != nil || err != nil {
 		return err
@@ -378,9 +381,9 @@ func (n *Node) handleJoin(
 	return n.member.Join(ctx, req)
 }
 
-// tokenSecrets returns the secrets that sign the join tokens of a cluster; new tokens are signed with the first. They
-// contain the cluster's id, because a restored copy of the cluster has the same keyfile and authority, but must not
-// accept the original's tokens.
+// tokenSecrets returns the secrets that sign the join tokens of a cluster; new tokens are signed with the first. Each
+// secret includes the cluster's id. A cluster made by Restore has the same keyfile and authority as the original, so
+// only the different id keeps it from accepting the original's tokens.
 func tokenSecrets(k *encryption.Keyfile, cluster [16]byte) [][]byte {
 	secrets := k.JoinSecrets()
 	for i, s := range secrets {

@@ -13,8 +13,8 @@ const (
 	cacheBytesUnknown = 64 << 20
 )
 
-// defaultCacheBytes returns the block cache's size on a machine with this memory: an eighth of it. A small share is
-// enough, because the operating system's page cache also holds blocks.
+// defaultCacheBytes returns the block cache's size for the given number of bytes of memory: an eighth of the memory,
+// within the limits above. A small share is enough, because the operating system's page cache also holds blocks.
 func defaultCacheBytes(memory uint64) int64 {
 	if memory == 0 {
 		return cacheBytesUnknown

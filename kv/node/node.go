@@ -41,8 +41,8 @@ const (
 	// clients for ranges that this node leads.
 	peerStreamsMax   = 8192
 	handshakeTimeout = 10 * time.Second
-	// handOverTimeout bounds how long a stopping node hands over its leaderships, drainTimeout how long it then waits
-	// for requests in progress.
+	// handOverTimeout bounds how long a stopping node spends transferring the leadership of its ranges. drainTimeout
+	// bounds how long it then waits for requests in progress.
 	handOverTimeout = 3 * time.Second
 	drainTimeout    = 5 * time.Second
 	// requestTimeMax bounds each request of a client.
@@ -58,11 +58,11 @@ type Node struct {
 	reg *prometheus.Registry
 
 	clientL, peerL, httpL net.Listener
-	clientDoor, peerDoor  *door
+	clientPort, peerPort  *portListener
 	keyfile               *encryption.Keyfile
-	system                *encryption.Domain
-	engine                engine.Engine // see openEngine
-	fatal                 chan error    // capacity 1: the first error that ends the node
+	system                *encryption.Domain // seals the system tenant's records
+	engine                engine.Engine      // see openEngine
+	fatal                 chan error         // capacity 1: the first error that ends the node
 
 	identityDir identity.Dir // the identity directory
 	serving     atomic.Bool
@@ -143,7 +143,8 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
-	n.clientDoor, n.peerDoor = newDoor(n.clientL, connectionsMax()), newDoor(n.peerL, connectionsMax())
+	n.clientPort = newPortListener(n.clientL, connectionsMax())
+	n.peerPort = newPortListener(n.peerL, connectionsMax())
 	if err := encryption.CheckSecretPlace("keyfile", n.cfg.Keyfile, n.cfg.DataDir); err != nil {
 		return err
 	}
@@ -172,6 +173,7 @@ func (n *Node) openEngine() (err error) {
 	return err
 }
 
+// fail reports an error that must stop the node. It does not block.
 func (n *Node) fail(err error) {
 	select {
 	case n.fatal <- err:
@@ -253,7 +255,7 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	n.gate = newGate(n.id.Member, n.bootID, n.member.Peers(), n.conns)
 	n.conns.handshaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
 		Self: n.process, Gate: n.gate, Join: n.handleJoin, JoinsMax: joinRequestsMax})
-	n.peerDoor.setGreeter(n.conns.handshaker.Greet)
+	n.peerPort.setGreeter(n.conns.handshaker.Greet)
 	if err := n.checkIn(ctx); err != nil {
 		return err
 	}
@@ -268,7 +270,7 @@ func (n *Node) checkIn(ctx context.Context) error {
 			n.waitReason.Store(nil)
 			return ctx.Err()
 		}
-		n.setWaitReason(fmt.Sprintf("the cluster does not let it in: %v", err))
+		n.setWaitReason(fmt.Sprintf("the cluster does not let this node in: %v", err))
 		if err := (wait.Real{}).Sleep(ctx, pause); err != nil {
 			return err
 		}
@@ -349,7 +351,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac := admission.DefaultConfig()
 	ac.Authenticator, ac.Active, ac.Logger, ac.Registerer = n.auth, n.checkTenant, n.log, n.reg
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
-	ac.ConnectionsMax = min(ac.ConnectionsMax, int(connectionsMax())) // the door's own limit
+	ac.ConnectionsMax = min(ac.ConnectionsMax, int(connectionsMax())) // the listener's own limit
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs})
@@ -365,7 +367,7 @@ func (n *Node) checkTenant(ctx context.Context, t proto.TenantID) error {
 }
 
 // serve runs all components until stopCtx is cancelled or one of them fails. After a cancellation, they keep
-// running while the node hands over its leaderships and completes its requests.
+// running while the node transfers the leadership of its ranges and completes its requests.
 func (n *Node) serve(stopCtx context.Context) error {
 	clientS, peerS, healthS := n.servers()
 	live, end := context.WithCancel(context.WithoutCancel(stopCtx))
@@ -394,10 +396,10 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
-	g.Go(func() error { return clientS.Serve(n.admission.Listen(n.clientDoor)) })
-	g.Go(func() error { return peerS.Serve(n.peerDoor) })
-	n.clientDoor.open()
-	n.peerDoor.open()
+	g.Go(func() error { return clientS.Serve(n.admission.Listen(n.clientPort)) })
+	g.Go(func() error { return peerS.Serve(n.peerPort) })
+	n.clientPort.open()
+	n.peerPort.open()
 	n.serving.Store(true)
 	g.Go(func() error { return n.awaitFatal(ctx) })
 	g.Go(func() error {
@@ -427,11 +429,11 @@ func (n *Node) serve(stopCtx context.Context) error {
 // lost. This grants no new access: starting a node requires the keyfile, which already decrypts all data.
 func (n *Node) writeAdminCredential(ctx context.Context) error {
 	path := n.cfg.AdminCredentialOut
-	order, err := n.identityDir.Instruction()
+	instruction, err := n.identityDir.Instruction()
 	if err != nil {
 		return err
 	}
-	if path == "" && order.Init {
+	if path == "" && instruction.Init {
 		path = n.identityDir.AdminCredentialPath()
 	}
 	if path == "" {
@@ -464,7 +466,7 @@ func (n *Node) close() {
 			_ = l.Close() // fails if its server has closed it
 		}
 	}
-	for _, d := range []*door{n.clientDoor, n.peerDoor} {
+	for _, d := range []*portListener{n.clientPort, n.peerPort} {
 		if d != nil {
 			_ = d.Close()
 		}

@@ -41,7 +41,7 @@ type Restored struct {
 type openedCopy struct {
 	Copy
 	store engine.Engine
-	id    engine.Identity // in the old cluster
+	id    engine.Identity // the store's ids in the old cluster
 	// newClusterID is the id of the new cluster if an earlier restoration of these copies was interrupted; otherwise
 	// zero.
 	newClusterID      [16]byte
@@ -49,12 +49,13 @@ type openedCopy struct {
 	certificateNumber uint64 // number of the node's newest certificate in the old cluster
 }
 
-// restoringRecord exists in a store while it is being restored. It has the ids of the new cluster and of the old one.
+// restoringRecord names a local record that marks a store as being restored. Its value is the id of the new cluster,
+// followed by the id of the old cluster.
 const restoringRecord = "restoring"
 
 // Restore makes a new cluster from copies of data directories, which must have been made while all nodes of the old
 // cluster were stopped. The new cluster has its own id, so nodes of the two clusters never connect to each other. The
-// authority, the credentials and the tenants' data stay. Each node gets a new identity directory beside its data
+// authority, the credentials and the tenants' data are kept. Each node gets a new identity directory beside its data
 // directory.
 //
 // Before it changes anything, Restore checks the copies. It fails if they lack a quorum of some range, or if their
@@ -174,8 +175,8 @@ func checkNotRestoring(e engine.Engine) error {
 }
 
 // alreadyRestored returns the nodes of the new cluster if a restoration was interrupted in its last step,
-// unmarkRestoring. Otherwise it returns nil. Nodes may since have run on the stores whose restoringRecord is already
-// deleted, so no other step may be repeated.
+// unmarkRestoring. Otherwise it returns nil. In the first case only unmarkRestoring may be repeated, because nodes may
+// already have run on the stores that are no longer marked.
 func alreadyRestored(stores []*openedCopy) (out []Restored, err error) {
 	var cluster [16]byte
 	marked := 0
@@ -202,7 +203,8 @@ func alreadyRestored(stores []*openedCopy) (out []Restored, err error) {
 	return out, nil
 }
 
-// checkNoIdentity checks that no member identity lies beside an unmarked store, because Restore would overwrite it.
+// checkNoIdentity fails if the identity directory beside a copy already holds a member identity, because Restore would
+// overwrite that identity. It skips the copies that an interrupted restoration has marked.
 func checkNoIdentity(stores []*openedCopy) error {
 	for _, o := range stores {
 		if o.newClusterID != [16]byte{} {
@@ -262,11 +264,11 @@ func checkSameCluster(stores []*openedCopy) error {
 	return nil
 }
 
-// ranges has all ranges in the copies.
-type ranges map[proto.RangeID]*heldRange
+// ranges holds all ranges that have a replica in any of the copies.
+type ranges map[proto.RangeID]*foundRange
 
-// heldRange is a range in the copies.
-type heldRange struct {
+// foundRange describes the replicas of one range that were found in the copies.
+type foundRange struct {
 	newest     *internalpb.RangeState // state of the replica with the highest applied index
 	newestCopy *openedCopy            // the copy with that replica
 	holders    map[proto.StoreID]bool // all stores with a replica
@@ -286,7 +288,7 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 			h := out[id]
 			if h == nil {
-				h = &heldRange{holders: map[proto.StoreID]bool{}}
+				h = &foundRange{holders: map[proto.StoreID]bool{}}
 				out[id] = h
 			}
 			h.holders[o.id.StoreID] = true
@@ -332,7 +334,7 @@ func (r ranges) checkComplete() error {
 // hasQuorum reports whether the given stores hold a majority of the range's voters. In a joint configuration, they must
 // hold a majority of both the old and the new voters.
 func hasQuorum(d *internalpb.Descriptor, there map[proto.StoreID]bool) bool {
-	var voters, present [2]int // before the change, after it
+	var voters, present [2]int // index 0: the old configuration; index 1: the new one
 	for _, rep := range d.Replicas {
 		for half, absent := range [2]internalpb.ReplicaRole{
 			internalpb.ReplicaRole_VOTER_INCOMING, internalpb.ReplicaRole_VOTER_OUTGOING} {
@@ -375,7 +377,7 @@ func (r ranges) readRecords(
 			&vipkvpb.GetRequest{Key: []byte(key)})
 		if err == nil {
 			answer := mvcc.AnswerOf[*vipkvpb.GetResponse](res.Response)
-			if err = errors.New("it is not there"); answer.Found {
+			if err = errors.New("the record does not exist"); answer.Found {
 				err = gproto.Unmarshal(answer.Value, into)
 			}
 		}
@@ -409,7 +411,8 @@ func formNewCluster(
 	}
 	book := &internalpb.AddressBook{}
 	for _, o := range stores {
-		// The system range still has the old addresses. The higher boot epoch makes the new ones win.
+		// The system range still has the old addresses. An address with a higher boot epoch takes precedence (see
+		// member.Peers.Update).
 		book.Nodes = append(book.Nodes, &internalpb.NodeInfo{
 			NodeId: uint64(o.id.NodeID), PeerAddress: o.PeerAddress, BootEpoch: o.bootCount + 1})
 		book.NodeOfStore = append(book.NodeOfStore, uint64(o.id.StoreID), uint64(o.id.NodeID))
@@ -457,6 +460,7 @@ func markRestoring(stores []*openedCopy) (cluster [16]byte, err error) {
 	return cluster, nil
 }
 
+// moveToCluster gives the copy its identity and address book in the new cluster.
 func (o *openedCopy) moveToCluster(r Restored, k *encryption.Keyfile, signer *authority.Authority,
 	book *internalpb.AddressBook) error {
 	id, err := r.Identity.EnsurePending()

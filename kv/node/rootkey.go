@@ -20,8 +20,8 @@ const (
 	// rootKeyEvery is the time between two checks of the active root key.
 	rootKeyEvery = 5 * time.Second
 	// resealAfter is the time between the activation of a root key and the start of re-encrypting older records. By
-	// then, writes sealed with the old key have been applied or have failed, and the oracle has saved its own record
-	// again.
+	// then, writes sealed with the old key have been applied or have failed, and the timestamp oracle has rewritten
+	// its record, which the Resealer skips.
 	resealAfter = 30 * time.Second
 )
 

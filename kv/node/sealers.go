@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// sealers finds the sealer of each tenant.
+// sealers finds each tenant's sealer, which encrypts and decrypts the tenant's values.
 type sealers struct {
 	system  *encryption.Domain
 	keyring *encryption.Keyring

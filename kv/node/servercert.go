@@ -30,7 +30,7 @@ import (
 const (
 	// renewBeforeExpiry is the remaining lifetime at which a certificate is renewed.
 	renewBeforeExpiry = authority.ServerLifetime / 3
-	// renewalGainMin is how much longer a new certificate must last to replace a valid one for the same names.
+	// A new certificate for the same names replaces the current one only if it expires at least renewalGainMin later.
 	renewalGainMin = 24 * time.Hour
 	// certificateCheckEvery is the time between two checks of the certificate's expiry and names.
 	certificateCheckEvery = time.Minute
@@ -50,7 +50,7 @@ type serverCertificate struct {
 	names  func() ([]string, error) // sorted; on an error, the names that were found
 	sign   func(ctx context.Context, publicKey []byte, names []string) (chain [][]byte, err error)
 	// signers returns the certificates that follow the node's own in the chain. They change when the authority is
-	// replaced and when the old one ends.
+	// replaced and when the old authority is retired.
 	signers func(ctx context.Context) ([][]byte, error)
 	now     func() time.Time // the cluster's time
 	log     *slog.Logger
@@ -73,7 +73,7 @@ func (n *Node) openCertificate() error {
 		names: func() ([]string, error) { return serverNames(addresses, n.cfg.Names) }}
 	n.reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_client_certificate_end_seconds",
-		Help: "End of the certificate for clients, in seconds since 1970; 0: there is none.",
+		Help: "Expiry of the certificate for clients, in seconds since 1970, or 0 if there is none.",
 	}, n.certificate.expirySeconds))
 	return n.certificate.open()
 }
@@ -118,7 +118,7 @@ func (c *serverCertificate) open() error {
 
 func tlsCertificate(chain [][]byte, key []byte) (*tls.Certificate, error) {
 	if len(chain) < 2 {
-		return nil, errors.New("the node's certificate comes without the authority's")
+		return nil, errors.New("the node's certificate chain lacks the authority's certificate")
 	}
 	private, err := authority.ParseKey(key)
 	if err != nil {
@@ -181,8 +181,10 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	defer cancel()
 	old := c.current()
 	same := old != nil && slices.Equal(namesIn(old.Leaf), names) && !c.signersChanged(ctx, old)
-	// Just after a start, this node cannot trust its time to judge expiry. So the first two checks always get a
-	// certificate and compare the expiry dates. By the second check, the oracle knows the other nodes' clocks.
+	// Just after a start, this node's time may be wrong, so the node cannot tell whether its certificate expires soon.
+	// The first two checks therefore always request a new certificate and compare the two expiry dates. The second
+	// check is needed because the timestamp oracle, whose time dates the certificate, may not know the other nodes'
+	// clocks at the first.
 	if same && c.signedCount >= 2 {
 		// Either the cluster's time or the machine's clock may be wrong, so renew if either says that renewal is due.
 		due := old.Leaf.NotAfter.Add(-renewBeforeExpiry)
@@ -222,8 +224,8 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	return nil
 }
 
-// signersChanged reports whether the authority was replaced, or the previous one ended, since the certificate was
-// signed. It is false while the signers cannot be read.
+// signersChanged reports whether the authority was replaced, or the previous authority was retired, since the
+// certificate was signed. It is false while the signers cannot be read.
 func (c *serverCertificate) signersChanged(ctx context.Context, cert *tls.Certificate) bool {
 	signers, err := c.signers(ctx)
 	return err == nil && !slices.EqualFunc(cert.Certificate[1:], signers, bytes.Equal)
@@ -247,7 +249,8 @@ func (c *serverCertificate) save(chain [][]byte, key []byte) error {
 	return nil
 }
 
-// tlsConfig returns the configuration of the client port. TLS 1.2 is for clients without TLS 1.3.
+// tlsConfig returns the configuration of the client port. It allows TLS 1.2, because some clients do not support TLS
+// 1.3.
 func (c *serverCertificate) tlsConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true,
 		// Other curves would let a client cheaply force expensive work on the server.
@@ -272,8 +275,8 @@ func (c *serverCertificate) await(ctx context.Context) (*tls.Certificate, error)
 
 // serverNames returns the hosts and IP addresses by which clients reach the node, sorted: the hosts of the given
 // addresses, extraNames, and the machine's name. If the node listens on loopback, it adds the loopback names. If the
-// node listens on all interfaces, it adds these names and the interfaces' addresses. If it cannot find some of the
-// names, it returns the others and an error.
+// node listens on all interfaces, it adds the loopback names and the interfaces' addresses. If it cannot find some of
+// the names, it returns the others and an error.
 func serverNames(addresses, extraNames []string) (names []string, err error) {
 	all := slices.Clone(extraNames)
 	everywhere, loopback := false, false

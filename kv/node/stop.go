@@ -7,7 +7,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// retire hands the leaderships of the node's ranges to other nodes. It does nothing if the node has failed.
+// retire tells the placement driver that this node is stopping, and transfers the leadership of its ranges
+// to other nodes. It does nothing if the node has failed.
 func (n *Node) retire(ctx context.Context) {
 	if ctx.Err() != nil {
 		return

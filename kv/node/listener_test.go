@@ -24,35 +24,35 @@ func (v *visitor) Close() error {
 	return nil
 }
 
-// visit connects to the door. It returns nil if the door does not let the connection in.
-func visit(d *door, from string) *doorConn {
-	g, _ := d.admit(&visitor{from: from}).(*doorConn)
+// visit connects to the listener. It returns nil if the listener does not let the connection in.
+func visit(d *portListener, from string) *portConn {
+	g, _ := d.admit(&visitor{from: from}).(*portConn)
 	return g
 }
 
-func ended(g *doorConn) bool { return g.Conn.(*visitor).ended }
+func ended(g *portConn) bool { return g.Conn.(*visitor).ended }
 
-func testDoor(t *testing.T, most int) *door {
+func testListener(t *testing.T, most int) *portListener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := newDoor(l, most)
+	d := newPortListener(l, most)
 	t.Cleanup(func() { _ = d.Close() })
 	return d
 }
 
 // Silent connections without a credential, from a few addresses, kept all tenants out of a node.
 func TestStrangersDoNotShutTheDoor(t *testing.T) {
-	d := testDoor(t, 6)
+	d := testListener(t, 6)
 	proved := visit(d, "10.0.0.1")
 	proved.Keep()
 	honest := visit(d, "10.0.0.2")
-	var silent []*doorConn
+	var silent []*portConn
 	for range 50 { // each that is ended is opened again at once
 		c := visit(d, "10.0.0.1")
 		if c == nil {
-			t.Fatal("a full door refuses a connection")
+			t.Fatal("a full listener refuses a connection")
 		}
 		silent = append(silent, c)
 	}
@@ -75,7 +75,7 @@ func TestIdleCallersDoNotKeepHealthChecksOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := newDoor(l, httpConnectionsMax)
+	d := newPortListener(l, httpConnectionsMax)
 	d.open()
 	s := httpServer(prometheus.NewRegistry(), func() error { return nil })
 	done := make(chan struct{})
@@ -104,15 +104,15 @@ func TestIdleCallersDoNotKeepHealthChecksOut(t *testing.T) {
 	}
 }
 
-// The store needs files too: callers with a credential cannot have more connections than the door holds.
+// The store needs files too: callers with a credential cannot have more connections than the listener holds.
 func TestFullDoorKeepsProvedConnections(t *testing.T) {
-	d := testDoor(t, 2)
+	d := testListener(t, 2)
 	first := visit(d, "10.0.0.1")
 	second := visit(d, "10.0.0.1")
 	first.Keep()
 	second.Keep()
 	if c := visit(d, "10.0.0.2"); c != nil {
-		t.Error("there are more connections than the door holds")
+		t.Error("there are more connections than the listener holds")
 	}
 	_ = first.Close() // a visitor's Close does not fail
 	if c := visit(d, "10.0.0.2"); c == nil {
