@@ -39,7 +39,8 @@ type AuthConfig struct {
 	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. So nodes see a revocation within 4
 	// seconds, even if one read is lost.
 	Poll, PollTimeout time.Duration
-	// NegativeTTL is how long a refusal is cached. Default: 1 second.
+	// NegativeTTL is how long a refusal is cached, and how long a cached result is used without a new lookup after a
+	// lookup has failed. Default: 1 second.
 	NegativeTTL time.Duration
 	// Grace is how long cached results are used while the system range is unreachable. Default: DefaultGrace.
 	Grace time.Duration
@@ -102,7 +103,7 @@ type revision struct {
 // entry is the cached result for a key id. It is guarded by Authenticator.mu.
 type entry struct {
 	lookupResult
-	revision uint64    // the latest revision when the lookup began
+	revision uint64    // version of the latest known revision when the lookup began
 	retryAt  time.Time // after a failed lookup: no new one before this time
 	lastUse  uint64    // Authenticator.mu.useCount at the last use
 }
@@ -139,7 +140,8 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-t.C:
 		}
 		if a.hasEntries() {
-			// Errors can be ignored: findCached stops trusting the cache once the last successful poll is older than Grace.
+			// Errors can be ignored: findCached stops trusting the cache once the last successful poll is older than
+			// Grace.
 			_ = a.poll(ctx)
 		}
 	}
@@ -172,9 +174,10 @@ func (a *Authenticator) poll(ctx context.Context) error {
 }
 
 // AuthenticateCached is like Authenticate, but never does a lookup. It sets ok to true in three cases: the result is
-// cached, the credential is malformed, or this cluster did not issue it. Otherwise ok is false, and the caller must use
-// Authenticate.
+// cached, the credential is malformed, or its key id was not issued by this cluster. Otherwise ok is false, and the
+// caller must use Authenticate.
 func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err error, ok bool) {
+	// Fast path: if exactly this text was verified before, skip the parsing and the HMACs.
 	sum := sha256.Sum256([]byte(text))
 	_, rest, _ := strings.Cut(text, "_")
 	keyID, _, _ := strings.Cut(rest, "_")
@@ -269,8 +272,8 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 // active.
 func (a *lookupResult) isRefusal() bool { return a.err != nil || a.secretHMAC == nil }
 
-// lookup reads the records of a key id, once for all waiting callers. An error means that the system range did not
-// answer.
+// lookup reads the records of a key id. Concurrent callers share one read. old is the cached result to fall back on, or
+// nil; if there is one, lookup waits for at most GraceWait. An error means that the system range did not answer.
 func (a *Authenticator) lookup(
 	ctx context.Context, keyID string, old *lookupResult,
 ) (*lookupResult, error) {
@@ -292,7 +295,7 @@ func (a *Authenticator) lookup(
 	}
 	select {
 	case <-waitCtx.Done():
-		if ctx.Err() == nil { // GraceWait has passed; a caller that gives up is not a failure
+		if ctx.Err() == nil { // GraceWait has passed, as opposed to the caller giving up
 			a.recordFailure(keyID) // lets other callers use the cached result without waiting
 		}
 		return nil, waitCtx.Err()
@@ -304,8 +307,9 @@ func (a *Authenticator) lookup(
 	}
 }
 
-// refresh reads the records of a key id and caches the result. It notes the revision before it reads the records. A
-// revocation that the read misses therefore has a later revision, which invalidates the cached result.
+// refresh reads the records of a key id and caches the result. The result is tagged with the revision that was known
+// before the read. If the read misses a concurrent revocation, that revocation has a later revision, so the next poll
+// invalidates the cached result.
 func (a *Authenticator) refresh(ctx context.Context, keyID string) (*lookupResult, error) {
 	a.mu.Lock()
 	current := a.mu.latest

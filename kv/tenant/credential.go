@@ -59,7 +59,8 @@ func randomText(n int) string {
 // KeyID identifies the credential in records, logs and answers. It is not secret.
 func (c Credential) KeyID() string { return c.parts.KeyID }
 
-// Authority returns the fingerprint of the certificate authority with which the bearer verifies the cluster.
+// Authority returns the fingerprint of the certificate authority with which the credential's client verifies the
+// cluster.
 func (c Credential) Authority() string { return c.parts.Authority }
 
 // Reveal returns the whole credential with its secret, to be shown once to its owner.

@@ -1,27 +1,29 @@
 // Package tenant is the registry of tenants and their credentials, and authenticates callers.
 //
-// Package proto/authz decides which methods and keys a caller may use. Package encryption makes and wraps the tenants'
+// Package proto/authz decides which methods and keys a caller may use. Package encryption makes the tenants' encryption
 // keys, which are never stored unencrypted. The records are read and written through SystemKV.
 //
 // Terms:
-//   - A credential is an API key. It contains a public key id and a secret.
+//   - A credential is an API key. It contains a secret, and a key id that is not secret.
 //   - The pepper is a key in the cluster's keyfile. Only HMAC-SHA256(pepper, secret) is stored, never the secret.
 //   - A root key, also in the keyfile, wraps (encrypts) the tenants' encryption keys and seals (encrypts) the records.
-//   - The revision is the version of the key auth/revision. It changes whenever access may have been revoked.
+//   - The system range holds the keys of tenant 0, the system tenant. All records of this package are stored there.
+//   - The revision is the version of the record auth/revision. It changes whenever access may have been revoked.
 //
 // The life of a tenant:
 //  1. Registry.Create reserves the name, allocates an id, and writes the tenant's record and first credential, all in
 //     one Commit. The record contains the tenant's wrapped keys.
 //  2. An encryption.Keyring loads these keys with Registry.KeysOf.
-//  3. Suspend and Resume change the phase in the record.
-//  4. Delete removes the keys from the record and writes a DeletionRecord.
+//  3. Suspend and Resume change the phase (active, suspended or deleting) in the record.
+//  4. Delete removes the encryption keys from the record and writes a DeletionRecord.
 //  5. The Eraser on the leader of the system range finds the DeletionRecord. It deletes the older versions of the
 //     tenant's record, then the data, and finally the credentials, the record and the name.
 //
 // The life of a request:
 //  1. Authenticator.AuthenticateCached parses the credential. A key id ends in a short MAC, so a made-up id is
 //     refused without a lookup.
-//  2. It looks for the key id in the cache. On a miss, Authenticate reads the ApiKeyRecord and the TenantRecord.
+//  2. AuthenticateCached looks for the key id in the cache. On a miss, Authenticate reads the ApiKeyRecord and the
+//     TenantRecord.
 //  3. The HMAC of the secret is compared with the stored HMAC in constant time.
 //
 // Every change that may take access away also writes the key auth/revision in the same Commit (see revisionKV).
@@ -43,7 +45,8 @@
 //	auth/revision                    gets a new version with each change that may take access away
 //
 // Invariants.
-//   - I1. A name belongs to one tenant and an id is used once, even when creators race or outcomes are unknown.
+//   - I1. A name belongs to one tenant and an id is used once, even if calls of Create race or a commit's outcome is
+//     unknown.
 //   - I2. No record, error or log contains a secret.
 //   - I3. A wrong secret and an unknown key id get the same answer.
 //   - I4. After a credential is revoked or its tenant suspended, nodes that reach the system range refuse it within 5
@@ -54,7 +57,7 @@
 //
 // Goroutines and locks: Authenticator.Run reads the revision. Authenticator.mu guards the cache. A lookup runs in a
 // goroutine of singleflight that ends within AuthConfig.LookupTimeout. The Registry has no state. Eraser.Run owns the
-// state of the Eraser, Resealer.Run that of the Resealer.
+// state of the Eraser, and Resealer.Run owns the state of the Resealer.
 //
 // How to test it: go test ./kv/tenant/...; tenanttest has an in-memory SystemKV and the suite that every SystemKV
 // passes.

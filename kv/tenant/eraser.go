@@ -28,15 +28,15 @@ type Data interface {
 type EraserConfig struct {
 	KV   SystemKV
 	Data Data
-	// ForgetKeys clears the tenant's keys in the memory of this process. The Eraser of every node calls it for each tenant
-	// that is being deleted.
+	// ForgetKeys removes the tenant's encryption keys from the memory of this process. The Eraser of every node calls
+	// it for each tenant that is being deleted.
 	ForgetKeys func(t proto.TenantID)
 	// IsLeader reports whether this node leads the system range. Only then does its Eraser delete anything. It is harmless
 	// if two nodes delete at the same time.
 	IsLeader func() bool
 	// DrainDelay is how long the Eraser waits after it has seen a deletion, before it deletes data. It must be at least
-	// AuthConfig.Grace plus the maximum duration of a request. Otherwise a call of the tenant may still write data that is
-	// never deleted.
+	// AuthConfig.Grace plus the maximum duration of a request. Otherwise a late request of the tenant could write to
+	// keys that the Eraser has already passed, and that data would never be deleted.
 	DrainDelay time.Duration
 	// Interval is how often the Eraser looks for deletions. Default: 5 seconds.
 	Interval time.Duration
@@ -46,11 +46,12 @@ type EraserConfig struct {
 	Logger       *slog.Logger
 }
 
+// pauseMin is the shortest pause between two pieces of background work.
 const pauseMin = 5 * time.Millisecond
 
-// Eraser completes the deletion that Registry.Delete began. It deletes the older versions of the tenant's record, which
-// contain its keys, then its data, its credentials, and last its name. Progress is saved, so the Eraser of any node can
-// resume the work.
+// Eraser completes the deletion that Registry.Delete began. First it deletes the older versions of the tenant's record,
+// which contain the tenant's encryption keys. Then it deletes the tenant's data, its credentials, and last its name.
+// Progress is saved, so the Eraser of any node can resume the work.
 type Eraser struct {
 	cfg       EraserConfig
 	firstSeen map[proto.TenantID]time.Time // when each deletion was first seen; owned by Run
@@ -87,7 +88,7 @@ func repeat(ctx context.Context, interval time.Duration, work func() (more bool)
 	return nil
 }
 
-// advanceAll advances each pending deletion by one turn. It returns true if more work can be done right away.
+// advanceAll calls advance once for each pending deletion. It returns true if more work can be done right away.
 func (e *Eraser) advanceAll(ctx context.Context) (moreWork bool) {
 	list, err := listDeletions(ctx, e.cfg.KV)
 	if err != nil {
@@ -147,7 +148,7 @@ func (e *Eraser) advance(ctx context.Context, d deletion) (more bool, err error)
 	return true, e.saveProgress(ctx, d)
 }
 
-// saveProgress saves the progress, unless another node's Eraser has saved its own meanwhile.
+// saveProgress saves the progress, unless another node's Eraser has changed the DeletionRecord since it was read.
 func (e *Eraser) saveProgress(ctx context.Context, d deletion) error {
 	m, err := putRecord(deletionKey(d.tenant), d.record)
 	if err != nil {
@@ -160,8 +161,8 @@ func (e *Eraser) saveProgress(ctx context.Context, d deletion) error {
 	return err
 }
 
-// finish deletes the tenant's credentials, and then its records and its name in one Commit. Its id is never reused:
-// ids only count up.
+// finish deletes the tenant's credentials, and then its records and its name in one Commit. The tenant's id is never
+// reused, because ids only increase.
 func (e *Eraser) finish(ctx context.Context, d deletion) error {
 	items, err := e.cfg.KV.Scan(ctx, credentialPrefixOf(d.tenant))
 	if err != nil {

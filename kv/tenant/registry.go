@@ -33,9 +33,10 @@ const (
 // RegistryConfig configures a Registry. All fields except Now are required.
 type RegistryConfig struct {
 	KV      SystemKV
-	Service encryption.KeyService // wraps the tenants' key encryption keys
+	Service encryption.KeyService // wraps each tenant's key-encryption key
 	Pepper  []byte                // encryption.Keyfile.Pepper
-	// RootKey is the active root key until ActivateRootKey is called: encryption.Keyfile.Active.
+	// RootKey counts as the active root key until ActivateRootKey is first called. Pass the result of
+	// encryption.Keyfile.Active.
 	RootKey encryption.RootKey
 	// Fingerprint returns the certificate authority's fingerprint, which is embedded in new credentials.
 	Fingerprint func(ctx context.Context) (string, error)
@@ -71,9 +72,9 @@ func CheckName(name string) error {
 }
 
 // Create makes a tenant with its keys and its first credential, atomically. Errors: *AlreadyExistsError,
-// *rpcerr.InvalidArgumentError, *rpcerr.ThrottledError when too many creators race, *rpcerr.AmbiguousError, and those
-// of the key service. After an AmbiguousError, Get shows whether the tenant exists. Its first credential is lost;
-// CreateCredential makes another.
+// *rpcerr.InvalidArgumentError, *rpcerr.ThrottledError when too many calls of Create race, *rpcerr.AmbiguousError, and
+// those of the key service. After an AmbiguousError, Get shows whether the tenant exists. If the tenant does exist,
+// its first credential is lost; CreateCredential makes another.
 func (r *Registry) Create(
 	ctx context.Context, name string,
 ) (*internalpb.TenantRecord, Credential, error) {
@@ -159,8 +160,8 @@ func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 }
 
 // resolveAmbiguous tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a
-// random Keys.DomainId. If the stored record has the same one, the commit succeeded and the result is nil. Otherwise
-// the result is err, because the commit may still take effect later.
+// random Keys.DomainId. If the stored record has the same DomainId, the commit succeeded and the result is nil.
+// Otherwise the outcome is still unknown, because the commit may take effect later, and the result is err.
 func (r *Registry) resolveAmbiguous(
 	ctx context.Context, record *internalpb.TenantRecord, err error,
 ) error {

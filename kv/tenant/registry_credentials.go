@@ -84,8 +84,8 @@ func (r *Registry) issue(ctx context.Context, label string) (Credential, Credent
 }
 
 // CreateCredential makes another credential for a tenant, or for an administrator if owner is tenant 0. The label is
-// only for display and may be empty. After an error the credential may exist, but its secret is lost, so it is
-// harmless.
+// only for display and may be empty. After an error, the credential may have been stored anyway. That is harmless,
+// because its secret is never revealed.
 func (r *Registry) CreateCredential(
 	ctx context.Context, owner proto.TenantID, label string,
 ) (Credential, CredentialInfo, error) {
@@ -110,8 +110,8 @@ func (r *Registry) CreateCredential(
 	return c, info, nil
 }
 
-// BootstrapAdmin makes a credential with the role admin; each call makes another one. It is for nodes only, not for
-// clients.
+// BootstrapAdmin makes a credential with the role admin; each call makes another one. A node calls it to write its
+// admin credential file. Clients cannot call it.
 func (r *Registry) BootstrapAdmin(ctx context.Context) (Credential, error) {
 	c, _, err := r.CreateCredential(ctx, proto.SystemTenant, "written by a node")
 	return c, err
@@ -200,7 +200,8 @@ func (r *Registry) RevokeCredential(
 	return rpcerr.Throttled("too many calls change the credentials at the same time", time.Second)
 }
 
-// tryRevoke returns ConditionFailed if one of the two credentials was changed or revoked meanwhile.
+// tryRevoke makes one attempt to revoke a credential. It returns a ConditionFailedError if that credential or the
+// caller's was changed or revoked meanwhile.
 func (r *Registry) tryRevoke(
 	ctx context.Context, owner proto.TenantID, keyID, caller string,
 ) error {

@@ -7,7 +7,8 @@ import (
 )
 
 // revisionKey is written together with each change that may take access away. While its version stays the same, all
-// cached results of an Authenticator are valid. So a node reads one key a second, however many callers it has.
+// cached results of an Authenticator are valid. So a node keeps its whole cache valid by reading this one key once a
+// second.
 const revisionKey = "auth/revision"
 
 // revisionKV is a SystemKV that writes revisionKey in each Commit that needs it.

@@ -31,9 +31,8 @@ func (r *Registry) rootKey(ctx context.Context) (*internalpb.RootKeyRecord, uint
 	return record, version, err
 }
 
-// ActivateRootKey makes a root key the active one. Every node must already have it. New tenants' keys are wrapped by
-// it from now on, and a Resealer wraps and seals the existing records again. Activating the active key changes
-// nothing.
+// ActivateRootKey makes a root key the active one. Every node must already have it. From now on it wraps the keys of
+// new tenants, and a Resealer re-encrypts the existing records with it. Activating the active key changes nothing.
 func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) error {
 	record, version, err := r.rootKey(ctx)
 	if err != nil || record.Fingerprint == key.Fingerprint {
@@ -64,8 +63,8 @@ type ResealerConfig struct {
 	KV      SystemKV
 	Service encryption.KeyService
 	Records Records
-	// SkipRewrite reports whether other code rewrites the record at key regularly, which seals it with the new root
-	// key. The Resealer then only deletes the record's older versions.
+	// SkipRewrite returns true for a record that other code rewrites regularly. Those writes already seal the record
+	// with the new root key, so the Resealer only deletes its older versions.
 	SkipRewrite func(key string) bool
 	// IsLeader reports whether this node leads the system range. The Resealer works only while it does.
 	IsLeader func() bool
@@ -87,8 +86,9 @@ const resealPageSize = 100
 // records again, with the tenants' keys wrapped by the new key, and deletes the older versions. Progress is saved, so
 // the Resealer of any node can resume the work.
 //
-// It skips deleted records. Their old versions stay sealed by the old root key until garbage collection removes them.
-// They contain no keys of tenants, because the Eraser destroys those before it deletes a tenant's record.
+// The Resealer skips deleted records. Their old versions stay sealed by the old root key until garbage collection
+// removes them. These versions contain no encryption keys of tenants, because the Eraser destroys a tenant's keys
+// before it deletes the tenant's record.
 type Resealer struct {
 	cfg         ResealerConfig
 	activeKey   string    // the root key passed to UseRootKey, or "" while not leading; owned by Run
@@ -164,7 +164,8 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 		return false, nil // another root key was activated
 	}
 	if err == nil && record.Done {
-		s.cfg.Logger.Info("the root key is replaced: no other one is needed", "key", record.Id)
+		s.cfg.Logger.Info("the root key is replaced: older root keys are no longer needed",
+			"key", record.Id)
 	}
 	return !record.Done, err
 }
@@ -186,7 +187,7 @@ func (s *Resealer) reseal(ctx context.Context, key, root string) error {
 		err = s.cfg.KV.Commit(ctx,
 			[]Condition{{key, version}}, []Mutation{{Key: key, Value: value}})
 		if _, changed := failedCondition(err); changed {
-			continue // the record's owner has changed it meanwhile
+			continue // another writer has changed the record since the Get
 		}
 		if err != nil {
 			return err

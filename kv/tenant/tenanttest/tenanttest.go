@@ -18,7 +18,8 @@ import (
 )
 
 // KV is an in-memory tenant.SystemKV. It has two optional hooks that inject errors. Every method first calls the Before
-// hook, and fails if the hook does. Commit calls the After hook once it has taken effect, and returns the hook's error.
+// hook, and fails if the hook returns an error. Commit calls the After hook once it has taken effect, and returns the
+// hook's error.
 type KV struct {
 	Before func(ctx context.Context, method, key string) error
 	After  func() error
