@@ -2,10 +2,11 @@
 // other, and server certificates, which nodes present to clients.
 //
 // A member certificate identifies a cluster, node and store. It never expires, so that a cluster can start after being
-// powered off for a year. Instead, nodes check it against their list of removed nodes.
+// powered off for a year. To lock out a removed node, the other nodes check each member certificate against their list
+// of removed nodes.
 //
-// A server certificate lists host names and addresses. Clients do not know which nodes were removed, so the certificate
-// expires after ServerLifetime.
+// A server certificate lists host names and addresses. Clients do not know which nodes were removed, so they would
+// accept the certificate of a removed node. To limit that risk, the certificate expires after ServerLifetime.
 //
 // Neither kind is accepted in place of the other: a member certificate is not valid for a TLS server, and MemberOf
 // refuses a server certificate.
@@ -102,8 +103,8 @@ func authorityTemplate() *x509.Certificate {
 	return t
 }
 
-// Endorse signs a certificate for another authority. Clients that trust this authority then trust the other one's
-// certificates too.
+// Endorse signs an intermediate certificate for another authority's key. If a server includes that certificate in its
+// chain, clients that trust this authority also accept server certificates that the other authority has signed.
 func (a *Authority) Endorse(other *Authority) (der []byte, err error) {
 	t := authorityTemplate()
 	t.MaxPathLenZero = true
@@ -115,11 +116,12 @@ func (a *Authority) Endorse(other *Authority) (der []byte, err error) {
 	return der, nil
 }
 
+// template returns a certificate template with the given common name, a random serial number and no expiry.
 func template(name string) *x509.Certificate {
 	subject := pkix.Name{Organization: []string{organization}, CommonName: name}
 	serial := make([]byte, 16)
 	rand.Read(serial)
-	serial[0] &= 0x7F // positive
+	serial[0] &= 0x7F // keep the encoded serial number positive and within 16 bytes
 	return &x509.Certificate{SerialNumber: new(big.Int).SetBytes(serial), Subject: subject,
 		NotBefore: earliestDate(), NotAfter: noExpiryDate(), BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature}
@@ -144,10 +146,10 @@ func Open(certificate, key []byte) (*Authority, error) {
 // Certificate returns the authority's own certificate in DER form.
 func (a *Authority) Certificate() []byte { return a.cert.Raw }
 
-// Key returns the authority's private key in PKCS #8 form. Its holder can sign a certificate for any node.
+// Key returns the authority's private key in PKCS #8 form. Anyone with this key can sign a certificate for any node.
 func (a *Authority) Key() ([]byte, error) { return x509.MarshalPKCS8PrivateKey(a.key) }
 
-// SignMember signs the member certificate of a node for its public key (PKIX).
+// SignMember signs a member certificate for the node m. publicKey is the node's public key in PKIX form.
 func (a *Authority) SignMember(publicKey []byte, m Member) (der []byte, err error) {
 	t := template(fmt.Sprintf("node %d", m.Node))
 	t.URIs = []*url.URL{m.url()}
@@ -190,8 +192,9 @@ func (a *Authority) sign(t *x509.Certificate, publicKey []byte) ([]byte, error) 
 	return der, nil
 }
 
-// MemberOf returns the member that a certificate names, after checking that root signed it. The check reads no clock.
-// Errors wrap ErrNotMember when another authority signed the certificate or it is of another kind.
+// MemberOf returns the member that a certificate names, after checking that root signed it. MemberOf does not check the
+// validity period. The error wraps ErrNotMember if another authority signed the certificate, or if it is not a member
+// certificate.
 func MemberOf(certificate, root *x509.Certificate) (Member, error) {
 	if err := certificate.CheckSignatureFrom(root); err != nil {
 		return Member{}, fmt.Errorf("%w: it was signed by another authority: %w", ErrNotMember, err)
@@ -203,6 +206,7 @@ func MemberOf(certificate, root *x509.Certificate) (Member, error) {
 	return parseMember(certificate.URIs[0])
 }
 
+// parseMember is the inverse of Member.url.
 func parseMember(u *url.URL) (m Member, err error) {
 	cluster, err := hex.DecodeString(u.Host)
 	parts := strings.Split(u.Path, "/") // "", "node", N, "store", S, "issue", I
@@ -220,7 +224,8 @@ func parseMember(u *url.URL) (m Member, err error) {
 	return m, nil
 }
 
-// SelfSigned makes a certificate for a node that has none yet, so that it can prove in TLS that it has the key.
+// SelfSigned makes a self-signed certificate for a joining node, which has no member certificate yet. The node presents
+// it in the TLS handshake to prove that it holds the private key.
 func SelfSigned(key *ecdsa.PrivateKey) (der []byte, err error) {
 	t := template("VIPKV node that joins")
 	if der, err = x509.CreateCertificate(rand.Reader, t, t, key.Public(), key); err != nil {
