@@ -8,29 +8,30 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// MaxInflated bounds the decompressed size of an envelope: the largest value, 1 MiB, and 64 KiB for the store's own
-// fields.
+// MaxInflated bounds the decompressed size of an envelope: 1 MiB for the largest value, plus 64 KiB for the fields that
+// the store adds to it.
 const MaxInflated = 1<<20 + 64<<10
 
 const (
-	compressMin = 96 // shorter values stay uncompressed: a zstd frame would save next to nothing
-	aadCapacity = 64 // bytes first reserved for associated data
+	compressBytesMin = 96 // shorter values stay uncompressed, because zstd would save too little
+	aadCapacity      = 64 // bytes first reserved for associated data
 )
 
-// Codec holds the resources that the domains of a process share: zstd coders, one per CPU, and buffers. Each value is
-// compressed on its own, so no tenant's bytes influence another tenant's. Safe for concurrent use.
+// Codec holds the resources that the domains of a process share: zstd encoders and decoders, one per CPU, and buffers.
+// Each value is compressed on its own, so no tenant's bytes influence another tenant's. Safe for concurrent use.
 type Codec struct {
 	encoder *zstd.Encoder
 	decoder *zstd.Decoder
 	scratch sync.Pool // of *scratch
 }
 
+// scratch holds the reusable buffers of one Seal or Open.
 type scratch struct {
-	aad        []byte
-	compressed []byte
+	aad        []byte // the associated data
+	compressed []byte // the value, compressed but not encrypted
 }
 
-// NewCodec returns a Codec. Its coders allocate their memory at first use.
+// NewCodec returns a Codec. Its encoders and decoders allocate their memory at first use.
 func NewCodec() (*Codec, error) {
 	n := runtime.GOMAXPROCS(0)
 	encoder, err := zstd.NewWriter(nil,
@@ -61,9 +62,10 @@ func (c *Codec) put(s *scratch) {
 	c.scratch.Put(s)
 }
 
-// compress returns plaintext compressed, in a buffer of s. ok is false unless that saves at least a sixteenth.
+// compress returns plaintext compressed, in a buffer of s. The second result reports whether to use the compressed
+// form, which must be at least a sixteenth shorter.
 func (c *Codec) compress(s *scratch, plaintext []byte) ([]byte, bool) {
-	if len(plaintext) < compressMin || len(plaintext) > MaxInflated {
+	if len(plaintext) < compressBytesMin || len(plaintext) > MaxInflated {
 		return nil, false
 	}
 	if cap(s.compressed) == 0 {
@@ -73,8 +75,8 @@ func (c *Codec) compress(s *scratch, plaintext []byte) ([]byte, bool) {
 	return s.compressed, len(s.compressed) <= len(plaintext)-len(plaintext)/16
 }
 
-// decompress appends the decompressed data to dst, at most MaxInflated bytes (I5). The decoder's limit includes the
-// bytes already in its buffer, so decompress passes only the free part of dst.
+// decompress appends the decompressed data to dst, at most MaxInflated bytes (I5). The decoder would count the existing
+// contents of dst against that limit, so decompress passes it only the spare capacity of dst.
 func (c *Codec) decompress(dst, compressed []byte) ([]byte, error) {
 	out, err := c.decoder.DecodeAll(compressed, dst[len(dst):])
 	if err != nil {
@@ -86,5 +88,5 @@ func (c *Codec) decompress(dst, compressed []byte) ([]byte, error) {
 	if len(dst) == 0 {
 		return out, nil
 	}
-	return append(dst, out...), nil // if out is already in dst, this copies it onto itself
+	return append(dst, out...), nil // harmless if out already lies in dst's spare capacity
 }

@@ -1,25 +1,31 @@
-// Package encryption seals values into envelopes and manages the keys: a root key wraps key-encryption keys (KEK), a
-// KEK wraps data encryption keys (DEK), and subkeys derived from a DEK encrypt the values. To seal is to encrypt and
+// Package encryption seals values into envelopes and manages the encryption keys. To seal is to encrypt and
 // authenticate; to open is the reverse. An envelope is a sealed value with its header. To wrap a key is to encrypt it
-// with another key. Each tenant has its own set of keys, called its domain.
+// with another key.
+//
+// The keys form a hierarchy: a root key wraps key-encryption keys (KEK), a KEK wraps data encryption keys (DEK), and
+// subkeys derived from a DEK encrypt the values. Each tenant has its own set of keys, called its domain. The cluster's
+// own records belong to tenant 0, whose domain is called the system domain.
 //
 // Package txn/mvcc seals every value here before it is proposed, and there is no way to store a value unsealed.
-// Database keys, stream names, timestamps and sizes are not encrypted. The replay of a complete older record (same key,
-// expiry and start timestamp) and the rollback of a whole store are not detected.
+// Database keys, stream names, timestamps and sizes are not encrypted. Two attacks are not detected: putting back an
+// older record of a database key, together with that record's expiry and start timestamp; and replacing a whole store
+// with an older copy.
 //
 // The life of one value:
 //
 //  1. Keyring.Domain returns the tenant's Domain: from its cache, or by loading the tenant's wrapped keys and calling
 //     Unlock, which asks the KeyService to unwrap the KEK and unwraps the DEKs with the KEK.
-//  2. On the range's leader Domain.Seal compresses the value if that saves space, and encrypts it with AES-256-GCM
+//  2. On the range's leader, Domain.Seal compresses the value if that saves space, and encrypts it with AES-256-GCM
 //     under the current subkey and a random nonce. The subkey is derived from the DEK with HKDF and a random salt,
-//     called the prefix. The header, the domain id, and the value's database key, expiry and start timestamp are
-//     authenticated too. The start timestamp is that of the transaction that wrote the value.
+//     called the prefix. The associated data (see below) are authenticated but not encrypted. They bind the value to
+//     its domain, database key, expiry and start timestamp. The start timestamp is that of the transaction that wrote
+//     the value.
 //  3. The envelope is proposed, stored, copied and backed up.
-//  4. Domain.Open on the serving replica reads DEK id and prefix from the header, derives the subkey or finds it in its
-//     cache, authenticates, decrypts and decompresses.
+//  4. On the replica that serves a read, Domain.Open takes the DEK id and the prefix from the header, and derives the
+//     subkey or finds it in the cache. Then it authenticates, decrypts and decompresses the value.
 //
-// The envelope, version 1, 48 bytes longer than the (compressed) value in it:
+// An envelope of version 1 is 48 bytes longer than the (compressed) value in it. Offset, length and content of its
+// fields:
 //
 //	 0   1  0xE1: envelope, version 1
 //	 1   1  suite: 0x01 is HKDF-SHA256 and AES-256-GCM; 0x7F is the null cipher of test builds (NullCipher)
@@ -31,32 +37,36 @@
 //	32   n  ciphertext
 //	   16  tag
 //
-// The associated data are these fields, each preceded by its length in 4 bytes: "VIPKVENC1", domain id (8), key, start
-// timestamp (8), expiry (8), bytes 0 to 19 of the header.
+// The associated data are these fields, each preceded by its length in 4 bytes: "VIPKVENC1", domain id (8 bytes),
+// database key, start timestamp (8 bytes), expiry (8 bytes), and the header (bytes 0 to 19 of the envelope).
 //
 // Invariants.
-//   - I1. A header byte that this version does not know is an error. Open never falls back to treating its input as
-//     plaintext.
+//   - I1. An unknown version, suite, flag or schema in a header is an error. Open never falls back to treating its
+//     input as plaintext.
 //   - I2. Open returns bytes only after the tag has been verified. Otherwise it returns an *IntegrityError.
-//   - I3. A subkey seals at most Options.SealsPerSubkey values, for at most Options.SubkeyAge. Its random prefix is
-//     drawn when it is made, so no two processes share a sealing subkey.
+//   - I3. A subkey seals at most Options.SealsPerSubkey values, for at most Options.SubkeyAge. Each new subkey gets a
+//     random prefix, so no two processes seal with the same subkey.
 //   - I4. Two tenants never share a DEK or a KEK. A wrapped DEK or KEK is bound to its domain and its id, and cannot be
-//     unwrapped under any other.
+//     unwrapped with another domain or id.
 //   - I5. Open decompresses a value to at most MaxInflated bytes.
 //   - I6. No lock is held while calling KeyringConfig.Load or the key service.
-//   - I7. If the key service denies a key, its cached copy is dropped at once. If the service is unreachable, the copy
-//     is dropped after KeyringConfig.HardTTL. Only that tenant's requests fail.
+//   - I7. If the key service refuses to unwrap a tenant's KEK, the tenant's cached keys are dropped at once. If the
+//     service is unreachable, they are dropped after KeyringConfig.HardTTL. Only that tenant's requests fail.
 //
-// The keyfile holds root keys by id. Each root key opens the keys and values that it has wrapped or sealed. The active
-// one wraps KEKs and seals the system's values, which are those of tenant 0; the cluster records which one is active.
+// The keyfile is a file on each node that holds the root keys by id. The cluster records which root key is active. The
+// active root key wraps new KEKs, and a DEK derived from it seals new values of the system domain. The other root keys
+// are needed only to read the KEKs and values that were encrypted while they were active.
 //
 // To replace a root key, first add a new key to every node's keyfile (AddRootKey). Then make the new key active, which
-// re-encrypts the KEKs (Rewrap) and the system's values. Finally remove the old key (RemoveRootKey).
+// re-encrypts the KEKs (Rewrap) and the values of the system domain. Finally remove the old key (RemoveRootKey).
 //
-// Goroutines and locks. A Domain has one mutex, for its cache of subkeys. Keyring.mu guards the entries. A load runs
-// in a goroutine of singleflight that ends within KeyringConfig.LoadTimeout; Keyring.Run owns the refresh loop.
-// Domain.Close clears the bytes of the keys. A Domain that is dropped while in use is cleared by the garbage
-// collector. Expanded key schedules inside cipher objects cannot be cleared.
+// Goroutines and locks. A Domain has one mutex, for its cache of subkeys. Keyring.mu guards the cache of domains. Each
+// load of a tenant's keys runs in its own goroutine, which ends within KeyringConfig.LoadTimeout. Keyring.Run refreshes
+// cached keys in the background.
+//
+// Domain.Close overwrites the keys with zeros. A Domain that is evicted or replaced may still be in use, so it is not
+// closed; its keys are zeroed when it is garbage collected. The AES key schedules inside cipher objects cannot be
+// zeroed.
 //
 // How to test it: go test ./encryption. The files in testdata/golden must remain readable by all future versions. With
 // -tags nullcipher, the tests check that the null cipher leaves plaintext visible. There are also benchmarks and a fuzz

@@ -18,6 +18,7 @@ import (
 // KeyLength is the length of every key in this package, in bytes.
 const KeyLength = 32
 
+// subkeyInfo is the start of the HKDF info string for subkeys.
 const subkeyInfo = "vipkv/envelope/v1"
 
 // DEK is an unwrapped data encryption key.
@@ -28,14 +29,14 @@ type DEK struct {
 	Active bool
 }
 
-// Options of a Domain. The zero value is valid. Domains of one process should share a Codec.
+// Options configures a Domain. The zero value is valid.
 type Options struct {
 	// Now returns the time. Default: time.Now.
 	Now func() time.Time
-	// Codec is shared by the domains of a process. Default: a new one.
+	// Codec should be shared by all domains of a process. Default: a new one.
 	Codec *Codec
-	// SealsPerSubkey is how many values a subkey seals. Default and maximum: 2^28, which keeps the probability that two
-	// random nonces collide below 2^-40.
+	// SealsPerSubkey is the maximum number of values that one subkey seals. Default and maximum: 2^28, which keeps the
+	// probability that two random nonces collide below 2^-40.
 	SealsPerSubkey int64
 	// SubkeyAge is how long a subkey is used for sealing. Default: 1 hour.
 	SubkeyAge time.Duration
@@ -97,19 +98,22 @@ func (s *secrets) wipe() {
 	}
 }
 
+// subkeyID holds the fields of an envelope's header from which its subkey is derived.
 type subkeyID struct {
 	suite  byte
 	dek    uint32
 	prefix [prefixLength]byte
 }
 
+// subkey is a key that is derived from a DEK and encrypts values. If it was derived only to open existing envelopes,
+// header, sealingSince and seals are zero.
 type subkey struct {
 	id           subkeyID
 	aead         cipher.AEAD
-	header       [headerLength]byte // for uncompressed envelopes; zero for a subkey that only opens
-	sealingSince time.Time          // when it began to seal; zero for a subkey that only opens
+	header       [headerLength]byte // the header for its envelopes, without flagZstd
+	sealingSince time.Time          // when it began to seal
 	seals        atomic.Int64       // how many values it has sealed
-	lastUsed     uint64             // guarded by Domain.mu: the tick of the last use
+	lastUsed     uint64             // Domain.mu.tick at the last use; guarded by Domain.mu
 }
 
 // NewDomain makes a domain from unwrapped keys, which it copies. At least one of them must be active.
@@ -150,7 +154,7 @@ func (s *secrets) add(dek DEK) error {
 		return fmt.Errorf("data key %d has %d bytes, not %d", dek.ID, len(dek.Key), KeyLength)
 	}
 	if s.keys[dek.ID] != nil {
-		return fmt.Errorf("data key %d is there twice", dek.ID)
+		return fmt.Errorf("duplicate data key id %d", dek.ID)
 	}
 	s.keys[dek.ID] = (*[KeyLength]byte)(append([]byte(nil), dek.Key...))
 	return nil
@@ -159,7 +163,7 @@ func (s *secrets) add(dek DEK) error {
 // ID returns the id that the domain's envelopes are bound to.
 func (d *Domain) ID() uint64 { return d.id }
 
-// ActiveDEK returns the id of the data key that seals.
+// ActiveDEK returns the id of the data key that seals new values.
 func (d *Domain) ActiveDEK() uint32 { return d.active.Load() }
 
 // activate selects the data key that seals new values from now on.
@@ -188,7 +192,8 @@ func (d *Domain) Close() {
 	d.sealing.Store(nil)
 }
 
-// sealingKey returns the subkey for one more Seal, and counts that Seal (I3).
+// sealingKey returns the subkey for one call of Seal, and counts the call. It first replaces the subkey if the subkey
+// is too old or has sealed too many values (I3).
 func (d *Domain) sealingKey() (*subkey, error) {
 	now := d.opts.Now()
 	for {
@@ -227,6 +232,7 @@ func (d *Domain) rotateSubkey(old *subkey, now time.Time) error {
 	return nil
 }
 
+// openingKey returns the subkey for opening an envelope. It derives and caches the subkey if necessary.
 func (d *Domain) openingKey(id subkeyID) (*subkey, error) {
 	if k := d.sealing.Load(); k != nil && k.id == id {
 		return k, nil
@@ -273,8 +279,8 @@ func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
 	return &subkey{id: id, aead: aead}, nil
 }
 
-// cacheLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small: scanning
-// it costs little compared with deriving a subkey.
+// cacheLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small, so the
+// linear search costs little compared with deriving a subkey.
 func (d *Domain) cacheLocked(k *subkey) {
 	for len(d.mu.subkeys) >= d.opts.CachedSubkeys {
 		var oldest *subkey
@@ -290,8 +296,8 @@ func (d *Domain) cacheLocked(k *subkey) {
 	d.mu.subkeys[k.id] = k
 }
 
-// deriveAEAD returns AES-256-GCM under the key HKDF-SHA256(secret, salt, info). It puts a random nonce before each
-// ciphertext.
+// deriveAEAD returns AES-256-GCM under the key HKDF-SHA256(secret, salt, info). The cipher generates a random nonce for
+// each ciphertext and prepends it.
 func deriveAEAD(secret, salt []byte, info string) (cipher.AEAD, error) {
 	key, err := hkdf.Key(sha256.New, secret, salt, info, KeyLength)
 	if err != nil {

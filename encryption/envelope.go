@@ -43,7 +43,8 @@ func (h *header) encode(b *[headerLength]byte) {
 	copy(b[8:], h.prefix[:])
 }
 
-// parseHeader refuses every header that this version does not know (I1). reason is empty for a valid header.
+// parseHeader parses and validates the header of an envelope (I1). reason says why the header is invalid, and is empty
+// for a valid header.
 func parseHeader(envelope []byte) (h header, reason string) {
 	if len(envelope) < Overhead {
 		return h, "too short"
@@ -105,7 +106,8 @@ func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
 }
 
 // Open appends the value in the envelope to dst and returns the result. The memory behind dst must not overlap the
-// envelope or m.Key. Open returns an *IntegrityError unless this domain sealed the envelope with an equal Meta.
+// envelope or m.Key. Open returns an *IntegrityError if the envelope was modified, or was sealed for another domain or
+// with another Meta.
 func (d *Domain) Open(dst []byte, m Meta, envelope []byte) ([]byte, error) {
 	h, reason := parseHeader(envelope)
 	if reason != "" {

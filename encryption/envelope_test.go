@@ -74,7 +74,7 @@ func noise(n int) []byte {
 func TestSealOpen(t *testing.T) {
 	d := newTestDomain(t, testDomain, Options{})
 	m := Meta{Key: []byte("k/user/1"), ExpiryMillis: 12345, Start: 77}
-	for _, n := range []int{0, 1, compressMin - 1, compressMin, 1000, 64 << 10, 1 << 20, MaxInflated, MaxInflated + 1} {
+	for _, n := range []int{0, 1, compressBytesMin - 1, compressBytesMin, 1000, 64 << 10, 1 << 20, MaxInflated, MaxInflated + 1} {
 		for name, plaintext := range map[string][]byte{"text": text(n), "noise": noise(n)} {
 			envelope, err := d.Seal([]byte("before"), m, plaintext)
 			if err != nil {
@@ -88,7 +88,7 @@ func TestSealOpen(t *testing.T) {
 				t.Errorf("%s %d: the envelope has %d bytes", name, n, len(envelope))
 			}
 			compressed := envelope[2]&flagZstd != 0
-			if want := name == "text" && n >= 1000 && n <= MaxInflated; compressed != want && n != compressMin {
+			if want := name == "text" && n >= 1000 && n <= MaxInflated; compressed != want && n != compressBytesMin {
 				t.Errorf("%s %d: compressed is %v", name, n, compressed)
 			}
 			got, err := d.Open([]byte("pre"), m, envelope)

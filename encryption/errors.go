@@ -21,7 +21,7 @@ var (
 	ErrUnreachable = errors.New("the key service cannot be reached")
 	// ErrDenied: the service refuses to use the key. Cached keys are dropped.
 	ErrDenied = errors.New("the key service denies the use of the key")
-	// ErrBadBlob: no key of the service opens the wrapped key.
+	// ErrBadBlob: none of the service's root keys can unwrap the given key.
 	ErrBadBlob = errors.New("the wrapped key does not open")
 )
 
@@ -33,14 +33,14 @@ type IntegrityError struct {
 	// UnknownDEK means that the domain has no DEK with that id. Another node may have made it since the keys were
 	// loaded: call Keyring.Reload once, then try again.
 	UnknownDEK bool
-	Reason     string // constant text, without bytes of the value
+	Reason     string // constant text; never contains bytes of the value
 }
 
 func (e *IntegrityError) Error() string {
 	return fmt.Sprintf("envelope of domain %016x, data key %d: %s", e.Domain, e.DEK, e.Reason)
 }
 
-// Unwrap makes the error match ErrIntegrity and the error that is sent to clients.
+// Unwrap makes the error match both ErrIntegrity and *rpcerr.IntegrityError, which is the form sent to clients.
 func (e *IntegrityError) Unwrap() []error {
 	return []error{ErrIntegrity, rpcerr.Integrity(e.Reason)}
 }

@@ -18,12 +18,15 @@ import (
 )
 
 const (
+	// The states of a stored DEK.
 	stateActive      = "active"
 	stateDecryptOnly = "decrypt-only"
 
-	systemDomainID = 1 // no tenant has this id: tenants' ids are drawn from 2^63 up
-	kekWrapInfo    = "vipkv/kek/wrap/v1"
-	checkLength    = 8
+	// systemDomainID cannot collide with the id of another domain, because those ids are at least 2^63.
+	systemDomainID = 1
+
+	kekWrapInfo = "vipkv/kek/wrap/v1" // the HKDF info string for wrapping a DEK with a KEK
+	checkLength = 8                   // bytes in the result of checkValue
 )
 
 // NewTenantKeys makes a tenant's keys: a random domain id, one KEK, and one DEK wrapped by the KEK. root is the id of
@@ -33,7 +36,7 @@ func NewTenantKeys(
 	ctx context.Context, ks KeyService, root string, tenant proto.TenantID, now time.Time,
 ) (*internalpb.TenantKeys, error) {
 	if tenant == proto.SystemTenant {
-		return nil, errors.New("keys of tenant 0 are derived from the keyfile, not made")
+		return nil, errors.New("cannot make keys for tenant 0: its keys are derived from the keyfile")
 	}
 	var random [8]byte
 	rand.Read(random[:])
@@ -112,6 +115,7 @@ func RotateDEK(
 	return out, nil
 }
 
+// newDEK generates an active DEK and wraps it with kek. wrapper is the stored form of kek.
 func newDEK(
 	domain uint64, id uint32, wrapper *internalpb.WrappedKek, kek []byte, now time.Time,
 ) (*internalpb.WrappedDek, error) {
@@ -122,7 +126,7 @@ func newDEK(
 		Id: id, Suite: suiteGCM, KekId: wrapper.Id, Check: checkValue(key), CreatedMs: now.UnixMilli(),
 		State: stateActive,
 	}
-	wrapped, err := sealBox(kek, kekWrapInfo, dekAAD(domain, dek), key)
+	wrapped, err := wrapKey(kek, kekWrapInfo, dekAAD(domain, dek), key)
 	if err != nil {
 		return nil, fmt.Errorf("wrap data key %d: %w", id, err)
 	}
@@ -152,7 +156,7 @@ func Unlock(
 		if err := ensureKEK(ctx, ks, tk, w.KekId, keks); err != nil {
 			return nil, fmt.Errorf("unlock domain %016x: %w", tk.DomainId, err)
 		}
-		dek, err := openDEK(tk.DomainId, w, keks[w.KekId])
+		dek, err := unwrapDEK(tk.DomainId, w, keks[w.KekId])
 		if err != nil {
 			return nil, fmt.Errorf("unlock domain %016x: %w", tk.DomainId, err)
 		}
@@ -165,7 +169,7 @@ func Unlock(
 	return d, nil
 }
 
-// ensureKEK unwraps the KEK into keks, unless it is there already.
+// ensureKEK unwraps the KEK with the given id and adds it to keks, unless keks already has it.
 func ensureKEK(
 	ctx context.Context, ks KeyService, tk *internalpb.TenantKeys, id uint32, keks map[uint32][]byte,
 ) error {
@@ -205,14 +209,15 @@ func unwrapKEK(
 	return kek, nil
 }
 
-func openDEK(domain uint64, w *internalpb.WrappedDek, kek []byte) (DEK, error) {
+// unwrapDEK unwraps a stored DEK and verifies its check value.
+func unwrapDEK(domain uint64, w *internalpb.WrappedDek, kek []byte) (DEK, error) {
 	if w.Suite != suiteGCM {
 		return DEK{}, fmt.Errorf("%w: data key %d is for the unknown suite %d", ErrBadBlob, w.Id, w.Suite)
 	}
 	if w.State != stateActive && w.State != stateDecryptOnly {
 		return DEK{}, fmt.Errorf("%w: data key %d is in the unknown state %q", ErrBadBlob, w.Id, w.State)
 	}
-	key, err := openBox(kek, kekWrapInfo, dekAAD(domain, w), w.Wrapped)
+	key, err := unwrapKey(kek, kekWrapInfo, dekAAD(domain, w), w.Wrapped)
 	if err != nil {
 		return DEK{}, fmt.Errorf("%w: data key %d", ErrBadBlob, w.Id)
 	}
@@ -223,7 +228,7 @@ func openDEK(domain uint64, w *internalpb.WrappedDek, kek []byte) (DEK, error) {
 	return DEK{ID: w.Id, Key: key, Active: w.State == stateActive}, nil
 }
 
-// kekContext returns the encryption context of a KEK (I4).
+// kekContext returns the encryption context (see KeyService) that binds a wrapped KEK to its domain and its id (I4).
 func kekContext(domain uint64, id uint32) map[string]string {
 	return map[string]string{
 		"purpose": "tenant-kek",
@@ -232,7 +237,8 @@ func kekContext(domain uint64, id uint32) map[string]string {
 	}
 }
 
-// dekAAD binds a wrapped DEK to its domain, its KEK's id, its own id and its suite (I4).
+// dekAAD returns the associated data that bind a wrapped DEK to its domain, its KEK's id, its own id and its suite
+// (I4).
 func dekAAD(domain uint64, w *internalpb.WrappedDek) []byte {
 	aad := appendField(nil, "VIPKVDEK1")
 	aad = binary.BigEndian.AppendUint64(aad, domain)
@@ -249,8 +255,8 @@ func checkValue(key []byte) []byte {
 }
 
 // SystemDomain returns the domain of tenant 0. Each of its DEKs is derived from the root key with the same number: DEK
-// 2 from k2. So the domain needs no key service, and a cluster starts without one. Until UseRootKey is called, it seals
-// with the DEK of the keyfile's active key.
+// 2 from k2. So a cluster can start and read its own records without a key service. Until UseRootKey is called, the
+// domain seals with the DEK derived from the root key that Keyfile.Active returns.
 func SystemDomain(k *Keyfile, o Options) (*Domain, error) {
 	deks := make([]DEK, len(k.roots))
 	for i, root := range k.roots {
@@ -265,8 +271,8 @@ func SystemDomain(k *Keyfile, o Options) (*Domain, error) {
 	return d, nil
 }
 
-// UseRootKey makes the system's domain seal with the DEK derived from the given root key from now on. The other DEKs
-// are used only to open existing values.
+// UseRootKey makes the system domain seal with the DEK derived from the given root key from now on. The other DEKs are
+// used only to open existing values.
 func UseRootKey(system *Domain, id string) error {
 	number, err := keyNumber(id)
 	if err != nil {

@@ -24,14 +24,15 @@ const keyfileVersion = 1
 // are derived from it. Immutable; safe for concurrent use.
 type Keyfile struct {
 	roots []rootKey // in the order of the file
-	// active is the id of the root key that a new cluster uses. Later the cluster records which key is active.
+	// active is the id of the root key that a new cluster uses. From then on the cluster keeps its own record of the
+	// active root key, which may differ from this field.
 	active string
-	pepper []byte // nil: derived from the first root key
+	pepper []byte // see Pepper; if nil, the pepper is derived from the first root key
 }
 
 type rootKey struct {
 	id     string
-	number uint32 // the number in the id
+	number uint32 // 2 for the id k2
 	key    []byte
 }
 
@@ -45,8 +46,8 @@ type keyfileJSON struct {
 	Version int              `json:"version"`
 	Keys    []keyfileKeyJSON `json:"keys"`
 	Active  string           `json:"active"`
-	// Pepper is the result of Keyfile.Pepper. RemoveRootKey stores it here, because the root key from which it was
-	// derived may be the one that is removed.
+	// Pepper is the result of Keyfile.Pepper. It is absent at first, because it can be derived from the first root key.
+	// RemoveRootKey stores it here, so that it survives the removal of that key.
 	Pepper []byte `json:"pepper,omitempty"`
 }
 
@@ -55,8 +56,8 @@ type keyfileKeyJSON struct {
 	Key string `json:"key"`
 }
 
-// CreateKeyfile creates a file with one new root key, readable only by its owner, and makes it durable. It never
-// replaces a file: the error is then os.ErrExist.
+// CreateKeyfile creates a file with one new root key, readable only by its owner, and makes it durable. If the file
+// exists, CreateKeyfile leaves it unchanged and returns an error that matches os.ErrExist.
 func CreateKeyfile(path string) (err error) {
 	first := newRootKey(1)
 	content, err := encodeKeyfile(keyfileJSON{Keys: []keyfileKeyJSON{first}, Active: first.ID})
@@ -97,8 +98,8 @@ func encodeKeyfile(file keyfileJSON) ([]byte, error) {
 	return append(content, '\n'), err
 }
 
-// AddRootKey adds a new root key to a keyfile and keeps the old ones. The cluster can make it the active one when all
-// nodes have it. The process must run as the owner of the file.
+// AddRootKey adds a new root key to a keyfile and keeps the old ones. The new key can be activated once the keyfiles of
+// all nodes have it. The process must run as the owner of the file.
 func AddRootKey(path string) (RootKey, error) {
 	k, err := editKeyfile(path, func(file *keyfileJSON, k *Keyfile) error {
 		last := uint32(0)
@@ -115,15 +116,15 @@ func AddRootKey(path string) (RootKey, error) {
 	return keys[len(keys)-1], nil
 }
 
-// RemoveRootKey removes a root key from a keyfile. Data that only this key opens is lost, unless a copy of the key
-// exists.
+// RemoveRootKey removes a root key from a keyfile. Data that is still encrypted under this key becomes unreadable,
+// unless a copy of the key exists.
 func RemoveRootKey(path, id string) error {
 	_, err := editKeyfile(path, func(file *keyfileJSON, k *Keyfile) error {
 		if k.root(id) == nil || id == "" {
 			return fmt.Errorf("it has no key %q", id)
 		}
 		if len(k.roots) == 1 {
-			return fmt.Errorf("%s is its only key", id)
+			return fmt.Errorf("cannot remove %s: it is the only key", id)
 		}
 		file.Pepper = k.Pepper()
 		file.Keys = slices.DeleteFunc(file.Keys, func(e keyfileKeyJSON) bool { return e.ID == id })
@@ -170,8 +171,8 @@ func editKeyfile(path string, edit func(*keyfileJSON, *Keyfile) error) (*Keyfile
 	return k, nil
 }
 
-// LoadKeyfile reads and checks a keyfile. The file must meet the conditions of ReadPrivate. Every error says what to
-// do.
+// LoadKeyfile reads and checks a keyfile. The file must meet the conditions of ReadPrivate. Where possible, errors tell
+// the operator how to fix the file.
 func LoadKeyfile(path string) (*Keyfile, error) {
 	content, err := ReadPrivate(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -238,7 +239,7 @@ func (k *Keyfile) add(entry keyfileKeyJSON) error {
 	}
 	for _, other := range k.roots {
 		if other.id == entry.ID {
-			return fmt.Errorf("the id %q is there twice; remove the wrong one", entry.ID)
+			return fmt.Errorf("the id %q appears twice; remove the wrong entry", entry.ID)
 		}
 		if bytes.Equal(other.key, key) {
 			return fmt.Errorf("%q and %q are the same key; a new id needs new random bytes",
@@ -261,7 +262,7 @@ func keyNumber(id string) (uint32, error) {
 	return uint32(n), nil
 }
 
-// root returns the root key with the id, or nil. An empty id means the active one.
+// root returns the root key with the id, or nil. An empty id means k.active.
 func (k *Keyfile) root(id string) *rootKey {
 	if id == "" {
 		id = k.active
@@ -274,8 +275,9 @@ func (k *Keyfile) root(id string) *rootKey {
 	return nil
 }
 
-// Pepper returns the key that protects the stored secrets of API keys, KeyLength bytes. It stays the same when root
-// keys are replaced, because all credentials depend on it. It cannot decrypt any stored value.
+// Pepper returns the key, KeyLength bytes long, with which the secrets of credentials are hashed before they are
+// stored. It stays the same when root keys are replaced, because a change would invalidate all credentials. It cannot
+// decrypt any stored value.
 func (k *Keyfile) Pepper() []byte {
 	if len(k.pepper) > 0 {
 		return bytes.Clone(k.pepper)
@@ -283,16 +285,16 @@ func (k *Keyfile) Pepper() []byte {
 	return k.derive(0, "vipkv/keyfile/api-key-pepper/v1")
 }
 
-// JoinSecrets returns the keys that sign join tokens, KeyLength bytes each. There is one per root key, starting with
-// the active key. A token is valid if any of them has signed it.
+// JoinSecrets returns the keys that sign join tokens, KeyLength bytes each. There is one per root key; the first is
+// derived from the root key that Active returns. A token is valid if any of them has signed it.
 func (k *Keyfile) JoinSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/join-token/v1") }
 
 // PeerSecrets returns the secrets with which nodes prove to each other that they have the keyfile, KeyLength bytes
-// each. A node needs this proof besides its certificate. Two nodes need one secret in common, so nodes with old and new
-// root keys accept each other.
+// each. A node needs this proof besides its certificate. There is one secret per root key. One secret in common is
+// enough, so nodes still accept each other while a new root key is being distributed.
 func (k *Keyfile) PeerSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/peer-secret/v1") }
 
-// deriveAll derives a secret from each root key, starting with the active key.
+// deriveAll derives a secret from each root key. The secret derived from k.active comes first.
 func (k *Keyfile) deriveAll(info string) (out [][]byte) {
 	for i := range k.roots {
 		secret := k.derive(i, info)
@@ -305,7 +307,7 @@ func (k *Keyfile) deriveAll(info string) (out [][]byte) {
 	return out
 }
 
-// RootKeys identifies the root keys, in the order of the file.
+// RootKeys returns the ids and fingerprints of the root keys, in the order of the file.
 func (k *Keyfile) RootKeys() []RootKey {
 	out := make([]RootKey, len(k.roots))
 	for i, root := range k.roots {
@@ -315,7 +317,8 @@ func (k *Keyfile) RootKeys() []RootKey {
 	return out
 }
 
-// Active identifies the root key that a new cluster uses.
+// Active returns the root key that the file marks as active. A new cluster starts with this key, but may have activated
+// another one since.
 func (k *Keyfile) Active() RootKey {
 	keys := k.RootKeys()
 	return keys[slices.IndexFunc(keys, func(r RootKey) bool { return r.ID == k.active })]
@@ -328,20 +331,21 @@ func (k *Keyfile) Has(fingerprint string) bool {
 	})
 }
 
+// derive derives a secret from k.roots[root]. The HKDF info string names the purpose of the secret.
 func (k *Keyfile) derive(root int, info string) []byte {
 	key, err := hkdf.Key(sha256.New, k.roots[root].key, nil, info, KeyLength)
 	if err != nil {
-		panic(fmt.Sprintf("invariant: HKDF-SHA256 gives %d bytes: %v", KeyLength, err))
+		panic(fmt.Sprintf("invariant: HKDF-SHA256 failed to derive %d bytes: %v", KeyLength, err))
 	}
 	return key
 }
 
-// CheckSecretPlace refuses a file or directory of secrets inside the data directory: a copy of the data would contain
-// the secrets. Neither path has to exist yet. The first argument describes the secrets in error messages.
-func CheckSecretPlace(what, path, dataDir string) error {
+// CheckSecretPlace returns an error if path, a file or directory of secrets, is inside dataDir. Every copy of the data
+// would then contain the secrets. Neither path has to exist yet. label describes path in error messages.
+func CheckSecretPlace(label, path, dataDir string) error {
 	file, err := realPath(path)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", what, path, err)
+		return fmt.Errorf("%s %s: %w", label, path, err)
 	}
 	dir, err := realPath(dataDir)
 	if err != nil {
@@ -349,11 +353,11 @@ func CheckSecretPlace(what, path, dataDir string) error {
 	}
 	rel, err := filepath.Rel(dir, file)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", what, path, err)
+		return fmt.Errorf("%s %s: %w", label, path, err)
 	}
 	if rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator)) {
 		return fmt.Errorf("%s %s lies in the data directory %s; keep it elsewhere, so that a copy "+
-			"of the data does not hold its keys", what, path, dataDir)
+			"of the data does not hold its keys", label, path, dataDir)
 	}
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// cachedRetryFactor multiplies KeyringConfig.RetryDelay after a failed load, as long as the cached keys are still
-	// usable.
+	// cachedRetryFactor lengthens the pause after a failed load (KeyringConfig.RetryDelay) if cached keys are still
+	// usable, because the retry is then less urgent.
 	cachedRetryFactor = 10
 	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
@@ -38,12 +38,12 @@ type KeyringConfig struct {
 
 	// RefreshAge, SoftTTL and HardTTL are age limits for cached keys. Keys older than RefreshAge are reloaded in the
 	// background. Once they are older than SoftTTL, one caller waits for the reload, and falls back to the cached keys
-	// if it fails. Keys older than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
+	// if the reload fails. Keys older than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
 	RefreshAge, SoftTTL, HardTTL time.Duration
 	// RetryDelay is the pause between a failed load and the next attempt. Meanwhile callers get the error. If usable
 	// keys are still cached, callers get those instead, and the pause is ten times as long. Default: 2 seconds.
 	RetryDelay time.Duration
-	// LoadTimeout bounds one load with its unwrapping. Default: 5 seconds.
+	// LoadTimeout bounds one load, including the unwrapping of the keys. Default: 5 seconds.
 	LoadTimeout time.Duration
 	// TenantsMax is how many tenants' keys are cached, up to about 30 KiB each. Default: 8,192.
 	TenantsMax int
@@ -84,7 +84,7 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 // Keyring caches the Domains of tenants. Safe for concurrent use.
 type Keyring struct {
 	cfg    KeyringConfig
-	flight singleflight.Group
+	flight singleflight.Group // merges concurrent loads of the same tenant
 	// refresh queues tenants for a background load by Run. Its capacity is KeyringConfig.RefreshQueue.
 	refresh chan proto.TenantID
 
@@ -93,7 +93,7 @@ type Keyring struct {
 		closed      bool
 		entries     map[proto.TenantID]*keyringEntry
 		tick        uint64 // counts uses, to find the least recently used entry
-		forgetCount uint64 // counts calls of Forget; a load is not cached if this changes meanwhile
+		forgetCount uint64 // counts calls of Forget; a load that overlaps one is not cached
 	}
 }
 
@@ -104,7 +104,7 @@ type keyringEntry struct {
 	loadedAt time.Time              // when the last successful load began
 	err      error                  // of the last load, nil if it succeeded
 	retryAt  time.Time              // no new load before this time
-	queued   bool                   // waits for a background refresh
+	queued   bool                   // the tenant is queued in Keyring.refresh, or Run is loading it
 	lastUsed uint64                 // Keyring.mu.tick at the last use
 }
 
@@ -150,9 +150,9 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 	return loaded, err
 }
 
-// Reload loads the tenant's keys even if they are not old: another node may have made a new DEK
-// (IntegrityError.UnknownDEK). Within KeyringConfig.RetryDelay of the last load it returns the cached keys. During the
-// pause after a failed load it returns the cached keys, or the error if there are none.
+// Reload loads the tenant's keys regardless of the age of the cached ones. Call it when another node may have made a
+// new DEK (IntegrityError.UnknownDEK). To limit the rate of loads, Reload just calls Domain in two cases: within
+// KeyringConfig.RetryDelay of a successful load, and during the pause after a failed load.
 func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()
@@ -166,7 +166,8 @@ func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, e
 	return k.load(ctx, tenant)
 }
 
-// Forget clears the tenant's keys at once. The next call of Domain loads them again, if the tenant still may use them.
+// Forget zeroes the tenant's cached keys and removes them from the cache. The next call of Domain tries to load them
+// again.
 func (k *Keyring) Forget(tenant proto.TenantID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -178,7 +179,8 @@ func (k *Keyring) Forget(tenant proto.TenantID) {
 	delete(k.mu.entries, tenant)
 }
 
-// Close clears all keys but the system domain's. Domain fails from then on.
+// Close zeroes the keys of all tenants. From then on, Domain fails for every tenant except tenant 0, whose domain stays
+// open.
 func (k *Keyring) Close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -192,7 +194,7 @@ func (k *Keyring) Close() {
 }
 
 // cached returns the tenant's cached domain, or the error of its last load. If mustLoad is true, the caller must load
-// the keys, and d is the domain to use if that fails, or nil.
+// the keys, and fall back to d if the load fails and d is not nil.
 func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad bool) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()
@@ -227,7 +229,8 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad 
 	return e.domain, nil, false
 }
 
-// load reads and unwraps the keys once for all waiting callers. It continues when the context of one caller ends.
+// load reads and unwraps the keys once for all waiting callers. If ctx ends, load returns, but the work continues for
+// the other callers.
 func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	answer := k.flight.DoChan(flightKey(tenant), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.cfg.LoadTimeout)
@@ -247,6 +250,7 @@ func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, err
 
 func flightKey(tenant proto.TenantID) string { return strconv.FormatUint(uint64(tenant), 10) }
 
+// fetch performs one load: it reads and unwraps the tenant's keys, and caches the domain or the error.
 func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	began := k.cfg.Domain.Now()
 	k.mu.Lock()
@@ -277,7 +281,8 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 		d.Close()
 		d = e.domain // the keys are unchanged, so keep the domain and its cached subkeys
 	}
-	// A replaced domain is not closed, because callers may be using it. The garbage collector clears it afterwards.
+	// A replaced domain is not closed, because callers may be using it. Its keys are zeroed when it is garbage
+	// collected.
 	*e = keyringEntry{domain: d, keys: keys, loadedAt: began, lastUsed: e.lastUsed}
 	return d, nil
 }
@@ -331,15 +336,16 @@ func (k *Keyring) evictLocked() {
 	delete(k.mu.entries, oldest)
 }
 
-// isRevoked reports whether err means that old keys must not be used any more.
+// isRevoked reports whether err means that the tenant's cached keys must no longer be used.
 func isRevoked(err error) bool {
 	var unavailable *rpcerr.KeyUnavailableError
 	var state *rpcerr.TenantStateError
 	return errors.As(err, &unavailable) && unavailable.Revoked || errors.As(err, &state)
 }
 
-// loadError converts an error of the loader. KeyUnavailable comes first in the chain: clients must not mistake an error
-// from the system range (not leader, throttled) for one from their own range.
+// loadError converts an error of KeyringConfig.Load into the error for callers. Load reads the range that stores the
+// tenants' records, so err may be NotLeader or Throttled for that range. A client would take such an error to be about
+// its own range. To prevent this, loadError puts a KeyUnavailableError first in the error chain.
 func loadError(err error) error {
 	var state *rpcerr.TenantStateError
 	if errors.As(err, &state) {
@@ -348,6 +354,7 @@ func loadError(err error) error {
 	return fmt.Errorf("%w: %w", keyUnavailable("the tenant's record cannot be read now", false), err)
 }
 
+// serviceError converts an error of Unlock into a *rpcerr.KeyUnavailableError.
 func serviceError(err error) error {
 	switch {
 	case errors.Is(err, ErrDenied):

@@ -20,8 +20,9 @@ const (
 )
 
 // KeyService wraps KEKs with root keys that never leave the service. Every error matches ErrUnreachable, ErrDenied or
-// ErrBadBlob, or is a context error. A wrapped key is bound to its encryption context ec: Unwrap needs the same one.
-// ref names a root key of the service; empty means the default.
+// ErrBadBlob, or is a context error. The parameter ref names a root key of the service; empty means the default. The
+// parameter ec is the encryption context: name-value pairs that are authenticated with the wrapped key. Unwrap succeeds
+// only with the same pairs that were passed to Wrap.
 type KeyService interface {
 	// Name returns the value for WrappedKek.service, such as "keyfile".
 	Name() string
@@ -37,10 +38,11 @@ type KeyService interface {
 
 // Wrapped is a result of KeyService.Wrap.
 type Wrapped struct {
-	Version string
-	Blob    []byte
+	Version string // the version of the root key; for a Keyfile, the root key's id
+	Blob    []byte // the encrypted key
 }
 
+// wrapInfo is the HKDF info string for wrapping a KEK with a root key.
 const wrapInfo = "vipkv/keyfile/wrap/v1"
 
 // Name implements KeyService.
@@ -63,14 +65,14 @@ func (k *Keyfile) Wrap(
 	if root == nil {
 		return nil, "", fmt.Errorf("%w: the keyfile has no key %q", ErrDenied, ref)
 	}
-	blob, err := sealBox(root.key, wrapInfo, contextAAD(ec), plain)
+	blob, err := wrapKey(root.key, wrapInfo, contextAAD(ec), plain)
 	if err != nil {
 		return nil, "", fmt.Errorf("wrap with key %q of the keyfile: %w", root.id, err)
 	}
 	return blob, root.id, nil
 }
 
-// Unwrap implements KeyService. If the named version does not open the blob, it tries all others.
+// Unwrap implements KeyService. It tries the root key w.Version first, and then all other root keys.
 func (k *Keyfile) Unwrap(
 	_ context.Context, _ string, w Wrapped, ec map[string]string,
 ) ([]byte, error) {
@@ -80,7 +82,7 @@ func (k *Keyfile) Unwrap(
 		return trueFirst(a.id == w.Version) - trueFirst(b.id == w.Version)
 	})
 	for _, root := range roots {
-		if plain, err := openBox(root.key, wrapInfo, aad, w.Blob); err == nil {
+		if plain, err := unwrapKey(root.key, wrapInfo, aad, w.Blob); err == nil {
 			return plain, nil
 		}
 	}
@@ -91,6 +93,7 @@ func (k *Keyfile) Unwrap(
 	return nil, fmt.Errorf("%w with key %q of the keyfile", ErrBadBlob, w.Version)
 }
 
+// trueFirst returns a sort key that orders true before false.
 func trueFirst(first bool) int {
 	if first {
 		return 0
@@ -108,8 +111,9 @@ func contextAAD(ec map[string]string) []byte {
 	return aad
 }
 
-// sealBox encrypts one key with another. The result is a 12-byte nonce, the ciphertext and a 16-byte tag.
-func sealBox(secret []byte, info string, aad, plain []byte) ([]byte, error) {
+// wrapKey encrypts plain, which is a key, with a key derived from secret and info. The result is a 12-byte nonce, the
+// ciphertext and a 16-byte tag.
+func wrapKey(secret []byte, info string, aad, plain []byte) ([]byte, error) {
 	aead, err := deriveAEAD(secret, nil, info)
 	if err != nil {
 		return nil, err
@@ -117,7 +121,8 @@ func sealBox(secret []byte, info string, aad, plain []byte) ([]byte, error) {
 	return aead.Seal(nil, nil, plain, aad), nil
 }
 
-func openBox(secret []byte, info string, aad, sealed []byte) ([]byte, error) {
+// unwrapKey is the inverse of wrapKey.
+func unwrapKey(secret []byte, info string, aad, sealed []byte) ([]byte, error) {
 	aead, err := deriveAEAD(secret, nil, info)
 	if err != nil {
 		return nil, err

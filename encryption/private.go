@@ -14,8 +14,8 @@ import (
 const privateBytesMax = 64 << 10
 
 // ReadPrivate reads a file of secrets. It must be a regular file, not a symbolic link. Only its owner may have
-// access, and the owner must be this process's user or root. Errors say what to do. If the file is missing, the error
-// is os.ErrNotExist.
+// access, and the owner must be this process's user or root. If a condition is not met, the error says how to fix the
+// file. If the file is missing, the error is os.ErrNotExist.
 func ReadPrivate(path string) (content []byte, err error) {
 	// The checks use the open file, so no other file can take its place between a check and the read. O_NONBLOCK keeps
 	// the opening of a named pipe from blocking.
