@@ -57,7 +57,8 @@ func (n *adminServer) ListTenants(ctx context.Context, _ *vipkvpb.ListTenantsReq
 }
 
 // withTenant is like asAdmin, but also looks up the named tenant and passes it to f. It returns NotFound if there is no
-// such tenant. As a result, this fake does not support managing admin credentials, which belong to no tenant.
+// such tenant. The credential methods below use it, so this fake cannot manage admin credentials, which belong to no
+// tenant.
 func (n *adminServer) withTenant(
 	ctx context.Context, name string, f func(s *store, t *tenant) error,
 ) error {

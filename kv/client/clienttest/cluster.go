@@ -24,9 +24,9 @@ import (
 type Call struct {
 	Node      int    // index into Endpoints
 	Method    string // Put, Append, Locate, ...
-	RequestID string // as bytes; empty for reads
+	RequestID string // the raw bytes of the id; empty if the request has none
 	Request   any
-	Piped     bool // it came on a pipe, with other calls
+	Piped     bool // it arrived on a shared gRPC stream (package pipe)
 }
 
 // Fault intercepts a call. If it returns an error, the caller gets that error. A Fault that waits for ctx makes the
@@ -42,17 +42,17 @@ type Cluster struct {
 
 	mu struct {
 		sync.Mutex
-		servers []*server // nil: stopped
-		leader  int
-		forward bool // followers execute calls instead of answering NotLeader
-		before  Fault
-		after   Fault
-		calls   []Call
+		servers []*server // by node; nil: stopped
+		leader  int       // index of the node that leads the only range
+		forward bool      // followers execute calls instead of answering NotLeader
+		before  Fault     // see Before
+		after   Fault     // see After
+		calls   []Call    // all calls so far
 		store   store
 		signer  *signer
 		resumed int // connections that resumed a TLS session
 
-		afterAppend func(stream string) error
+		afterAppend func(stream string) error // see AfterAppend
 	}
 }
 
@@ -65,8 +65,8 @@ type server struct {
 // AdminCredential returns the cluster's admin credential.
 func (c *Cluster) AdminCredential() string { return credentialText(0, c.Authority()) }
 
-// Start starts n nodes, which stop at the end of the test. Node 0 leads. The others execute calls too, as if they
-// forwarded them.
+// Start starts n nodes, which stop at the end of the test. Node 0 is the leader. The other nodes execute calls too,
+// which to a client looks as if they forwarded the calls to the leader.
 func Start(tb testing.TB, n int) *Cluster {
 	tb.Helper()
 	return start(&Cluster{tb: tb}, n)
@@ -143,7 +143,8 @@ func (c *Cluster) StartNode(i int) {
 	go s.Serve(l) // ends with StopNode
 }
 
-// Lead makes node i the leader. If forward is false, the other nodes answer NotLeader to calls about data.
+// Lead makes node i the leader. If forward is false, the other nodes answer NotLeader to all calls except Locate and
+// those of the Admin service.
 func (c *Cluster) Lead(i int, forward bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,21 +158,23 @@ func (c *Cluster) SetAhead(d time.Duration) {
 	c.mu.store.ahead = d
 }
 
-// Before sets the Fault that runs before each call is executed. nil: none.
+// Before sets the Fault that runs before each call is executed. A nil f removes the Fault.
 func (c *Cluster) Before(f Fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.before = f
 }
 
-// After sets the Fault that runs after each call was executed, and may replace its answer. nil: none.
+// After sets the Fault that runs after each call is executed. If the Fault returns an error, that error replaces the
+// answer. A nil f removes the Fault.
 func (c *Cluster) After(f Fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.after = f
 }
 
-// AfterAppend sets a function that runs after each append of a BatchAppend. Its error replaces the outcome. nil: none.
+// AfterAppend sets a function that runs after each append of a BatchAppend. If the function returns an error, that
+// error replaces the outcome of the append. A nil f removes the function.
 func (c *Cluster) AfterAppend(f func(stream string) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,6 +201,8 @@ func (c *Cluster) Tenant(name string) string {
 	return credential
 }
 
+// interceptor returns the interceptor of node i. It records each call, runs the Faults, and answers NotLeader if Lead
+// has asked for that.
 func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
 		call := Call{Node: i, Method: info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:], Request: req}
@@ -233,7 +238,7 @@ func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 	}
 }
 
-// node is the common part of the services.
+// node is embedded in each gRPC service, and gives it access to the cluster.
 type node struct{ c *Cluster }
 
 // withCaller authenticates the caller and calls f with Cluster.mu held. t is the caller's tenant, or nil for the
@@ -262,7 +267,7 @@ func (n *node) withCaller(ctx context.Context, f func(s *store, t *tenant) error
 func (n *node) asTenant(ctx context.Context, f func(s *store, t *tenant) error) error {
 	return n.withCaller(ctx, func(s *store, t *tenant) error {
 		if t == nil {
-			return status.Error(codes.PermissionDenied, "the admin credential has no data")
+			return status.Error(codes.PermissionDenied, "the admin credential cannot access tenants' data")
 		}
 		return f(s, t)
 	})

@@ -92,8 +92,8 @@ func (t *tenant) number(key []byte) (n int64, err error) {
 	return n, nil
 }
 
-// appendedBefore returns a duplicate answer if the Commit has no mutations and the records of all its appends are
-// already stored. Otherwise it returns nil.
+// appendedBefore returns a response marked as a duplicate if the Commit has no mutations and the records of all its
+// appends are already stored. Otherwise it returns nil.
 func (t *tenant) appendedBefore(r *vipkvpb.CommitRequest) *vipkvpb.CommitResponse {
 	if len(r.Mutations) > 0 || len(r.Appends) == 0 {
 		return nil
@@ -173,12 +173,13 @@ func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.Appen
 	return &vipkvpb.AppendResponse{FirstSeq: first, LastSeq: uint64(len(st.records)), Epoch: st.epoch, Version: version}
 }
 
-// Lock never waits for a held lock. Unlike in a real cluster, locks do not expire.
+// Lock answers at once, with Held false, if another owner holds the lock. Unlike in a real cluster, locks do not
+// expire.
 func (n *kvServer) Lock(ctx context.Context, r *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
 	res, key, owner := &vipkvpb.LockResponse{}, string(r.Key), string(r.Owner.GetId())
 	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		switch {
-		case cmp.Or(t.lockOwners[key], owner) != owner:
+		case cmp.Or(t.lockOwners[key], owner) != owner: // another owner holds the lock
 		case r.Release:
 			delete(t.lockOwners, key)
 		default:

@@ -154,7 +154,8 @@ func (n *kvServer) SetMax(ctx context.Context, r *vipkvpb.SetMaxRequest) (*vipkv
 	return number(ctx, n, r, r.Key, func(was int64) int64 { return max(was, r.Value) })
 }
 
-func number(ctx context.Context, n *kvServer, r identified, key []byte, change func(int64) int64) (
+// number implements Add and SetMax. It applies change to the number in key.
+func number(ctx context.Context, n *kvServer, r writeWithID, key []byte, change func(int64) int64) (
 	res *vipkvpb.NumberResponse, err error,
 ) {
 	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {

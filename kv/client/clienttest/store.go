@@ -21,10 +21,10 @@ import (
 // store holds the cluster's data; guarded by Cluster.mu.
 type store struct {
 	tenants         map[string]*tenant
-	version         uint64        // the newest timestamp given out
-	ahead           time.Duration // how far the cluster's clock is ahead of the machine's
-	credentialCount int           // number of credentials made
-	root            *x509.Certificate
+	version         uint64            // the newest timestamp given out
+	ahead           time.Duration     // how far the cluster's clock is ahead of the machine's
+	credentialCount int               // number of credentials made
+	root            *x509.Certificate // the certificate of the cluster's authority
 }
 
 type tenant struct {
@@ -46,7 +46,7 @@ type issuedCredential struct {
 
 type stream struct {
 	epoch   []byte
-	floor   uint64
+	floor   uint64                     // the first readable sequence number
 	records []*vipkvpb.Record          // records[i] has number i+1
 	byID    map[string]*vipkvpb.Record // by client id
 }
@@ -64,7 +64,7 @@ type recordedAnswer struct {
 }
 
 func newStore(root *x509.Certificate) store {
-	return store{tenants: make(map[string]*tenant), root: root, version: 1} // 0 is no timestamp
+	return store{tenants: make(map[string]*tenant), root: root, version: 1} // timestamps start at 1
 }
 
 // nowMs returns the cluster's time.
@@ -101,14 +101,17 @@ func (s *store) createCredential(t *tenant, label string) issuedCredential {
 	return c
 }
 
-// identified is a write with a request id.
-type identified interface {
+// writeWithID is a write request that has a request id.
+type writeWithID interface {
 	proto.Message
 	GetRequestId() *vipkvpb.RequestId
 }
 
-// once returns the recorded answer if the request id is known. Otherwise it calls f and records the answer.
-func once[T proto.Message](s *store, t *tenant, req identified, f func() (T, error)) (answer T, duplicate bool, err error) {
+// once executes a write at most once. If the request id is known, it returns the recorded answer. Otherwise it calls f
+// and records the answer.
+func once[T proto.Message](s *store, t *tenant, req writeWithID, f func() (T, error)) (
+	answer T, duplicate bool, err error,
+) {
 	id, err := reqid.Parse(req.GetRequestId().GetId())
 	if err == nil {
 		err = id.Check(s.nowMs())

@@ -19,11 +19,11 @@ import (
 	"github.com/vipkv/vipkv/proto/credential"
 )
 
-// signer is a certificate authority, with the one certificate that all servers present.
+// signer is the cluster's certificate authority. For simplicity, the authority and all servers share one key.
 type signer struct {
 	key  *ecdsa.PrivateKey
-	root *x509.Certificate
-	leaf *tls.Certificate
+	root *x509.Certificate // the authority's certificate
+	leaf *tls.Certificate  // the certificate that all servers present
 }
 
 func newSigner(tb testing.TB) *signer {
@@ -54,8 +54,8 @@ func (s *signer) sign(tb testing.TB, t, parent *x509.Certificate) *x509.Certific
 	return cert
 }
 
-// certify makes the servers' certificate, for loopback. If a function is given, it edits the certificate before
-// signing, for example to make it invalid.
+// certify makes the servers' certificate, for loopback. If change is not nil, it is called to edit the certificate
+// before signing, for example to make it invalid.
 func (s *signer) certify(tb testing.TB, change func(*x509.Certificate)) {
 	tb.Helper()
 	t := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
@@ -77,7 +77,7 @@ func (c *Cluster) Certify(change func(*x509.Certificate)) {
 	c.mu.signer.certify(c.tb, change)
 }
 
-// Authority returns the authority's certificate, which signs those of the nodes.
+// Authority returns the certificate of the authority that signs the nodes' certificates.
 func (c *Cluster) Authority() *x509.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
