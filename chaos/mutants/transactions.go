@@ -201,7 +201,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "snapshot",
 			Edits: []Edit{
-				{"kv/client.Tx.watchOnlyWrites", "tx.read, tx.scanned = ",
+				{"kv/client.Tx.checkOnlyWrittenKeys", "tx.read, tx.scanned = ",
 					"if MUTANT { clear(versions) }; tx.read, tx.scanned = "},
 			},
 		},

@@ -12,7 +12,7 @@ import (
 // Admin provides the administrative operations. They need the cluster's admin credential.
 type Admin struct{ c *Client }
 
-// Admin returns the administrator's calls, made with c's credential.
+// Admin returns the administrative operations. They use c's credential.
 func (c *Client) Admin() *Admin { return &Admin{c} }
 
 // callAdmin carries out op by sending req to a method of the service Admin.
@@ -76,8 +76,8 @@ func (a *Admin) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
 	return callAdmin(ctx, a, vipkvpb.AdminClient.Status, req, call{name: "status"})
 }
 
-// TransferLeader moves a range's leadership to its voter on a store. The placement driver may move it again at any
-// time.
+// TransferLeader moves a range's leadership to its voter on a store. The placement driver, which balances the cluster,
+// may move the leadership again at any time.
 func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error {
 	req := &vipkvpb.TransferLeaderRequest{RangeId: rangeID, StoreId: store}
 	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.TransferLeader, req,
@@ -85,9 +85,9 @@ func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error
 	return err
 }
 
-// SplitRange splits the range that holds key. key has the same format as the range bounds from ListRanges. If a split
-// is not allowed exactly at key, the next allowed key is used. SplitRange returns the key that was used. It fails with
-// the status code FailedPrecondition if the range cannot be split there. Calling it again is harmless.
+// SplitRange splits the range that holds key. The key has the same format as the range bounds from ListRanges. If a
+// split is not allowed exactly at key, the next allowed key is used. SplitRange returns the key that was used. It fails
+// with the status code FailedPrecondition if the range cannot be split there. Calling it again is harmless.
 func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	req := &vipkvpb.SplitRangeRequest{Key: key}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.SplitRange, req,
@@ -95,9 +95,9 @@ func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	return res.GetKey(), err
 }
 
-// CreateJoinToken makes a token with which nodes can join the cluster until it expires. The duration is the token's
-// lifetime; 0 means one hour. If node is not 0, only the member with that id can use the token, to join again after
-// losing its private key.
+// CreateJoinToken makes a token with which nodes can join the cluster until it expires. The parameter valid is the
+// token's lifetime; 0 means one hour. If node is not 0, only the member with that id can use the token, to join again
+// after losing its private key.
 func (a *Admin) CreateJoinToken(
 	ctx context.Context, node uint64, valid time.Duration,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
@@ -106,9 +106,10 @@ func (a *Admin) CreateJoinToken(
 		call{name: "create a join token"})
 }
 
-// CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The time never goes back: if
-// it is ahead of them, the answer says how far. The call fails with the status code FailedPrecondition if less than a
-// majority of the nodes has reported its clock recently. Calling it again is harmless.
+// CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The cluster's time never goes
+// back: if it is ahead of the median, the response says by how much. The call fails with the status code
+// FailedPrecondition if less than a majority of the nodes has reported its clock recently. Calling it again is
+// harmless.
 func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error) {
 	req := &vipkvpb.CorrectClockRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CorrectClock, req,
@@ -116,8 +117,8 @@ func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse
 }
 
 // RemoveNode removes a dead node from the cluster for good: its id is never reused, and the other nodes refuse it. It
-// returns the node's last peer address. It fails with the status code FailedPrecondition while the node runs or has
-// replicas that have not been replaced yet. Calling it again is harmless.
+// returns the node's last peer address. It fails with the status code FailedPrecondition if the node is still running,
+// or has replicas that have not been replaced yet. Calling it again is harmless.
 func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string, err error) {
 	req := &vipkvpb.RemoveNodeRequest{NodeId: node}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.RemoveNode, req,
@@ -125,9 +126,9 @@ func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string
 	return res.GetPeerAddress(), err
 }
 
-// DrainNode moves all leaders away from a node and places nothing on it until UndrainNode. ListNodes shows the
-// progress. downFor is how long the node may be silent before its replicas are replaced. If downFor is 0, the same
-// limit applies as for other nodes.
+// DrainNode moves all leaders away from a node and gives it no new leaders or replicas until UndrainNode. ListNodes
+// shows the progress. downFor is how long the node may be down before its replicas are replaced. If downFor is 0, the
+// same limit applies as for other nodes.
 func (a *Admin) DrainNode(ctx context.Context, node uint64, downFor time.Duration) error {
 	return a.drain(ctx, &vipkvpb.DrainNodeRequest{NodeId: node, DownForMs: ceilMs(downFor)})
 }
@@ -143,8 +144,9 @@ func (a *Admin) drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error 
 	return err
 }
 
-// Profile returns a profile of the process at one endpoint, for go tool pprof. kind is cpu, heap, allocs or goroutine.
-// A cpu profile runs for the given number of seconds (1 to 30), so Options.Timeout must be longer.
+// Profile returns a profile of a node's process, for go tool pprof. To choose the node, open the Client with only that
+// node's endpoint. The parameter kind is cpu, heap, allocs or goroutine. A cpu profile runs for the given number of
+// seconds (1 to 30), so Options.Timeout must be longer.
 func (a *Admin) Profile(ctx context.Context, kind string, seconds int) ([]byte, error) {
 	req := &vipkvpb.ProfileRequest{Kind: kind, Seconds: uint32(seconds)}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.Profile, req, call{name: "profile"})

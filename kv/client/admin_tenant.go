@@ -12,9 +12,9 @@ type Owner struct {
 	Admin  bool
 }
 
-// CreateCredential makes another credential for the owner. Its text cannot be shown again. label is for display and
-// has at most 100 characters. If an answer is lost, the retry makes a second credential, so an unused credential may be
-// left over. ListCredentials shows it.
+// CreateCredential makes another credential for the owner. The credential itself is returned only by this call. The
+// label is for display and has at most 100 characters. If an answer is lost, the retry makes a second credential, so an
+// unused credential may be left over. ListCredentials shows it.
 func (a *Admin) CreateCredential(
 	ctx context.Context, of Owner, label string,
 ) (*vipkvpb.CreateCredentialResponse, error) {

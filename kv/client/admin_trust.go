@@ -30,7 +30,7 @@ func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
 }
 
 // ReplaceAuthority makes a new authority that signs the nodes' certificates for clients. Every credential contains the
-// fingerprint of one authority. Credentials created from two minutes after the call onwards contain that of the new
+// fingerprint of one authority. Starting two minutes after the call, new credentials contain the fingerprint of the new
 // authority. Older credentials keep working until EndAuthority. The call fails with the status code FailedPrecondition
 // if an earlier replacement was not completed by EndAuthority.
 func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
@@ -39,9 +39,9 @@ func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error
 		call{name: "replace the authority", writes: true, atMostOnce: true})
 }
 
-// EndAuthority retires the authority that ReplaceAuthority has replaced: clients with credentials that name it can no
-// longer connect. It fails with the status code FailedPrecondition if this client's credential is one of them. Calling
-// it again is harmless.
+// EndAuthority retires the authority that ReplaceAuthority has replaced: clients whose credentials contain the old
+// fingerprint can no longer connect. The call fails with the status code FailedPrecondition if this client's own
+// credential contains the old fingerprint. Calling EndAuthority again is harmless.
 func (a *Admin) EndAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
 	req := &vipkvpb.EndAuthorityRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.EndAuthority, req,

@@ -10,8 +10,8 @@ import (
 )
 
 // Barrier keeps the tenant's keys readable at the timestamp At and all later ones, for instance for a long export.
-// While it exists, replaced and deleted values keep their disk space. It does not keep truncated records of streams.
-// Owner and At together identify it.
+// While it exists, replaced and deleted values keep their disk space. A barrier does not keep truncated records of
+// streams readable. Owner, a name that the caller chooses, and At together identify the barrier.
 type Barrier struct {
 	Owner   string
 	At      uint64
@@ -31,7 +31,7 @@ func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl ti
 }
 
 // ReleaseBarrier removes a barrier, if it exists. The same owner cannot set a barrier at that timestamp again, because
-// the cluster could not tell such a call from a delayed attempt of an earlier one.
+// the cluster could not distinguish the new SetBarrier from a delayed attempt that was sent before the release.
 func (c *Client) ReleaseBarrier(ctx context.Context, owner string, at uint64) error {
 	req := &vipkvpb.ReleaseBarrierRequest{Owner: owner, At: at}
 	return c.do(ctx, call{name: "release barrier", writes: true,
@@ -41,7 +41,8 @@ func (c *Client) ReleaseBarrier(ctx context.Context, owner string, at uint64) er
 		}})
 }
 
-// Barriers returns the tenant's barriers, and its safe point: reads below that timestamp may be refused.
+// Barriers returns the tenant's barriers, and its safe point. Versions that were replaced before the safe point may
+// have been garbage collected, so reads at earlier timestamps may be refused.
 func (c *Client) Barriers(ctx context.Context) (list []Barrier, safePoint uint64, err error) {
 	var res *vipkvpb.BarriersResponse
 	err = c.do(ctx, call{name: "list barriers",

@@ -27,11 +27,11 @@ const (
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
-	name       string        // for errors
-	key        []byte        // routing key; nil: any node
+	name       string        // prefix of error messages
+	key        []byte        // selects the range and so the node (see routeOfKey); nil: any node
 	writes     bool          // the operation may change data (I2)
 	atMostOnce bool          // must not be retried once it may have been executed
-	resumed    bool          // an earlier call with the same message had an unknown outcome
+	resumed    bool          // an earlier call sent the same request, with an unknown outcome
 	request    requestWithID // the request, if it has a request id; attempt fills in a missing id
 	extraTime  time.Duration // extends the timeouts of the call and of each attempt
 	invoke     invoke
@@ -49,15 +49,15 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 
 // callState is the state of one operation across its attempts.
 type callState struct {
-	tried        map[string]int // attempts at each endpoint
-	hint         string         // the leader's endpoint, from a NotLeader error in the last attempt
+	tried        map[string]int // failed attempts by endpoint; pool.pick prefers the lowest count
+	hint         string         // if set, the endpoint to try next, such as the leader from NotLeader
 	maybeDone    bool           // an attempt may have been executed (I2)
 	generatedID  bool           // the client made the request id, not the caller
 	lastErr      error          // error of the newest attempt
 	backoffs     int            // pauses so far; each one doubles the backoff
 	reroutes     int            // immediate retries since the last pause
 	internalErrs int            // errors with verdict.internal so far
-	timeouts     int            // grows with each timeout; attemptTimeout derives its limit from it
+	timeouts     int            // weighted count of timeouts; see attemptTimeout
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the call times out.
@@ -91,7 +91,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 		}
 		p.lastErr = err
 		if !v.retry || p.internalErrs >= internalErrsMax || (op.atMostOnce && p.maybeDone) {
-			return c.finalError(ctx, op, &p, v.settles)
+			return c.finalError(ctx, op, &p, v.noEffect)
 		}
 		if !c.pause(ctx, v, &p) {
 			return c.finalError(ctx, op, &p, false)
@@ -112,7 +112,7 @@ func (c *Client) attempt(ctx context.Context, op call, p *callState) (addr strin
 		ctx = limited
 	}
 	if p.generatedID && len(op.request.GetRequestId().Id) == 0 {
-		id, _ := c.clock.newID() // made late, because endpointsFor may update the clock
+		id, _ := c.clock.newID() // only now, because endpointsFor may have learned the cluster's time
 		op.request.GetRequestId().Id = id[:]
 	}
 	var to peer.Peer
@@ -127,9 +127,11 @@ func (c *Client) attempt(ctx context.Context, op call, p *callState) (addr strin
 	return addr, to.Addr != nil, rpcerr.Decode(err)
 }
 
-// attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. An operation
-// that must not be sent twice gets at least half of Options.Timeout, because it cannot be retried after a timeout, and
-// its outcome would stay unknown.
+// attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. The timeout
+// doubles, up to six times, whenever p.timeouts has grown by the number of endpoints.
+//
+// An operation that must not be sent twice gets at least half of Options.Timeout. It cannot be retried after a timeout,
+// so a short timeout would often leave its outcome unknown.
 func (c *Client) attemptTimeout(op call, p *callState) time.Duration {
 	limit := c.opts.AttemptTimeout << min(p.timeouts/len(c.opts.Endpoints), 6)
 	if op.atMostOnce {
@@ -160,8 +162,9 @@ func (c *Client) endpointsFor(ctx context.Context, op call, p *callState) []stri
 	return append([]string{r.leader}, r.replicas...)
 }
 
-// locate asks a node for the routes from key on, unless another call is asking or a Locate has just failed. Calls also
-// succeed without routes, since any node accepts any call (I4).
+// locate asks a node for the routes of the range that holds key and of the following ranges, and caches them. It does
+// nothing if another Locate is in flight or has just failed. It ignores errors: any node accepts any call, so a call
+// can succeed without a route (I4).
 func (c *Client) locate(ctx context.Context, key []byte) {
 	if !c.routes.startLocate(c.opts.World.Now()) {
 		return
@@ -202,10 +205,11 @@ func (c *Client) handleError(
 	v := classify(err)
 	var typed rpcerr.Error
 	if op.request != nil && errors.As(err, &typed) {
-		v.settles = rpcerr.Settles(err, op.request)
+		v.noEffect = rpcerr.Settles(err, op.request)
 	}
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
-		p.tried[addr]-- // only busy: retry this node with twice the timeout
+		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.
+		p.tried[addr]--
 		p.timeouts += len(c.opts.Endpoints)
 	} else if v.noAnswer && ctx.Err() == nil {
 		c.pool.setResponsive(addr, false)
@@ -239,7 +243,7 @@ func (c *Client) handleError(
 		}
 	}
 	if v.wait > 0 {
-		p.tried[addr]-- // the right node, but busy
+		p.tried[addr]-- // the node asked for a pause, so retry the same node afterwards
 	}
 	return v
 }
@@ -262,11 +266,11 @@ func (c *Client) pause(ctx context.Context, v verdict, p *callState) bool {
 	return c.opts.World.Wait.Sleep(ctx, d) == nil
 }
 
-// finalError returns the error for the caller (I2). settles is true if the last error proves that no attempt took
+// finalError returns the error for the caller (I2). noEffect is true if the last error proves that no attempt took
 // effect.
-func (c *Client) finalError(ctx context.Context, op call, p *callState, settles bool) error {
+func (c *Client) finalError(ctx context.Context, op call, p *callState, noEffect bool) error {
 	err := p.lastErr
-	if e := ctx.Err(); e != nil && !errors.Is(err, e) && !settles {
+	if e := ctx.Err(); e != nil && !errors.Is(err, e) && !noEffect {
 		switch status.Code(err) {
 		case codes.DeadlineExceeded, codes.Canceled:
 			err = e // the status adds nothing to the context's error
@@ -274,7 +278,7 @@ func (c *Client) finalError(ctx context.Context, op call, p *callState, settles 
 			err = fmt.Errorf("%w: %w", e, err)
 		}
 	}
-	if !p.maybeDone || settles {
+	if !p.maybeDone || noEffect {
 		return fmt.Errorf("%s: %w", op.name, err)
 	}
 	var ambiguous *rpcerr.AmbiguousError

@@ -11,18 +11,18 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// verdict says what the error of an attempt means, and whether and how to retry.
+// verdict classifies the error of an attempt, and says whether and how to retry.
 type verdict struct {
-	retry     bool          // retry
+	retry     bool          // another attempt may succeed
 	reroute   bool          // retry at once if there is a better endpoint
 	newRoutes bool          // the error brought new routes
 	wait      time.Duration // shortest pause before the retry, as the server asked
 	throttled bool          // the server is overloaded
 	maybeDone bool          // the write may have been executed
-	settles   bool          // no earlier attempt took effect either: see rpcerr.Settles
+	noEffect  bool          // proves that no attempt took effect or will (rpcerr.Settles)
 	noAnswer  bool          // the endpoint did not answer
 	timeout   bool          // the attempt timed out
-	internal  bool          // an internal or unknown error, or an untrusted server
+	internal  bool          // internal or unknown error, or untrusted server; see internalErrsMax
 }
 
 // classify implements the rules for errors in doc.go.
@@ -51,7 +51,7 @@ func classify(err error) verdict {
 		// A message exceeded gRPC's size limit. If it was the response, the write was executed.
 		return verdict{maybeDone: true}
 	case codes.InvalidArgument, codes.NotFound, codes.Unimplemented:
-		return verdict{settles: true}
+		return verdict{noEffect: true}
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return verdict{maybeDone: true}
@@ -59,6 +59,7 @@ func classify(err error) verdict {
 	return verdict{}
 }
 
+// classifyTyped is classify for the errors of package rpcerr.
 func classifyTyped(e rpcerr.Error) verdict {
 	switch rpcerr.RetryOf(e) {
 	case rpcerr.Elsewhere:
@@ -72,8 +73,8 @@ func classifyTyped(e rpcerr.Error) verdict {
 	}
 	switch e.(type) {
 	case *rpcerr.TooLargeError, *rpcerr.InvalidArgumentError:
-		return verdict{settles: true}
+		return verdict{noEffect: true}
 	}
-	// For the other errors, verdict.settles depends on the request. Client.handleError sets it.
+	// For the other errors, verdict.noEffect depends on the request. Client.handleError sets it.
 	return verdict{}
 }

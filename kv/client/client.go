@@ -22,8 +22,8 @@ var ErrNotFound = errors.New("not found")
 type Options struct {
 	// Endpoints are host:port addresses of nodes. One reachable node is enough. Required.
 	Endpoints []string
-	// Credential is the API key of a tenant, or the cluster's admin credential. It also names the cluster's
-	// certificate authority: the client connects only to servers with a certificate from this authority.
+	// Credential is the API key of a tenant, or the cluster's admin credential. It also contains the fingerprint of the
+	// cluster's certificate authority: the client connects only to servers with a certificate from this authority.
 	Credential string
 	// Roots, if set, lists the certificate authorities to trust instead of the cluster's own, for example when a proxy
 	// in front of the cluster terminates TLS.
@@ -36,7 +36,7 @@ type Options struct {
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more
 	// than this. It doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
-	// CreateTenant, have half of Timeout instead. Default: 1 s.
+	// CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
 	// Dial makes the connections, for instance through a tunnel or, in tests, over an in-memory network. It must
 	// return when its context ends. Default: TCP.
@@ -45,15 +45,16 @@ type Options struct {
 	World *World
 }
 
-// World is the environment of a Client.
+// World provides a Client with its network, clocks and random numbers, so that a simulation can replace them.
 type World struct {
-	// Connect returns a connection to an address, without waiting for it.
+	// Connect returns a connection to an address, without waiting until it is established.
 	Connect func(addr string) (grpc.ClientConnInterface, error)
-	Wait    wait.Scheduler
+	// Wait provides sleeps, timeouts and goroutines.
+	Wait wait.Scheduler
 	// Now is the clock for the deadlines of contexts.
 	Now func() time.Time
-	// Clock is the machine's clock, which may be wrong. The client uses it to measure how long ago a node last reported
-	// the cluster's time.
+	// Clock is the machine's wall clock, which a simulation may skew independently of Now. The client uses it to
+	// measure how long ago a node last reported the cluster's time.
 	Clock func() time.Time
 	// Draw returns a random number from [0, n).
 	Draw func(n int64) int64
@@ -75,7 +76,7 @@ type Client struct {
 	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
 	// the calls of the transaction that holds the lock.
 	lockGate   *gate
-	awaited    *wait.Keys // keys that this client's transactions are waiting to lock
+	lockWaits  *wait.Keys // keys that this client's transactions are waiting to lock
 	sharesPool bool       // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
@@ -84,8 +85,8 @@ type Client struct {
 	credentialErr error
 }
 
-// Open makes a client. It checks the options and starts to connect, but does not wait for a node. If the cluster is
-// down, the first call fails.
+// Open makes a client. It checks the options and starts to connect, but does not wait for a node. So if the cluster is
+// down, Open succeeds and the first call fails.
 func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -112,19 +113,19 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait), awaited: new(wait.Keys)}, nil
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.Keys)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. It shares c's connections, which only
 // c.Close closes. With a credential of another cluster, every call fails with the code Unauthenticated and sends
 // nothing. The same holds if the two credentials name different authorities of one cluster (Admin.ReplaceAuthority),
-// because the connections were verified against only one of them (I3). Use Open for such a credential.
+// because the servers were verified only against the authority in c's credential (I3). Use Open for such a credential.
 func (c *Client) WithCredential(credential string) *Client {
 	o := c.opts
 	o.Credential = credential
 	return &Client{
 		opts: o, pool: c.pool, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: c.clock,
-		lockGate: newGate(o.World.Wait), awaited: new(wait.Keys),
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.Keys),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }
 
@@ -136,14 +137,15 @@ func (c *Client) Close() error {
 	return c.pool.close()
 }
 
-// RequestID makes a write safe to retry: for 10 minutes, the same id returns the recorded answer. It is a UUID of
-// version 7. The client makes an id for each write by itself. Supply your own id only to retry a write after a restart
-// of your process: store the id together with the write before the first attempt.
+// RequestID makes a write safe to retry: if the write is sent again with the same id within 10 minutes, the cluster
+// returns the result of the first execution. The id is a UUID of version 7. The client makes an id for each write by
+// itself. Supply your own id only to retry a write after a restart of your process: store the id together with the
+// write before the first attempt.
 type RequestID [16]byte
 
-// NewRequestID makes an id from the cluster's time. If the client does not know that time yet, it asks a node. A
-// write fails with *rpcerr.RequestOutsideWindowError if its id is ten minutes old, or was made elsewhere by a wrong
-// clock.
+// NewRequestID makes an id from the cluster's time. If the client does not know that time yet, it asks a node. A write
+// fails with *rpcerr.RequestOutsideWindowError if the time in its id is more than ten minutes in the past or more than
+// a second in the future. This can happen to ids that were made from another clock.
 func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
 	id, known := c.clock.newID()
 	if known {

@@ -53,8 +53,8 @@ type writeAnswer interface {
 	GetDuplicate() bool
 }
 
-// observeWrite converts the answer to a write into a Written, and learns the cluster's time from its version. It learns
-// nothing from a duplicate, whose version is that of the original write.
+// observeWrite converts the answer to a write into a Written, and learns the cluster's time from its version. It
+// ignores the version of a duplicate, because that is the time of the original write and not the current time.
 func (c *clusterClock) observeWrite(a writeAnswer) Written {
 	if !a.GetDuplicate() {
 		c.observe(proto.Timestamp(a.GetVersion()).Physical())

@@ -10,7 +10,8 @@ import (
 )
 
 // UnresolvedError is the error of a Commit or Txn whose outcome was still unknown when the call ended. It wraps an
-// *rpcerr.AmbiguousError, and refers to the keys and values of the transaction, which the caller must not change.
+// *rpcerr.AmbiguousError. It keeps references to the transaction's keys and values for Resolve, so the caller must not
+// modify them.
 type UnresolvedError struct {
 	cause  error
 	commit *commitCall
@@ -21,8 +22,8 @@ func (e *UnresolvedError) Unwrap() error { return e.cause }
 
 // Resolve sends the commit again with its request id, through the same client. If the transaction was committed,
 // Resolve returns its result. Otherwise Resolve commits it now, if its conditions still hold. After another
-// *UnresolvedError the outcome is still unknown; any other error proves that the transaction has no effect. The
-// cluster remembers a request for ten minutes, so later calls cannot resolve it.
+// *UnresolvedError the outcome is still unknown; any other error proves that the transaction has no effect. The cluster
+// remembers a request for only ten minutes. After that, Resolve cannot determine the outcome.
 func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
 	return e.commit.send(ctx, true)
 }
@@ -33,7 +34,7 @@ type commitCall struct {
 	req        *vipkvpb.CommitRequest
 	routingKey []byte         // see call.key
 	extraTime  time.Duration  // see call.extraTime
-	report     func(Progress) // may be nil
+	report     func(Progress) // Transaction.Progress; may be nil
 }
 
 // send carries out the commit. resumed is true if an earlier call of send had an unknown outcome.
@@ -44,7 +45,7 @@ func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 		extraTime: m.extraTime, resumed: resumed,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			if m.report != nil {
-				defer m.watch(ctx, conn)()
+				defer m.pollProgress(ctx, conn)()
 			}
 			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, m.req, opts...)
 			return err
@@ -62,7 +63,8 @@ func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 	return w, nil
 }
 
-// Progress counts the keys and streams of a large transaction. After a conflict or a failure, the counts start again.
+// Progress reports how far the commit of a large transaction has come, in numbers of keys and streams. After a conflict
+// or a failure, the counts start again.
 type Progress struct {
 	Total     int
 	Prepared  int // locked, with their new values stored
@@ -72,8 +74,9 @@ type Progress struct {
 // progressEvery is the pause between two calls of KV.Progress.
 const progressEvery = 100 * time.Millisecond
 
-// watch reports the progress of an attempt on conn, as a best effort. Its goroutine has ended when stop returns.
-func (m *commitCall) watch(ctx context.Context, conn connection) (stop func()) {
+// pollProgress starts a goroutine that polls the progress of the commit on conn and passes it to m.report. Errors are
+// ignored. The function stop ends the goroutine and waits for it.
+func (m *commitCall) pollProgress(ctx context.Context, conn connection) (stop func()) {
 	w, ended := m.c.opts.World.Wait, make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
 	w.Go(func() {

@@ -9,8 +9,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Versions is for debugging. It returns the lock of a key, and a page of its stored versions that are older than the
-// given timestamp, or the newest versions if the timestamp is 0. It returns no values: GetAt reads them.
+// Versions is for debugging. It returns the lock of a key and one page of its stored versions. The page has only
+// versions older than the timestamp `before`, or starts with the newest version if `before` is 0. It returns no values:
+// GetAt reads them.
 func (c *Client) Versions(
 	ctx context.Context, key []byte, before uint64,
 ) (res *vipkvpb.VersionsResponse, err error) {
@@ -23,8 +24,8 @@ func (c *Client) Versions(
 	return res, err
 }
 
-// Locks is for debugging. It returns the keys and streams that transactions have locked, range by range and not at one
-// moment. It ends after the first error.
+// Locks is for debugging. It returns the keys and streams that transactions have locked, reading one range after the
+// other, so the result is not a snapshot. The iteration ends after the first error.
 func (c *Client) Locks(ctx context.Context) iter.Seq2[*vipkvpb.Lock, error] {
 	return func(yield func(*vipkvpb.Lock, error) bool) {
 		for res := (*vipkvpb.LocksResponse)(nil); res == nil || len(res.ResumeToken) > 0; {

@@ -16,17 +16,17 @@ type DeleteRangeOptions struct {
 
 // Deleted reports the progress of a DeleteRange.
 type Deleted struct {
-	Keys uint64 // number of deleted keys; too small if an answer was lost
-	// Next is the key at which the deletion continues, and At is its timestamp. To delete the rest after an error, call
-	// DeleteRange again with Next as start and At as DeleteRangeOptions.At.
+	Keys uint64 // number of deleted keys; may be too low if a step was retried
+	// Next is the key at which the deletion continues, and At is the timestamp that was used as DeleteRangeOptions.At.
+	// To delete the rest after an error, call DeleteRange again with Next as start and At as DeleteRangeOptions.At.
 	Next []byte
 	At   uint64
 }
 
-// DeleteRange deletes the keys in [start, end); an empty end is the end of all keys. Keys that are written meanwhile
-// stay. It deletes in key order, in steps of up to 10,000 keys, and Options.Timeout applies to each step. Each step is
-// atomic but the whole call is not, so after an error some keys may have been deleted. Tx.DeleteRange deletes all or
-// none.
+// DeleteRange deletes the keys in [start, end); an empty end is the end of all keys. Keys that are written during the
+// call are kept. DeleteRange deletes in key order, in steps of up to 10,000 keys, and Options.Timeout applies to each
+// step. Each step is atomic but the whole call is not, so after an error some keys may have been deleted.
+// Tx.DeleteRange deletes all or none.
 func (c *Client) DeleteRange(
 	ctx context.Context, start, end []byte, o DeleteRangeOptions,
 ) (d Deleted, err error) {
@@ -54,8 +54,8 @@ func (c *Client) DeleteRange(
 
 // Tx.DeleteRange deletes at most this many keys and bytes of keys. These are the limits of a Commit.
 const (
-	txnDeletesMax  = 100_000
-	txnDeleteBytes = 4 << 20
+	txnDeletesMax     = 100_000
+	txnDeleteBytesMax = 4 << 20
 )
 
 // DeleteRange deletes the keys in [start, end) that the transaction sees; an empty end is the end of all keys. It reads
@@ -71,8 +71,8 @@ func (tx *Tx) DeleteRange(ctx context.Context, start, end []byte) error {
 		if found = append(found, item.Key); len(found) > txnDeletesMax {
 			return rpcerr.TooLarge("number of keys to delete", len(found), txnDeletesMax)
 		}
-		if size += len(item.Key); size > txnDeleteBytes {
-			return rpcerr.TooLarge("size of the keys to delete", size, txnDeleteBytes)
+		if size += len(item.Key); size > txnDeleteBytesMax {
+			return rpcerr.TooLarge("size of the keys to delete", size, txnDeleteBytesMax)
 		}
 	}
 	for _, key := range found {

@@ -10,9 +10,9 @@
 //
 // The client caches no data. If the outcome of a write is unknown, the call returns an *rpcerr.AmbiguousError.
 //
-// A call consists of one or more attempts, each sent to one endpoint (a node's address). A route names a range's
-// bounds, leader and replicas. A request id identifies a write, so that the cluster executes it only once, no matter
-// how often it is retried.
+// A call consists of one or more attempts, each sent to one endpoint (a node's address). The cluster divides the keys
+// into ranges. A route is the client's cached record of a range's bounds, leader and replicas. A request id identifies
+// a write, so that the cluster executes it only once, no matter how often it is retried.
 //
 // The life of one call:
 //
@@ -20,15 +20,15 @@
 //  2. While the cluster is overloaded, the call waits in the gate, which limits the attempts in flight.
 //  3. Client.endpointsFor looks the key up in the route cache, or asks KV.Locate on a miss. pool.pick chooses the
 //     leader's endpoint, or another one if the leader is unknown or does not answer.
-//  4. The first attempt at a write makes its request id from the cluster's time.
+//  4. For a write, the first attempt generates the request id, which contains the cluster's current time.
 //  5. Client.attempt sends the request. If there are other endpoints to try, the attempt has its own, shorter deadline.
-//     Calls to one node share a stream (package pipe), unless the node is of an earlier version.
-//  6. After an error, Client.handleError decides whether to give up, try another endpoint, or wait and retry. NotLeader
-//     and StaleEpoch also correct the route cache.
+//     Calls to one node share a gRPC stream (package pipe), unless the node is too old to support that.
+//  6. After an error, Client.handleError decides whether to give up, try another endpoint, or wait and retry. It also
+//     corrects the route cache after NotLeader (the leader has changed) and StaleEpoch (the range has changed).
 //  7. Client.finalError builds the error that is returned to the caller.
 //
-// The machine's clock may be wrong. The cluster refuses a write with a request id whose time is more than ten minutes
-// in the past or more than a second in the future, so the client makes ids from the cluster's time. Responses to Locate
+// The cluster refuses a write if the time in its request id is more than ten minutes in the past or more than a second
+// in the future. The local clock may be wrong, so the client uses the cluster's time for its ids. Responses to Locate
 // and to writes carry that time, and so does the error RequestOutsideWindow. After this error, the client retries with
 // a new id if that is safe (I1).
 //
@@ -42,21 +42,22 @@
 // returns an AmbiguousError, unless the error proves otherwise (see rpcerr.Settles).
 //
 // Invariants.
-//   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Before
-//     that, the client may replace an id that it generated itself, if the cluster rejects it as too old or too new.
+//   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Until
+//     then, the client may replace an id that it generated itself, if the cluster rejects the id as too old or too new.
 //   - I2. After an attempt that may have been executed, the call returns success, an error that proves that no attempt
-//     took effect, or an AmbiguousError; never a plain failure.
+//     took effect, or an AmbiguousError. It returns no other error.
 //   - I3. The credential is sent only over TLS, to a server with a certificate that is valid for the dialled host and
 //     signed by the authority that the credential names (or by one of Options.Roots). With Options.Plaintext it is sent
-//     only to loopback addresses. The same rules hold for endpoints that a server names.
-//   - I4. The route cache is a hint: a wrong route costs a hop, never a wrong answer. Routes do not overlap.
+//     only to loopback addresses. The same rules hold for endpoints that the client learns from a server.
+//   - I4. The route cache is a hint: a wrong route may cost an extra network hop, but never causes a wrong answer.
+//     Routes do not overlap.
 //
-// Goroutines and locks. The package starts a goroutine only for Transaction.Progress; gRPC and package pipe own those
-// of the connections until Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O. A Client is safe
-// for concurrent use.
+// Goroutines and locks. The package starts a goroutine only for Transaction.Progress; the goroutines of the connections
+// belong to gRPC and package pipe, and end with Client.Close. routeCache.mu, pool.mu and gate.mu are never held across
+// I/O. A Client is safe for concurrent use.
 //
-// How to test it: go test ./kv/client. Package clienttest has an in-memory server that follows the comments in
-// proto/vipkv/v1, with fault injection.
+// How to test it: go test ./kv/client. Package clienttest has an in-memory server that implements the API of
+// proto/vipkv/v1 and can inject faults.
 //
 // Decided in ADR 0014 (TLS for clients), 0015 (request ids), 0026 (pipes).
 package client

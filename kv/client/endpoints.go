@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	endpointsMax  = 256              // open connections; evicted in LRU order
-	messageMax    = 32 << 20         // bytes; enough for a 16 MiB Commit with its framing
-	avoidFor      = time.Second      // how long an endpoint that did not answer is tried last
-	keepaliveTime = 10 * time.Second // also sets TCP_USER_TIMEOUT, which ends dead connections
+	endpointsMax    = 256              // limit on open connections; evicted in LRU order
+	messageBytesMax = 32 << 20         // enough for a 16 MiB Commit with its framing
+	avoidFor        = time.Second      // how long an endpoint that did not answer is tried last
+	keepaliveTime   = 10 * time.Second // also sets TCP_USER_TIMEOUT, which ends dead connections
 )
 
 var errClosed = errors.New("the client is closed")
@@ -33,17 +33,18 @@ type pool struct {
 	// Immutable.
 	seeds     []string // Options.Endpoints
 	trust     *trust   // nil: connections are not encrypted
-	plaintext bool     // connections may go to loopback addresses only
+	plaintext bool     // Options.Plaintext: connect to loopback addresses only
 	world     *World
 
 	mu struct { // never held across I/O
 		sync.Mutex
 		closed    bool
 		endpoints map[string]*endpoint
-		preferred int // index into seeds: the endpoint of calls without a route
+		preferred int // index of the seed that calls without a route try first
 	}
 }
 
+// endpoint is the connection to one node, and the node's recent history.
 type endpoint struct {
 	conn       grpc.ClientConnInterface
 	lastUsed   time.Time // time of the last use, for eviction
@@ -82,7 +83,7 @@ func newPool(o Options) (*pool, error) {
 		if p.mu.endpoints[s] != nil {
 			continue
 		}
-		p.mu.Lock() // the handshakes of earlier endpoints may already be reading the map
+		p.mu.Lock() // onHandshake may already be reading the map for an earlier endpoint
 		conn, err := p.connectLocked(s)
 		p.mu.Unlock()
 		if err != nil {
@@ -132,7 +133,7 @@ func (p *pool) dial(addr string, customDial dialer) (*pipe.Conn, error) {
 	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageMax), grpc.MaxCallSendMsgSize(messageMax)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 500 * time.Millisecond,
@@ -141,7 +142,7 @@ func (p *pool) dial(addr string, customDial dialer) (*pipe.Conn, error) {
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.
-		grpc.WithStaticStreamWindowSize(messageMax), grpc.WithStaticConnWindowSize(messageMax),
+		grpc.WithStaticStreamWindowSize(messageBytesMax), grpc.WithStaticConnWindowSize(messageBytesMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
 	}
 	if customDial != nil {
@@ -194,7 +195,7 @@ func (p *pool) evictLocked() {
 	delete(p.mu.endpoints, oldest)
 }
 
-// pick chooses the endpoint for the next attempt. The candidates are the given addresses, followed by the seeds. It
+// pick chooses the endpoint for the next attempt. The candidates are the addresses in first, followed by the seeds. It
 // prefers, in this order:
 //  1. the endpoint that this call has tried least often,
 //  2. an endpoint that has not failed recently,
@@ -239,7 +240,8 @@ func (p *pool) pick(first []string, tried map[string]int) (
 	return addr, conn, hasOthers, err
 }
 
-// setResponsive records whether addr gave an answer.
+// setResponsive records whether addr answered an attempt. If it did not, pick prefers other endpoints for the duration
+// avoidFor.
 func (p *pool) setResponsive(addr string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 // FollowerOptions limits how stale the reads of a FollowerReader may be.
 type FollowerOptions struct {
 	// MaxStaleness guarantees that a read sees every write that was acknowledged at least this long before the call. A
-	// follower contacts its leader about once per MaxStaleness, or for every read if it is 0. It does not apply to
-	// reads at a given timestamp.
+	// follower contacts its leader about once per MaxStaleness, or for every read if MaxStaleness is 0. Reads at an
+	// explicit timestamp ignore MaxStaleness.
 	MaxStaleness time.Duration
 	// MinAt is the lowest timestamp to read at. Use it to read your own writes. Pass the Written.Version of a write,
 	// which may come from another process, or the timestamp of an earlier read.
@@ -28,7 +28,7 @@ type FollowerOptions struct {
 // concurrent use.
 type FollowerReader struct{ c Client }
 
-// Followers returns a reader that uses c's connections. It is cheap enough to make one for each read.
+// Followers returns a reader that uses c's connections. A reader is cheap, so callers may make a new one for each read.
 func (c *Client) Followers(o FollowerOptions) *FollowerReader {
 	r := &FollowerReader{*c}
 	ms := min(max(o.MaxStaleness.Milliseconds(), 0), 1<<32-1)
@@ -37,7 +37,7 @@ func (c *Client) Followers(o FollowerOptions) *FollowerReader {
 }
 
 // Get returns the value of key at a timestamp, or ErrNotFound. If the timestamp is 0, the follower chooses one. The
-// second result is the timestamp that was used. It is also valid with ErrNotFound.
+// second result is the timestamp that was used, even if the error is ErrNotFound.
 func (r *FollowerReader) Get(ctx context.Context, key []byte, at uint64) (Item, uint64, error) {
 	var res *vipkvpb.GetResponse
 	req := &vipkvpb.GetRequest{Key: key, At: at, Follower: r.c.follower}

@@ -16,14 +16,14 @@ const (
 )
 
 // errNotSent is the error of a call that timed out while waiting at the gate.
-var errNotSent = errors.New("not sent: the cluster does not keep up with the calls of this client")
+var errNotSent = errors.New("not sent: the cluster cannot keep up with this client's calls")
 
-// gate bounds the attempts that a client has in progress. An overloaded cluster would otherwise spend its time on
-// refusals and retries. Calls wait in the client instead, first come, first served. The limit halves when the cluster
-// refuses a call because of load or does not answer in time. While calls are waiting, any other outcome
+// gate limits the number of attempts that a client has in flight. Further calls wait in the client, in order of
+// arrival. Without the limit, an overloaded cluster would spend its time on refusals and retries. The limit halves when
+// the cluster refuses a call because of load or does not answer in time. While calls are waiting, any other outcome
 // raises the limit a little.
 //
-// Call gate.Take before an attempt and gate.leave after it.
+// Call gate.Acquire before an attempt and gate.leave after it.
 type gate struct {
 	*wait.Turns[gateKey]
 
@@ -40,7 +40,8 @@ func newGate(w wait.Scheduler) *gate {
 	return &gate{Turns: wait.NewTurns[gateKey](gateStart, w), limit: gateStart}
 }
 
-// leave ends an attempt. overloaded means that the cluster refused it because of load, or did not answer in time.
+// leave ends an attempt and adjusts the limit. overloaded means that the cluster refused the attempt because of load,
+// or did not answer in time.
 func (g *gate) leave(overloaded bool, now time.Time) {
 	waited := g.Release(gateKey{})
 	g.mu.Lock()

@@ -47,8 +47,8 @@ type Condition struct {
 	Version uint64
 }
 
-// Unchanged is a condition of a Transaction: no key in [Start, End) was written or deleted after Since, the timestamp
-// of a Scan. An empty End is the end of all keys.
+// Unchanged is a condition of a Transaction: no key in [Start, End) was written or deleted after the timestamp Since.
+// Use it to check that the result of a Scan at that timestamp is still current. An empty End means no upper bound.
 type Unchanged struct {
 	Start, End []byte
 	Since      uint64
@@ -91,7 +91,7 @@ func (c *Client) Get(ctx context.Context, key []byte) (Item, error) {
 	return c.GetAt(ctx, key, 0)
 }
 
-// GetAt returns the value that key had at a timestamp. 0: now.
+// GetAt returns the value that key had at a timestamp, or ErrNotFound. The timestamp 0 means now.
 func (c *Client) GetAt(ctx context.Context, key []byte, at uint64) (Item, error) {
 	var res *vipkvpb.GetResponse
 	req := &vipkvpb.GetRequest{Key: key, At: at}
@@ -183,8 +183,8 @@ func (c *Client) Add(
 	})
 }
 
-// SetMax sets the number stored in key to the maximum of its current value and n, and returns the result. It treats
-// stored values and missing keys like Add.
+// SetMax sets the number stored in key to the maximum of its current value and n, and returns the result. As for Add,
+// the stored value must be a decimal integer, and a key that does not exist counts as 0.
 func (c *Client) SetMax(
 	ctx context.Context, key []byte, n int64, o NumberOptions,
 ) (int64, Written, error) {
@@ -195,6 +195,7 @@ func (c *Client) SetMax(
 	})
 }
 
+// updateNumber implements Add and SetMax.
 func (c *Client) updateNumber(
 	ctx context.Context, name string, key []byte, req requestWithID,
 	send func(context.Context, vipkvpb.KVClient, ...grpc.CallOption) (*vipkvpb.NumberResponse, error),
@@ -213,13 +214,13 @@ func (c *Client) updateNumber(
 
 // Commit executes t as a whole or not at all. If the outcome is unknown, the error is an *UnresolvedError.
 //
-// If one of t's appends has client ids that its stream already contains, nothing is written. Commit still succeeds,
-// with Written.Duplicate set, in two cases:
+// If one of t's appends has records whose Record.ClientID is already in the stream, nothing is written. Commit then
+// still succeeds, with Written.Duplicate set, in two cases:
 //   - An earlier attempt with the same request id was executed.
 //   - t has no mutations, and the records of all its appends are already stored.
 //
-// Otherwise it returns a *rpcerr.StreamConflictError, whose DuplicateSeq is the sequence number of the first duplicate
-// record.
+// In all other cases of duplicate records, Commit returns a *rpcerr.StreamConflictError, whose DuplicateSeq is the
+// sequence number of the first duplicate record.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID)}
 	for _, x := range t.Conditions {
@@ -278,7 +279,7 @@ type ScanOptions struct {
 	Start       []byte // inclusive; empty: from the first key
 	End         []byte // exclusive; empty: to the last key
 	Reverse     bool
-	Limit       int    // items in all; 0: no limit
+	Limit       int    // maximum number of items over all pages; 0: no limit
 	PageItems   int    // items per page; 0: 1,000; at most 10,000
 	PageBytes   int    // bytes per page; 0: 4 MiB, which is also the maximum
 	At          uint64 // timestamp of the read, for all pages; 0: now
@@ -289,11 +290,11 @@ type ScanOptions struct {
 // ScanPage is one page of a Scan.
 type ScanPage struct {
 	Items       []Item
-	ResumeToken []byte // empty: no more
+	ResumeToken []byte // pass it in ScanOptions for the next page; empty on the last page
 	At          uint64 // timestamp of the read
 }
 
-// Scan reads the keys of a span in order, page by page, all at one timestamp. It ends after the first error.
+// Scan reads the keys of a span in order, page by page, all at one timestamp. The iteration ends after the first error.
 func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		left := o.Limit
@@ -321,8 +322,8 @@ func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error]
 	}
 }
 
-// ScanPage reads one page of items. Both o.PageItems and o.Limit bound their number. To read the next page, set
-// ResumeToken.
+// ScanPage reads one page of items. Both o.PageItems and o.Limit bound their number. To read the next page, copy the
+// page's ResumeToken to o.
 func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (ScanPage, error) {
 	if o.Limit < 0 || o.PageItems < 0 || o.PageBytes < 0 {
 		return ScanPage{}, rpcerr.Invalid("limit", "is negative")
@@ -340,7 +341,7 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (ScanPage, error) 
 	}
 	op := call{name: "scan", key: routeOfKey(o.Start)}
 	if c.follower == nil && (o.Reverse || len(o.ResumeToken) > 0) {
-		op.key = nil // only the server knows the next key
+		op.key = nil // the page does not begin at o.Start, so its range is unknown
 	}
 	var res *vipkvpb.ScanResponse
 	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
@@ -353,7 +354,8 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (ScanPage, error) 
 	return ScanPage{Items: items(res.Items), ResumeToken: res.ResumeToken, At: res.At}, nil
 }
 
-// PrefixEnd returns the end of the span of all keys with a prefix, or nil if the span has no end.
+// PrefixEnd returns the smallest key that is greater than all keys with the prefix, or nil if there is none. Use it as
+// the end of a scan.
 func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] != 0xFF {
@@ -373,6 +375,7 @@ func items(pb []*vipkvpb.Item) []Item {
 	return out
 }
 
+// fromMillis converts milliseconds since 1970 to a time. 0 becomes the zero time.
 func fromMillis(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}

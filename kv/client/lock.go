@@ -14,6 +14,7 @@ import (
 )
 
 const (
+	// locksMax is the largest number of advisory locks in one transaction.
 	locksMax = 100
 	// conflictLocksMax is the largest number of keys that Txn locks automatically after a conflict.
 	conflictLocksMax = 8
@@ -21,10 +22,13 @@ const (
 	releaseTimeout = time.Second
 )
 
-// locks are the advisory locks of one transaction.
+// locks holds the advisory locks of one transaction (see TxnOptions.Lock). In this file, an attempt is one run of the
+// function passed to Txn, with its commit.
 type locks struct {
-	c     *Client
-	owner RequestID // kept across attempts to keep its priority: the oldest id gets a lock first
+	c *Client
+	// owner identifies the transaction to the cluster, which grants a lock to the oldest waiting id first. All attempts
+	// use the same id, so that the transaction keeps its place in the queue.
+	owner RequestID
 	// keys are locked before each attempt. They are sorted, because transactions that lock keys in the same order
 	// cannot deadlock.
 	keys      [][]byte
@@ -36,9 +40,9 @@ type locks struct {
 // read fixes the transaction's snapshot. If Lock has to wait after that, the lock's holder will probably change the
 // key, and the transaction will have to run again.
 //
-// If transactions wait for each other in a cycle, the youngest one gets a *rpcerr.DeadlockError, which names the cycle.
-// If the function passed to Txn returns that error, Txn runs the function again. Before each further run, Txn takes the
-// locks of the earlier runs, in the order of their keys.
+// If transactions wait for each other in a cycle, the youngest transaction gets a *rpcerr.DeadlockError, which names
+// the cycle. If the function passed to Txn returns that error, Txn runs the function again. Before each further run,
+// Txn acquires all locks that the earlier runs asked for. It takes them in key order, to avoid another deadlock.
 func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 	if err := tx.locks.add(key); err != nil {
 		return err
@@ -92,8 +96,9 @@ func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
 			return err
 		}
 	}
-	l.c.awaited.Add(keys, 1)
-	defer l.c.awaited.Add(keys, -1)
+	l.c.lockWaits.Add(keys, 1)
+	defer l.c.lockWaits.Add(keys, -1)
+	// Use a copy of the Client with lockGate, so that waiting for a lock does not hold up other calls.
 	waiting, began := *l.c, l.c.opts.World.Now()
 	waiting.gate = l.c.lockGate
 	for _, key := range keys {
@@ -129,6 +134,8 @@ func (l *locks) release(ctx context.Context) {
 	l.held, l.requested = nil, nil
 }
 
+// lock sends one request to acquire or release a lock. If held is false after a request to acquire, another transaction
+// still has the lock.
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (held bool, err error) {
 	err = c.do(ctx, call{name: "lock", key: routeOfKey(req.Key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {

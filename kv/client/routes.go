@@ -12,33 +12,34 @@ import (
 )
 
 const (
-	routesMax     = 100_000                // a full cache is emptied
+	routesMax     = 100_000                // limit on cached routes; a full cache is emptied
 	locateBackoff = 500 * time.Millisecond // pause after a Locate that failed or found no leader
 	// routeTTL is how long a cached route is used before it is refreshed. Errors alone would not reveal a stale route,
 	// because a former leader silently forwards calls to the new leader.
 	routeTTL = 10 * time.Second
 )
 
-// routeOfKey returns the routing key of a plain key. Routing keys can be compared with the bounds of routes (see
-// package keys).
+// routeOfKey returns the routing key of a key. A routing key is a key or a stream name with a prefix that tells the two
+// apart (see package keys). The bounds of routes are routing keys too.
 func routeOfKey(key []byte) []byte { return append([]byte{byte(keys.SpacePlain)}, key...) }
 
-// routeOfStream returns the routing key for the calls on a stream, which go to the range with the stream's tail.
+// routeOfStream returns the routing key for the calls on a stream, which go to the range that holds the stream's newest
+// records (its tail).
 func routeOfStream(name string) []byte {
 	return append(keys.AppendStream([]byte{byte(keys.SpaceStreams)}, name), keys.PartTail)
 }
 
 // route is a range as a server last described it; immutable.
 type route struct {
-	start, end []byte // an empty end: up to the end of the tenant
+	start, end []byte // routing keys; an empty end means no upper bound
 	rangeID    uint64
-	version    uint64 // the version of the range's epoch
-	leader     string // empty: unknown
-	replicas   []string
+	version    uint64    // epoch version; it grows when the range's bounds change
+	leader     string    // endpoint of the leader; empty: unknown
+	replicas   []string  // endpoints of all replicas
 	learnedAt  time.Time // when the server's answer arrived
 }
 
-// fresh reports whether the route names a leader and was learned lately. A nil route is not fresh.
+// fresh reports whether the route names a leader and is at most routeTTL old. A nil route is not fresh.
 func (r *route) fresh(now time.Time) bool {
 	return r != nil && r.leader != "" && now.Sub(r.learnedAt) <= routeTTL
 }
@@ -48,7 +49,7 @@ func (r *route) overlaps(o *route) bool {
 		(len(r.end) == 0 || bytes.Compare(o.start, r.end) < 0)
 }
 
-// routeCache has the known routes to the tenant's ranges.
+// routeCache holds the known routes to the tenant's ranges.
 type routeCache struct {
 	locating chan struct{} // holds one token while a Locate is in progress
 
@@ -80,7 +81,8 @@ func (c *routeCache) find(key []byte) *route {
 	return r
 }
 
-// update adds routes from a server's answer. It ignores a route if a newer version of the same range is known.
+// update adds routes from a server's answer. A new route replaces the cached routes that it overlaps, unless one of
+// them is a newer version of the same range.
 func (c *routeCache) update(ranges []*vipkvpb.RangeRoute, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +117,7 @@ func (c *routeCache) setLeader(rangeID uint64, endpoint string) {
 	c.setLeaderWhere(func(r *route) bool { return r.rangeID == rangeID }, endpoint)
 }
 
-// dropLeader marks an endpoint that does not answer as no longer the leader of any range.
+// dropLeader clears the leader in all routes whose leader is endpoint. It is called when the endpoint does not answer.
 func (c *routeCache) dropLeader(endpoint string) {
 	c.setLeaderWhere(func(r *route) bool { return r.leader == endpoint }, "")
 }

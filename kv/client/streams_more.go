@@ -10,9 +10,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Replace gives a record a new body and returns its new version. If the record's version is not r.Version any more,
-// the call fails with *rpcerr.ConditionFailedError. If r.Seq is after the stream's last record, it fails with the
-// status code NotFound, and so does Redact.
+// Replace sets the body of record number r.Seq to r.Body, and returns the record's new version. If the record's current
+// version is not r.Version, the call fails with *rpcerr.ConditionFailedError. If r.Seq is after the stream's last
+// record, it fails with the status code NotFound, and so does Redact.
 func (c *Client) Replace(ctx context.Context, stream string, r Record) (version uint64, err error) {
 	req := &vipkvpb.ReplaceRequest{
 		Stream: []byte(stream), Seq: r.Seq, Body: r.Body, IfVersion: r.Version,
@@ -41,8 +41,9 @@ func (c *Client) Redact(
 	return res.GetVersion(), err
 }
 
-// Retain sets how long a stream keeps its records. keep must be at least a minute, or 0 to keep records forever. Older
-// records are truncated within an hour. The call fails with the status code NotFound if the stream does not exist.
+// Retain sets how long a stream keeps its records. The duration must be at least a minute, or 0 to keep records
+// forever. Older records are truncated within an hour. The call fails with the status code NotFound if the stream does
+// not exist.
 func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) error {
 	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: ceilMs(keep),
 		RequestId: requestID(RequestID{})}
@@ -53,7 +54,7 @@ func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) 
 		}})
 }
 
-// Heads returns the states of at most 1,000 streams, in the order of streams.
+// Heads returns the states of at most 1,000 streams, in the order of the given names.
 func (c *Client) Heads(ctx context.Context, streams []string) ([]Head, error) {
 	if len(streams) == 0 {
 		return nil, nil
@@ -84,7 +85,8 @@ type NamedHead struct {
 	Head Head
 }
 
-// Streams returns the streams with a name prefix, in the order of their names. It ends after the first error.
+// Streams returns the streams with a name prefix, in the order of their names. The iteration ends after the first
+// error.
 func (c *Client) Streams(ctx context.Context, prefix string) iter.Seq2[NamedHead, error] {
 	return func(yield func(NamedHead, error) bool) {
 		req := &vipkvpb.ListRequest{Prefix: []byte(prefix), Limit: 1000}

@@ -48,7 +48,8 @@ func authorityOf(text string) (string, error) {
 	return p.Authority, nil
 }
 
-// checkCredential checks that another credential may be sent to the same servers.
+// checkCredential returns an error if the credential must not be sent to the servers that t trusts, because it is
+// malformed or names another authority.
 func (t *trust) checkCredential(text string) error {
 	if t == nil || t.roots != nil {
 		return nil
@@ -77,8 +78,8 @@ func (t *trust) config(host string) *tls.Config {
 	return &tls.Config{
 		ServerName: host, MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"},
 		DynamicRecordSizingDisabled: true,
-		// Each address needs its own session cache. A cache is keyed by host name alone, so nodes on the same host
-		// would overwrite each other's sessions.
+		// Each address needs its own session cache. Sessions are cached by host name alone, so in a shared cache, nodes
+		// on the same host would overwrite each other's sessions.
 		ClientSessionCache: tls.NewLRUClientSessionCache(1),
 		// The standard verification cannot select a root by its fingerprint, so trust.verify replaces it.
 		// VerifyConnection is also called when a session is resumed.
@@ -134,21 +135,21 @@ type reportingTLS struct {
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (j reportingTLS) ClientHandshake(
+func (r reportingTLS) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := j.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	err = explainTLSError(err)
 	var untrusted *untrustedError
 	if err == nil || errors.As(err, &untrusted) {
-		j.onHandshake(err)
+		r.onHandshake(err)
 	}
 	return conn, info, err
 }
 
 // Clone implements credentials.TransportCredentials.
-func (j reportingTLS) Clone() credentials.TransportCredentials {
-	return reportingTLS{j.TransportCredentials.Clone(), j.onHandshake}
+func (r reportingTLS) Clone() credentials.TransportCredentials {
+	return reportingTLS{r.TransportCredentials.Clone(), r.onHandshake}
 }
 
 // explainTLSError returns a more helpful error if err shows that the server does not speak TLS. Otherwise it returns

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// txnAttempts bounds the attempts of Txn.
-	txnAttempts = 100
+	// txnAttemptsMax is the maximum number of times that Txn runs its function.
+	txnAttemptsMax = 100
 	// The pause after a conflict doubles from txnPauseMin to txnPauseMax. Each pause is shortened by a random amount.
 	txnPauseMin = 2 * time.Millisecond
 	txnPauseMax = 100 * time.Millisecond
-	// batchGetMax is the number of keys that a BatchGet may have.
+	// batchGetMax is the maximum number of keys in a BatchGet.
 	batchGetMax = 1000
 )
 
@@ -30,14 +30,15 @@ const (
 // writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
 // passed to Txn has returned.
 type Tx struct {
-	c       *Client
-	at      uint64            // timestamp of the reads; 0: nothing was read yet
-	read    map[string]uint64 // version of each key that was read; 0: it did not exist
-	scanned []Unchanged       // spans that were read
-	Transaction
-	writes map[string]int // index of each key's mutation
-	// numberChanges holds, for each key, the Add and SetMax calls since its last Put or Delete, in order. They move
-	// here from Numbers before each read or write (indexNumbers), and back before the commit (foldNumbers).
+	c           *Client
+	at          uint64            // timestamp of the reads; 0: nothing was read yet
+	read        map[string]uint64 // version of each key that was read; 0: it did not exist
+	scanned     []Unchanged       // spans that were read
+	Transaction                   // collects the writes for the commit
+	writes      map[string]int    // for each written key, its index in Mutations
+	// numberChanges holds, for each key, the Add and SetMax calls since its last Put or Delete, in order. Add and
+	// SetMax first append to Numbers. Before each read or write, indexNumbers moves those entries here. Before the
+	// commit, foldNumbers reduces them to one entry of Numbers or Mutations per key.
 	numberChanges map[string][]NumberChange
 	locks         *locks
 }
@@ -60,10 +61,10 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // through tx. If f returns an error, Txn writes nothing and returns that error.
 //
 // After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
-// (see TxnOptions.Lock). If other transactions of this client are already waiting to lock one of these keys, an attempt
-// without locks does not commit, and is retried with locks.
+// (see TxnOptions.Lock). Txn also switches to locks without a conflict: if other transactions of this client are
+// waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
 //
-// After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve finds that out.
+// After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve determines the outcome.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
 	return c.TxnWith(ctx, TxnOptions{}, f)
 }
@@ -93,16 +94,16 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 			return written, err
 		}
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
-		if attempt == txnAttempts || c.opts.World.Wait.Sleep(ctx, wait) != nil {
-			err = fmt.Errorf("others changed the keys during each of %d attempts: %w", attempt, err)
+		if attempt == txnAttemptsMax || c.opts.World.Wait.Sleep(ctx, wait) != nil {
+			err = fmt.Errorf("the transaction had a conflict in each of %d attempts: %w", attempt, err)
 			return Written{}, errors.Join(err, ctx.Err())
 		}
 		pause = min(2*pause, txnPauseMax)
 	}
 }
 
-// attemptTxn runs f once and commits. conflict is true if the attempt has no effect because others have changed or
-// locked keys.
+// attemptTxn runs f once and commits. conflict is true if other transactions changed or locked the attempt's keys. The
+// attempt then had no effect and should be retried.
 func (c *Client) attemptTxn(
 	ctx context.Context, o TxnOptions, l *locks, f func(tx *Tx) error,
 ) (w Written, conflict bool, err error) {
@@ -118,8 +119,9 @@ func (c *Client) attemptTxn(
 		_, conflict = errors.AsType[*rpcerr.DeadlockError](err)
 		return Written{}, conflict, err
 	}
-	if len(l.keys) == 0 && c.awaited.Any(tx.conflictKeys()) {
-		// A commit would probably fail, or else overtake the waiting transactions and make one of them fail.
+	if len(l.keys) == 0 && c.lockWaits.Any(tx.conflictKeys()) {
+		// Other transactions are queued for the locks on these keys. Committing now would probably fail with a
+		// conflict. If it succeeded, it would cause a conflict for one of them. So retry with locks.
 		tx.lockAfterConflict()
 		return Written{}, true, rpcerr.Throttled("other transactions wait for the keys", 0)
 	}
@@ -127,18 +129,19 @@ func (c *Client) attemptTxn(
 	if _, conflict = errors.AsType[*rpcerr.ConditionFailedError](err); conflict {
 		tx.lockAfterConflict()
 	}
-	// After an AmbiguousError, an earlier attempt of the commit may still take effect.
+	// After an AmbiguousError, an earlier attempt of the commit may still take effect. Running f again could then apply
+	// its writes twice.
 	return w, conflict && !isAmbiguous(err), err
 }
 
-// commit sends the writes, with the reads as conditions. A transaction without writes sends nothing, because all its
-// reads were made at one timestamp.
+// commit sends the writes, with the reads as conditions. A transaction without writes sends nothing: its reads were all
+// made at one timestamp, so they need no check.
 func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
 		return Written{Version: tx.at}, nil
 	}
 	if snapshot && tx.at != 0 {
-		if err := tx.watchOnlyWrites(ctx); err != nil {
+		if err := tx.checkOnlyWrittenKeys(ctx); err != nil {
 			return Written{}, err
 		}
 	}
@@ -149,9 +152,9 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	return tx.c.Commit(ctx, tx.Transaction)
 }
 
-// watchOnlyWrites prepares a commit under snapshot isolation, which checks only the written keys for conflicts. It
+// checkOnlyWrittenKeys prepares a commit under snapshot isolation, which checks only the written keys for conflicts. It
 // clears tx.scanned and sets tx.read to the versions that the written keys had at tx.at.
-func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
+func (tx *Tx) checkOnlyWrittenKeys(ctx context.Context) error {
 	versions, unread := map[string]uint64{}, [][]byte(nil)
 	watch := func(key []byte) {
 		version, ok := tx.read[string(key)]
@@ -163,7 +166,7 @@ func (tx *Tx) watchOnlyWrites(ctx context.Context) error {
 		watch(m.Key)
 	}
 	for _, n := range tx.Numbers {
-		if tx.hasRead(n.Key) { // a blind update of a number needs no conflict check
+		if tx.hasRead(n.Key) { // a number that was changed but not read needs no conflict check
 			watch(n.Key)
 		}
 	}
@@ -204,7 +207,7 @@ func (tx *Tx) Get(ctx context.Context, key []byte) (Item, error) {
 	return tx.applyChanges(key, item, err == nil)
 }
 
-// get returns the value of a key before the changes in tx.changes, or ErrNotFound.
+// get returns the value of a key without applying tx.numberChanges, or ErrNotFound.
 func (tx *Tx) get(ctx context.Context, key []byte) (Item, error) {
 	if i, ok := tx.writes[string(key)]; ok {
 		if tx.Mutations[i].Delete {
@@ -245,9 +248,9 @@ func (tx *Tx) Write(m Mutation) {
 	tx.Mutations = append(tx.Mutations, m)
 }
 
-// Append adds records to the end of a stream. They get their numbers when the transaction commits: Written.Appended has
-// one outcome for each stream, in the order of their first appends. For records that the stream has already, see
-// Client.Commit.
+// Append adds records to the end of a stream. They get their sequence numbers when the transaction commits:
+// Written.Appended has one outcome for each stream, in the order of their first appends. Client.Commit describes the
+// handling of records whose ClientID is already in the stream.
 func (tx *Tx) Append(stream string, records ...Record) {
 	i := slices.IndexFunc(tx.Appends, func(a Append) bool { return a.Stream == stream })
 	if i >= 0 {
@@ -264,6 +267,7 @@ func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error
 	return tx.scan(ctx, ScanOptions{Start: start, End: end})
 }
 
+// scan implements Scan. It adds the part of the span that the caller has seen to tx.scanned.
 func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		var seen []byte // the end of the part that the caller has seen
@@ -288,12 +292,15 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 // merged returns the stored items of a span together with the transaction's own writes.
 func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		own := tx.ownKeys(o.Start, o.End) // those that are not yielded yet
-		// show yields a key as the transaction sees it. item is the stored one, if the key exists.
+		own := tx.ownKeys(o.Start, o.End) // keys changed by tx that have not been yielded yet
+		// show yields a key with the transaction's changes applied, or skips it if it is deleted. If exists is true,
+		// item is the stored item. Otherwise only item.Key is set.
 		show := func(item Item, exists bool) bool {
 			if i, written := tx.writes[string(item.Key)]; written {
 				item, exists = tx.Mutations[i].item(), !tx.Mutations[i].Delete
-			} else if !item.Expires.IsZero() { // an Unchanged condition does not detect expiry
+			} else if !item.Expires.IsZero() {
+				// The span's Unchanged condition would not notice that the key expires before the commit, so the key
+				// gets its own condition.
 				tx.read[string(item.Key)] = item.Version
 			}
 			switch {

@@ -13,7 +13,7 @@ import (
 
 // Add adds to the number in a key, as Client.Add does. Later reads of the transaction show the result. Add does not
 // read the key, so other changes of the key do not make the transaction run again. If the value is not a number or the
-// result does not fit into 64 bits, such a read or the commit fails with *rpcerr.NotNumberError.
+// result does not fit into 64 bits, a later read of the key, or the commit, fails with *rpcerr.NotNumberError.
 func (tx *Tx) Add(key []byte, by int64) {
 	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: by})
 }
@@ -24,7 +24,7 @@ func (tx *Tx) SetMax(key []byte, n int64) {
 	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: n, SetMax: true})
 }
 
-// indexNumbers moves tx.Numbers to tx.changes.
+// indexNumbers moves the entries of tx.Numbers to tx.numberChanges.
 func (tx *Tx) indexNumbers() {
 	for _, n := range tx.Numbers {
 		if tx.numberChanges == nil {
@@ -45,14 +45,16 @@ func (tx *Tx) applyChanges(key []byte, before Item, exists bool) (Item, error) {
 	return Item{Key: key, Value: strconv.AppendInt(nil, result, 10), Expires: before.Expires}, nil
 }
 
-// foldNumbers leaves one mutation or one element of tx.Numbers for each key, as a Commit requires.
+// foldNumbers reduces each key's entries in tx.numberChanges to a single change, because a Commit allows only one
+// change per key. If the transaction has put or deleted the key, the result goes into that mutation. Otherwise it is
+// appended to tx.Numbers.
 func (tx *Tx) foldNumbers(ctx context.Context) error {
 	tx.indexNumbers()
 	for _, name := range slices.Sorted(maps.Keys(tx.numberChanges)) {
 		key, changes := []byte(name), tx.numberChanges[name]
 		i, written := tx.writes[name]
-		if one, ok := combine(changes); ok && !written {
-			tx.Numbers = append(tx.Numbers, one)
+		if change, ok := combine(changes); ok && !written {
+			tx.Numbers = append(tx.Numbers, change)
 			continue
 		}
 		before, err := tx.get(ctx, key)
@@ -65,9 +67,10 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 			return err
 		case written:
 			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, result, 10), false
-		case result >= was: // unlike a put, a NumberChange keeps the key's time to live
+		case result >= was:
+			// Use a NumberChange here and below, because a put would clear the key's time to live.
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result, SetMax: true})
-		case result-was < 0:
+		case result-was < 0: // the number decreases, and the difference does not overflow
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result - was})
 		default:
 			return notNumber("the change is too large for 64 bits")
@@ -78,13 +81,13 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 
 // combine merges changes into a single equivalent change. ok is false if they mix Add and SetMax, or if their sum
 // overflows.
-func combine(changes []NumberChange) (one NumberChange, ok bool) {
-	one = changes[0]
-	if slices.ContainsFunc(changes, func(c NumberChange) bool { return c.SetMax != one.SetMax }) {
-		return one, false
+func combine(changes []NumberChange) (merged NumberChange, ok bool) {
+	merged = changes[0]
+	if slices.ContainsFunc(changes, func(c NumberChange) bool { return c.SetMax != merged.SetMax }) {
+		return merged, false
 	}
-	one.N, ok = changeNumber(one.N, changes[1:])
-	return one, ok
+	merged.N, ok = changeNumber(merged.N, changes[1:])
+	return merged, ok
 }
 
 // changeValue returns the number in a value before and after the changes, by the rules of KV.Add and KV.SetMax.
