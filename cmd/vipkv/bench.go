@@ -21,7 +21,7 @@ type benchOptions struct {
 	keys      int
 	streams   int
 	accounts  int
-	method    string  // how a number is changed: add, read or lock
+	method    string  // the flag --by: add, read or lock
 	rate      float64 // operations started per second; 0: each caller waits for its previous operation
 	failedMax float64 // percentage of the operations that may fail
 }
@@ -37,8 +37,8 @@ func (o *benchOptions) validate() error {
 		return usagef("", "--callers is empty")
 	case o.duration < 100*time.Millisecond:
 		return usagef("", "--duration must be at least 100ms")
-	case o.valueSize < 0 || o.valueSize > valueMax:
-		return usagef("", "--value-size must be 0 to %d", valueMax)
+	case o.valueSize < 0 || o.valueSize > valueBytesMax:
+		return usagef("", "--value-size must be 0 to %d", valueBytesMax)
 	case o.keys < 1 || o.streams < 1:
 		return usagef("", "--keys and --streams must be positive")
 	case o.accounts < 2:
@@ -106,15 +106,17 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 	f.IntVar(&o.valueSize, "value-size", 256, "size of a value or a record in bytes")
 	f.IntVar(&o.keys, "keys", 100_000, "number of different keys (put, get)")
 	f.IntVar(&o.streams, "streams", 1000, "number of different streams (append)")
-	f.IntVar(&o.accounts, "accounts", 10, "number of keys, from bench/account/00000 on (transfer)")
+	f.IntVar(&o.accounts, "accounts", 10, "number of different accounts (transfer)")
 	f.StringVar(&o.method, "by", "read",
-		"add: without reading; read: read, then write; lock: lock, read, write (increment, transfer)")
-	f.Float64Var(&o.rate, "rate", 0, "operations a second, instead of --callers")
+		"how increment and transfer change a number: add (no read), read (read, then write),\n"+
+			"or lock (lock, read, then write)")
+	f.Float64Var(&o.rate, "rate", 0, "operations to start per second; replaces --callers")
 	f.Float64Var(&o.failedMax, "failed-max", 0, "percentage of operations that may fail or be refused")
 	return c
 }
 
-// benchRuns returns the measurements up to the first one that fails.
+// benchRuns makes one measurement for each number of callers, or a single one with --rate. If a measurement fails,
+// benchRuns returns the earlier results together with the error.
 func benchRuns(
 	ctx context.Context, op benchOp, o benchOptions,
 ) (runs []benchResult, err error) {

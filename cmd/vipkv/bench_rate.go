@@ -23,7 +23,7 @@ var errBenchBehind = errors.New("the cluster is too slow for this rate: 10,000 o
 func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration) (benchResult, error) {
 	var mu sync.Mutex // guards sum
 	sum := newBenchCaller()
-	workers := make(chan *benchCaller, benchInFlightMax) // idle callers; a nil entry is created on use
+	workers := make(chan *benchCaller, benchInFlightMax) // idle callers; nil: not created yet
 	for range benchInFlightMax {
 		workers <- nil
 	}

@@ -19,18 +19,19 @@ import (
 const (
 	benchFailuresMax = 100 // a caller that has never succeeded stops after this many errors
 	benchLoaders     = 32  // concurrent commits of benchLoad
-	benchLoadSize    = 200 // maximum number of keys in one of those commits
+	benchLoadKeys    = 200 // maximum number of keys in one of those commits
 )
 
 // benchOp is the operation that a measurement repeats.
 type benchOp func(ctx context.Context, c *benchCaller) error
 
-// benchCaller holds the state and results of one caller. Only the caller's goroutine uses it.
+// benchCaller holds the state and results of one caller, that is, one goroutine that repeats the operation. Only that
+// goroutine uses it. All results except latency include the warm-up.
 type benchCaller struct {
 	rand     *rand.Rand
-	source   *rand.ChaCha8           // the source of rand; it also fills values
+	source   *rand.ChaCha8           // the source behind rand; also generates values
 	latency  *hdrhistogram.Histogram // microseconds
-	begun    int64                   // operations started; all three counts include the warm-up
+	begun    int64                   // operations started
 	refused  int64                   // failed with ThrottledError or TailFullError
 	errors   int64                   // all other errors
 	busy     time.Duration           // total time spent in operations
@@ -62,8 +63,8 @@ func (c *benchCaller) value(n int) []byte {
 type benchResult struct {
 	Callers    int     `json:"callers"` // 0: at a fixed rate
 	Seconds    float64 `json:"seconds"`
-	Operations int64   `json:"operations"`
-	Rate       float64 `json:"rate"`
+	Operations int64   `json:"operations"` // successful ones, after the warm-up
+	Rate       float64 `json:"rate"`       // Operations per second
 	P50        int64   `json:"p50_us"`
 	P99        int64   `json:"p99_us"`
 	P999       int64   `json:"p999_us"`
@@ -138,6 +139,8 @@ func (c *benchCaller) recordFailure(err error) {
 	}
 }
 
+// loop repeats op up to the time `until`. It records the latency of successful operations that begin at or after the
+// time `from`.
 func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Time) {
 	failures := 0
 	succeeded := false
@@ -167,11 +170,11 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Tim
 	}
 }
 
-// benchLoad writes all keys, many in one Commit.
+// benchLoad writes all keys that benchGet reads, in batches.
 func benchLoad(ctx context.Context, cl *client.Client, o benchOptions) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(benchLoaders)
-	step := min(benchLoadSize, max(1, (2<<20)/(o.valueSize+64)))
+	step := min(benchLoadKeys, max(1, (2<<20)/(o.valueSize+64)))
 	for from := 0; from < o.keys && ctx.Err() == nil; from += step {
 		to := min(from+step, o.keys)
 		g.Go(func() error { return benchLoadBatch(ctx, cl, from, to, o.valueSize) })

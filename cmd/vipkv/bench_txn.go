@@ -54,7 +54,8 @@ func benchChange(
 }
 
 // slowestCallerRatio returns the time that the slowest caller took per successful operation, divided by that of the
-// median caller. It includes the warm-up: the first operation of a starved caller may be its only one.
+// median caller. The warm-up is included, because a starved caller may start only one operation, and do so during the
+// warm-up.
 func slowestCallerRatio(all []*benchCaller) float64 {
 	timePerOp := make([]float64, len(all))
 	for i, c := range all {

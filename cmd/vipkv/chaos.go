@@ -29,7 +29,7 @@ func newChaos(a *app) *cobra.Command {
 func newChaosHeal(a *app) *cobra.Command {
 	var journal string
 	c := &cobra.Command{
-		Use: "heal", Short: "Undo the faults that an interrupted run has left",
+		Use: "heal", Short: "Undo the faults that an interrupted run left active",
 		Long: "Undoes all faults that the journal of a run lists as active. The command can be\n" +
 			"repeated. It reports the faults that cannot be undone, and keeps them in the journal.",
 		Args: argsBetween(0, 0),
@@ -39,7 +39,7 @@ func newChaosHeal(a *app) *cobra.Command {
 			case errors.Is(err, os.ErrNotExist):
 				return failf(exitNotFound, "give the journal of the run with --journal FILE", "%v", err)
 			case errors.Is(err, live.ErrInUse):
-				return failf(exitConflict, "a run undoes its own faults; stop it with Ctrl-C", "%v", err)
+				return failf(exitConflict, "stop the run with Ctrl-C; it then undoes its own faults", "%v", err)
 			}
 			return err
 		},
@@ -64,8 +64,8 @@ func newChaosGuard(a *app) *cobra.Command {
 	return c
 }
 
-// lazyFile creates its file at the first write. The guard logs to such a file, because its standard error is a pipe to
-// the run's process, which may have died.
+// lazyFile creates its file at the first write. The guard logs to such a file and not to standard error. Its standard
+// error is a pipe to the run's process, which may have died.
 type lazyFile struct {
 	path string
 	f    *os.File
@@ -93,7 +93,8 @@ func newChaosFaults(a *app) *cobra.Command {
 		Long: "Lists the faults for the plans of vipkv chaos run. DRIVER is the driver that can inject\n" +
 			"the fault without further configuration. The drivers exec and ssh can inject every fault\n" +
 			"for which the plan has commands. A fault aimed at nodes takes a target: one,\n" +
-			"minority, leader, leader:KEY, placement, all, node:ID.",
+			"minority, leader, leader:KEY, placement, all, node:ID. QUORUM shows whether the fault\n" +
+			"can make a range lose its quorum.",
 		RunE: func(*cobra.Command, []string) error {
 			rows := [][]string{{"FAULT", "DRIVER", "AIMED AT", "QUORUM", "WHAT HAPPENS"}}
 			var out []object
@@ -117,8 +118,8 @@ func newChaosFaults(a *app) *cobra.Command {
 	}
 }
 
-// formatTargets formats a fault's targets for the table. Most faults have a long list of targets, which is shown as
-// "nodes".
+// formatTargets formats a fault's targets for the table. A list of more than two targets, which most faults have, is
+// abbreviated to "nodes".
 func formatTargets(targets []string) string {
 	if len(targets) > 2 {
 		return "nodes"
@@ -174,7 +175,7 @@ func decodePlan(b []byte, p *live.Plan) error {
 		return err
 	}
 	if err := d.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
-		return errors.New("more than one document")
+		return errors.New("the file has more than one YAML document")
 	}
 	_, err := p.Complete()
 	return err

@@ -26,14 +26,15 @@ long.
 
 The exit code is 0 if all checkers pass, and 11 otherwise.`
 
+// chaosCheck holds the flags of vipkv chaos check.
 type chaosCheck struct {
 	a      *app
-	faults string
-	dump   string
-	html   string
-	level  string
-	minOK  int
-	limit  time.Duration
+	faults string        // file with the injected faults
+	dump   string        // file with the final state of the store
+	html   string        // directory for HTML reports
+	level  string        // required isolation level
+	minOK  int           // minimum number of acknowledged operations
+	limit  time.Duration // maximum time to check one register
 }
 
 func newChaosCheck(a *app) *cobra.Command {
@@ -53,7 +54,8 @@ func newChaosCheck(a *app) *cobra.Command {
 		"required isolation of transactions: strict-serializable, serializable, snapshot-isolation")
 	f.IntVar(&k.minOK, "min-ok", 1,
 		"minimum number of acknowledged operations; with fewer, the result is void")
-	f.DurationVar(&k.limit, "register-limit", 20*time.Second, "maximum time to check one register")
+	f.DurationVar(&k.limit, "register-limit", 20*time.Second,
+		"maximum time for the linearizability check of one key")
 	return c
 }
 
@@ -163,8 +165,9 @@ func anomalyText(a *check.Anomaly) string {
 	var b strings.Builder
 	text := a.Text
 	if len(a.Ops) > 0 {
-		if what, _, ok := strings.Cut(text, ". "+a.Ops[0].String()); ok {
-			text = what + ":"
+		// If the text goes on to list the operations, cut it there. They are printed below.
+		if summary, _, ok := strings.Cut(text, ". "+a.Ops[0].String()); ok {
+			text = summary + ":"
 		}
 	}
 	fmt.Fprintf(&b, "    %s: %s\n", a.Name, strings.ReplaceAll(text, "\n", "\n        "))

@@ -4,23 +4,23 @@ package main
 const examplePlan = `# A plan of vipkv chaos run. Only the driver is required.
 # Durations are written like 1m30s, and percentages like 1%.
 
-# The defaults for all other keys: smoke (2 minutes), failover (each fault three times at a leader),
-# soak (an hour), all (all workloads, each fault at each of its targets).
+# The suite sets the defaults for all other keys: smoke (2 minutes), failover (each fault three
+# times at a leader), soak (an hour), all (all workloads, each fault at each of its targets).
 suite: smoke
 
-# How nodes are reached. A fault is injected by the first driver that supports it. Some faults
+# Drivers inject faults into nodes. Each fault uses the first driver that supports it. Some faults
 # need no driver: transfer-leader, ping-pong, split, disconnect, hot-key. See vipkv chaos faults.
 driver:
   # Sends signals to node processes on this host, which it finds by their addresses. It supports
   # the faults kill, restart and pause.
   processes: {}
-  # If no supervisor restarts a node that has ended (vipkv demo and systemd with Restart=always do),
-  # give the command that starts it:
+  # A supervisor, such as vipkv demo or systemd with Restart=always, restarts a killed node. If
+  # there is no supervisor, give the command that starts a node:
   #   start: {default: "systemctl start vipkv@{{.ID}}"}
 
   # Your own commands, run by the local shell. "undo" must be harmless if there is nothing to
-  # undo. Where this machine may be cut off from the nodes, "do" should also end the fault:
-  # (sleep {{.Seconds}}; ...) &
+  # undo. If this machine may be cut off from the nodes, "undo" might not reach them. Then "do"
+  # should also schedule the end of the fault: (sleep {{.Seconds}}; ...) &
   # exec:
   #   faults:
   #     kill:
@@ -43,7 +43,8 @@ driver:
 # nodes: {1: {unit: vipkv-a}, 2: {unit: vipkv-b}}
 
 # The clients' workloads, and the operations per second of all clients together. "ranges" is the
-# number of ranges to create. A probe writes to each 20 times a second to measure outages (gaps).
+# number of ranges to create. To measure outages (gaps), a probe client writes to each range 20
+# times a second.
 workloads: [register, set, counter, streams]
 rate: 100
 ranges: 4
@@ -51,26 +52,27 @@ ranges: 4
 # The run makes a tenant for itself. To use an existing one, which must be empty:
 # tenant: {name: chaos, credential: "vipkv1_..."}
 
-# Faults are drawn at random from the seed (0: a new seed, which is shown) ...
+# The seed for random faults. With 0, the run chooses a seed and prints it.
 seed: 0
 warm-up: 5s
 duration: 100s
 faults:
+  # Random faults. "every" is the mean pause between two faults, "hold" their mean duration.
   swarm:
     every: 12s
     hold: 4s
     targets: [one, leader, placement]
     # allow: [kill, pause]
-  # ... and happen at fixed times. Targets: one, minority, leader, leader:KEY, placement, all,
-  # node:ID.
+  # Faults at fixed times. Targets: one, minority, leader, leader:KEY, placement, all, node:ID.
   # script:
   #   - {at: 10s, fault: kill, target: leader, hold: 5s}
 
-# Limits for the cluster. The run always checks that no write is lost and no read is stale.
+# The run fails if the cluster exceeds one of these limits. It always checks that no write is lost
+# and no read is stale.
 budgets:
   gap.max: 10s            # longest time without an acknowledged write, on the worst range
   # gap.kill.max: 3s      # the same, during or soon after a kill
-  errors.max: 5%          # of the probes' writes
+  errors.max: 5%          # share of the probes' writes that may fail
   recovery.max: 60s       # from an undo until the cluster says that it is healthy
 
 # Stop early when this share of the probes' writes was not acknowledged for this long.

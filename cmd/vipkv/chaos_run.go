@@ -32,10 +32,11 @@ The exit code is 0 if the cluster kept its guarantees and stayed within the plan
 It is 11 if the cluster did not, or if the run did too little to prove anything. It is 1 if the
 run was interrupted.`
 
+// chaosRun holds the flags of vipkv chaos run.
 type chaosRun struct {
 	a       *app
-	plan    string
-	report  string
+	plan    string // path of the plan
+	report  string // directory for the report; empty: no report
 	options live.Options
 	noGuard bool
 }
@@ -47,7 +48,7 @@ func newChaosRun(a *app) *cobra.Command {
 		Long: chaosRunHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if r.plan == "" {
-				return usagef("vipkv chaos plan init plan.yaml writes one", "--plan is missing")
+				return usagef("create a plan: vipkv chaos plan init plan.yaml", "--plan is missing")
 			}
 			return r.run(c)
 		},
@@ -116,7 +117,7 @@ func (r *chaosRun) explainRefusal(err error) error {
 	case errors.As(err, &plan):
 		return usagef("vipkv chaos plan init writes an example", "%v", err)
 	case errors.Is(err, live.ErrNotConfirmed):
-		return usagef("--dry-run shows what it would do; --i-understand does it", "%v", err)
+		return usagef("add --i-understand to inject faults, or --dry-run to list them", "%v", err)
 	case errors.As(err, &unhealthy):
 		return failf(exitUnavailable, "wait until vipkv status shows no problems", "%v", err)
 	case errors.Is(err, live.ErrUnhealed):

@@ -60,7 +60,7 @@ func TestPlanIsStrict(t *testing.T) {
 		"unknown key":   {"suite: smoke\ncolour: red\n", "line 2: field colour not found"},
 		"unknown inner": {"driver: {processes: {pids: [1]}}\n", "field pids not found"},
 		"no duration":   {"duration: soon\n", "line 1"},
-		"two documents": {"suite: smoke\n---\nsuite: soak\n", "more than one document"},
+		"two documents": {"suite: smoke\n---\nsuite: soak\n", "more than one YAML document"},
 		"bad target":    {"faults: {script: [{at: 1s, fault: kill, target: two}]}\n", "unknown target"},
 	} {
 		code, _, errs := vipkv(t, "", "--credential", "x", "chaos", "run", "--plan", writeFile(t, "p.yaml", c.text))

@@ -52,7 +52,8 @@ func newClusterInit(a *app) *cobra.Command {
 	return c
 }
 
-// nodeLocator finds the identity directory of the node on this machine. Its flags are those of vipkv start.
+// nodeLocator finds the identity directory of the node on this machine. That directory holds the node's private key and
+// its record of cluster membership. The fields are flags, with the same meaning as for vipkv start.
 type nodeLocator struct{ config, data, identity string }
 
 func (p *nodeLocator) register(c *cobra.Command) {
@@ -82,11 +83,11 @@ func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 		return cfg, identity.DirFor(cfg.Data), nil
 	}
 	return cfg, "", usagef("give the same --data or --config as to vipkv start",
-		"no node is selected")
+		"cannot find the node's identity directory")
 }
 
-// runOrder stores an instruction to create or join a cluster in the identity directory of a node, and waits until the
-// node has carried it out.
+// runOrder writes an order, that is, an instruction to create or join a cluster, into a node's identity directory. Then
+// it waits until the node has carried out the order and removed it.
 func (a *app) runOrder(
 	ctx context.Context, dir identity.Dir, o identity.Instruction, wait time.Duration,
 ) error {
@@ -117,7 +118,7 @@ func (a *app) runOrder(
 		case <-t.C:
 		case <-ctx.Done():
 			return failf(exitUnavailable, "start the node; if it runs, see its log and /readyz",
-				"the node has not answered within %v; it will carry out the order in %s when it can", wait, dir)
+				"the node has not answered within %v; the request stays in %s until it does", wait, dir)
 		}
 	}
 }

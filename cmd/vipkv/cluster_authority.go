@@ -11,8 +11,8 @@ import (
 
 const authorityHelp = `The cluster's certificate authority signs the certificates that nodes
 show to clients. Each credential contains the authority's fingerprint, so that clients connect
-to nodes of this cluster only. With a node's data directory and the keyfile, a thief has the
-authority's key and can pose as a node.
+to nodes of this cluster only. Anyone with both a node's data directory and the keyfile can
+obtain the authority's key and pose as a node.
 
 To replace the authority:
 
@@ -20,10 +20,11 @@ To replace the authority:
   2. Wait two minutes. Credentials created before that still belong to the old authority.
   3. Create an admin credential with vipkv cluster credential create, and use it from now on.
      Give each client a new credential, and revoke its old one (vipkv tenant credential).
-     Clients in other languages also need the new certificate (vipkv cluster ca). vipkv cluster
-     authority show counts the old credentials that are not revoked.
+     Clients in other languages also need the new certificate (vipkv cluster ca). To count the
+     old credentials that are not revoked yet, run vipkv cluster authority show.
   4. Run vipkv cluster authority end. Within a minute, the SDK and this program can no longer
-     connect with old credentials. Revoke them as well, because other clients still could.`
+     connect with old credentials. Other clients can still use old credentials, so make sure
+     that all of them are revoked.`
 
 // authorityCall is a method of client.Admin that returns the authority.
 type authorityCall func(*client.Admin, context.Context) (*vipkvpb.Authority, error)

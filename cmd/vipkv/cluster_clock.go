@@ -16,8 +16,8 @@ func newCorrectClock(a *app) *cobra.Command {
 			"clocks that vipkv status reports as wrong. Without this command, the cluster's time\n" +
 			"approaches the median by 0.1 s each second.\n\n" +
 			"The time never goes back. If it is ahead of the clocks, the command changes nothing and\n" +
-			"prints how long the clocks need to catch up. Keys that expire before the new time are\n" +
-			"removed at once.",
+			"prints how long the clocks need to catch up. If the time moves forward, all keys that\n" +
+			"were due to expire before the new time expire at once.",
 		Args: argsBetween(0, 0),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			r, err := cl.Admin().CorrectClock(c.Context())

@@ -9,7 +9,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 )
 
-// credentials are API keys by tenant, kept in a file that only its owner can read.
+// credentials holds one credential for each tenant, kept in a file that only its owner can read.
 type credentials struct {
 	file     string // empty: they are not saved
 	byTenant map[string]string

@@ -13,11 +13,11 @@ import (
 )
 
 const debugMVCCHelp = `Shows the stored versions of a key, the newest first, and its lock if it has
-one. It waits for no transaction, and shows no values. Garbage collection removes a version some
-time after it has been superseded for 15 minutes (the "history" setting).
+one. The command does not wait for transactions, and shows no values. A version is kept for at
+least 15 minutes (the "history" setting) after a newer one replaces it.
 
-TRANSACTION is the start timestamp of a transaction over several ranges. BYTES is the size on
-the disk. The command needs a credential of the tenant.`
+If a transaction over several ranges wrote the version, TRANSACTION is its start timestamp.
+BYTES is the size on the disk. The command needs a credential of the tenant.`
 
 const debugLocksHelp = `Shows the keys and streams that transactions over several ranges have
 locked. A lock normally lasts for milliseconds. If it is still there after UNTIL, the node that
@@ -135,6 +135,7 @@ func lockJSON(l *vipkvpb.Lock) object {
 		bytes("primary_"+lockableKind(l.Primary), l.Primary.GetName())
 }
 
+// lockableKind returns the kind of the locked object: "key" or "stream".
 func lockableKind(l *vipkvpb.Lockable) string {
 	if l.GetStream() {
 		return "stream"

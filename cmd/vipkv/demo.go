@@ -50,7 +50,7 @@ type demo struct {
 
 	mu struct {
 		sync.Mutex
-		pids  []int // by node; 0: not running
+		pids  []int // pids[n-1] is the process id of node n; 0: not running
 		ready bool  // true once announce has printed the cluster's addresses
 	}
 }
@@ -95,7 +95,8 @@ func newDemo(a *app) *cobra.Command {
 	return c
 }
 
-// prepare makes the directory, the plan and the keyfile, before the first node starts.
+// prepare creates the directory, the plan (the nodes' addresses) and the keyfile, unless they exist. It runs before the
+// first node starts.
 func (d *demo) prepare(nodes int) (err error) {
 	if d.exe, err = os.Executable(); err != nil {
 		return fmt.Errorf("find this program: %w", err)
@@ -103,7 +104,7 @@ func (d *demo) prepare(nodes int) (err error) {
 	if err := os.MkdirAll(string(d.dir), 0o700); err != nil {
 		return err
 	}
-	old, err := loadPlan(d.dir.plan())
+	old, err := loadDemoPlan(d.dir.plan())
 	if err != nil {
 		return err
 	}
@@ -228,14 +229,14 @@ func (d *demo) awaitAdminCredential(ctx context.Context, until time.Time) (strin
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", err
 		}
-		if err := d.waitToRetry(ctx, until, "node 1 makes the cluster"); err != nil {
+		if err := d.waitToRetry(ctx, until, "node 1 has not created the cluster yet"); err != nil {
 			return "", err
 		}
 	}
 }
 
-// wait polls the cluster's status until check() returns "". Any other result is the reason why the cluster is not
-// ready.
+// wait polls the cluster's status until check returns "". Any other result of check is the reason why the cluster is
+// not ready.
 func (d *demo) wait(
 	ctx context.Context, cl *client.Client, until time.Time, check func(*vipkvpb.StatusResponse) string,
 ) error {
@@ -246,7 +247,7 @@ func (d *demo) wait(
 		}
 		reason := ""
 		if err != nil {
-			reason = "an answer: " + err.Error()
+			reason = "the status request failed: " + err.Error()
 		} else if reason = check(s); reason == "" {
 			return nil
 		}
@@ -256,8 +257,9 @@ func (d *demo) wait(
 	}
 }
 
-// unhealthyReason returns the first problem that keeps the cluster from being ready, or "". It checks the nodes first,
-// because a range does not count as under-replicated while there are too few live nodes for more replicas.
+// unhealthyReason returns the first problem that keeps the cluster from being ready, or "". It checks first that all
+// nodes are live. Before all nodes have joined, s.UnderReplicated can be misleading, because a smaller cluster wants
+// fewer replicas per range.
 func unhealthyReason(s *vipkvpb.StatusResponse, nodes int) string {
 	reason := notLiveReason(s, nodes)
 	switch {
@@ -273,6 +275,7 @@ func unhealthyReason(s *vipkvpb.StatusResponse, nodes int) string {
 	return ""
 }
 
+// notLiveReason returns "" if at least the given number of nodes are live, and otherwise a text with both numbers.
 func notLiveReason(s *vipkvpb.StatusResponse, nodes int) string {
 	live := 0
 	for _, n := range s.Nodes {

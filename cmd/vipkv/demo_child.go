@@ -31,7 +31,7 @@ type demoChild struct {
 	node         int
 	exe          string
 	args         []string
-	log          string
+	log          string        // path of the node's log file
 	restartDelay time.Duration // delay before a restart; 0: no restart
 	report       func(demoEvent)
 }
@@ -39,7 +39,8 @@ type demoChild struct {
 // run starts the process, and restarts it when it ends. When ctx ends, run stops the process and waits for it to exit.
 // A node that cannot run at all, because of its arguments or its data directory, is not restarted.
 func (c *demoChild) run(ctx context.Context) error {
-	// The kernel ties the child's life to the thread that started it (procattr_linux.go).
+	// Linux stops the child when the thread that started it exits (see childAttributes). Locking the thread to this
+	// goroutine keeps the thread alive as long as the child runs.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	event := "started"
@@ -61,7 +62,8 @@ func (c *demoChild) run(ctx context.Context) error {
 	}
 }
 
-// runOnce runs the process to its end and returns its exit code.
+// runOnce starts the process, reports the start as the given event, waits for the process to exit, and returns its exit
+// code.
 func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err error) {
 	log, err := os.OpenFile(c.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -71,7 +73,7 @@ func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err er
 	cmd := exec.CommandContext(ctx, c.exe, c.args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = childAttributes()
-	cmd.Env = append([]string{demoMemory}, os.Environ()...) // the user's GOMEMLIMIT, if set, wins
+	cmd.Env = append([]string{demoMemoryEnv}, os.Environ()...) // the user's GOMEMLIMIT, if set, wins
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = demoStopTimeout
 	if err := cmd.Start(); err != nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/vipkv/vipkv/kv/node"
 )
 
-// The nodes of a demo share one machine. demoCacheBytes is the size of all their block caches together, but each node
-// gets at least demoCacheMin. demoMemory sets each node's soft memory limit, near which Go's garbage collector runs
+// The nodes of a demo share one machine. They divide demoCacheBytes among their block caches, but each node gets at
+// least demoCacheBytesMin. demoMemoryEnv sets each node's soft memory limit, near which Go's garbage collector runs
 // more often.
 const (
-	demoCacheBytes = 48 << 20
-	demoCacheMin   = 8 << 20
-	demoMemory     = "GOMEMLIMIT=104MiB"
+	demoCacheBytes    = 48 << 20
+	demoCacheBytesMin = 8 << 20
+	demoMemoryEnv     = "GOMEMLIMIT=104MiB"
 )
 
 // demoPlan is the content of DIR/demo.json. It keeps the addresses for the next run.
@@ -35,7 +35,7 @@ type demoNode struct {
 	ListenHTTP string `json:"listen_http"`
 }
 
-// demoDir names the files of a demo.
+// demoDir is the directory of a demo (--data). Its methods return the paths of the files in it.
 type demoDir string
 
 func (d demoDir) plan() string            { return filepath.Join(string(d), "demo.json") }
@@ -87,7 +87,7 @@ func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
 	}
 	isCache := func(s string) bool { return strings.HasPrefix(s, "cache-bytes=") }
 	if !slices.ContainsFunc(set, isCache) {
-		cache := max(demoCacheBytes/len(p.Nodes), demoCacheMin)
+		cache := max(demoCacheBytes/len(p.Nodes), demoCacheBytesMin)
 		args = append(args, "--set", fmt.Sprintf("cache-bytes=%d", cache))
 	}
 	for _, s := range set {
@@ -116,8 +116,8 @@ func (p demoPlan) endpoints() (client, http []string) {
 	return client, http
 }
 
-// The ports of a demo are below the system's ephemeral port range, so that they are still free when the demo starts its
-// nodes again.
+// The ports of a demo are below the system's ephemeral port range. Otherwise an outgoing connection could take a node's
+// port while the node is stopped.
 const demoPortsFrom, demoPortsTo, demoPortAttempts = 12000, 30000, 1000
 
 // freeAddresses returns n free addresses on loopback. Other processes may take them before they are used.
@@ -137,11 +137,11 @@ func freeAddresses(n int) (addrs []string, err error) {
 			listeners, addrs = append(listeners, l), append(addrs, addr)
 		}
 	}
-	return nil, errors.New("find free ports: all are in use")
+	return nil, errors.New("cannot find enough free ports on 127.0.0.1")
 }
 
-// loadPlan reads DIR/demo.json. If the file does not exist, the plan is empty.
-func loadPlan(file string) (p demoPlan, err error) {
+// loadDemoPlan reads DIR/demo.json. If the file does not exist, the plan is empty.
+func loadDemoPlan(file string) (p demoPlan, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return p, nil

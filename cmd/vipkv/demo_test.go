@@ -56,7 +56,7 @@ func TestPlanIsKept(t *testing.T) {
 	if err := writeJSONFile(file, p); err != nil {
 		t.Fatal(err)
 	}
-	got, err := loadPlan(file)
+	got, err := loadDemoPlan(file)
 	if err != nil || !reflect.DeepEqual(got, p) {
 		t.Errorf("%+v %v", got, err)
 	}

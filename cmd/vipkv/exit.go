@@ -21,7 +21,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// The exit codes.
+// The exit codes. exitNames describes each.
 const (
 	exitOK          = 0
 	exitOther       = 1
@@ -38,7 +38,8 @@ const (
 	exitProblems    = 12
 )
 
-// exitNames returns the table of `vipkv help exit-codes`. The index is the exit code.
+// exitNames returns the table of `vipkv help exit-codes`. The index is the exit code, and each row holds the code's
+// name and description.
 func exitNames() [13][2]string {
 	return [...][2]string{
 		exitOK:          {"ok", "done"},
@@ -49,17 +50,17 @@ func exitNames() [13][2]string {
 		exitDenied:      {"denied", "the credential is missing, unknown, or not allowed to do this"},
 		exitUnavailable: {"unavailable", "no node could answer in time; nothing was written; try again"},
 		exitAmbiguous:   {"ambiguous", "a write may or may not have taken effect"},
-		exitDirectory:   {"directory-refused", "the data directory is in use, foreign, an old copy, or of a newer version"},
+		exitDirectory:   {"directory-refused", "the data directory is in use, not this node's, an old copy, or too new"},
 		exitCorrupt:     {"corrupt", "stored data is damaged"},
 		exitDiskFull:    {"disk-full", "there is no space on the disk"},
-		exitVerdict:     {"verdict", "a chaos run found a broken promise, or did too little to prove anything"},
-		exitProblems:    {"problems", "vipkv status: the cluster answers, and reports problems"},
+		exitVerdict:     {"verdict", "a chaos run found a violation, or did too little to prove anything"},
+		exitProblems:    {"problems", "vipkv status reached the cluster, which reports problems"},
 	}
 }
 
 func newExitCodes() *cobra.Command {
 	var text strings.Builder
-	text.WriteString("Every command ends with one of these codes. With --json, an error has the name in \"code\".\n\n")
+	text.WriteString("Every command ends with one of these codes. With --json, the field \"code\" has its name.\n\n")
 	for code, n := range exitNames() {
 		fmt.Fprintf(&text, "  %2d  %-18s %s\n", code, n[0], n[1])
 	}
@@ -76,12 +77,12 @@ type cliError struct {
 func (e *cliError) Error() string { return e.err.Error() }
 func (e *cliError) Unwrap() error { return e.err }
 
-// usagef makes an error of exit code 2.
+// usagef returns an error with the exit code exitUsage. The hint, if not empty, is printed below the message.
 func usagef(hint, format string, args ...any) error {
 	return &cliError{code: exitUsage, hint: hint, err: fmt.Errorf(format, args...)}
 }
 
-// failf makes an error of the given exit code.
+// failf is like usagef, with the given exit code.
 func failf(code int, hint, format string, args ...any) error {
 	return &cliError{code: code, hint: hint, err: fmt.Errorf(format, args...)}
 }
@@ -141,7 +142,8 @@ func explain(err error) (code int, hint string) {
 	return exitOther, ""
 }
 
-// explainTyped explains the errors with which the cluster answers. An unknown outcome has precedence.
+// explainTyped is explain for the errors of packages rpcerr and client. ok is false if err is not one of those. An
+// AmbiguousError takes precedence over other errors in the chain.
 func explainTyped(err error) (code int, hint string, ok bool) {
 	var ambiguous *rpcerr.AmbiguousError
 	if errors.As(err, &ambiguous) {
@@ -164,7 +166,7 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 	case *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError:
 		return exitUsage, "", true
 	case *rpcerr.BelowFloorError:
-		return exitNotFound, fmt.Sprintf("read from %d on", e.FloorSeq), true
+		return exitNotFound, fmt.Sprintf("read from record %d on", e.FloorSeq), true
 	case *rpcerr.BelowSafePointError:
 		return exitNotFound, "read at a newer timestamp, or start the scan again", true
 	case *rpcerr.TenantStateError:
@@ -183,7 +185,8 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 	return exitOther, "", true
 }
 
-// explainLocal explains the errors of this machine.
+// explainLocal is explain for errors that arise on this machine, such as those of the disk. ok is false for all other
+// errors.
 func explainLocal(err error) (code int, hint string, ok bool) {
 	var integrity *encryption.IntegrityError
 	switch {
@@ -198,7 +201,7 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 	case errors.Is(err, engine.ErrNewerFormat):
 		return exitDirectory, "start it with the version that wrote it, or a newer one", true
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):
-		return exitCorrupt, "remove its data and identity directories, and let the node join again", true
+		return exitCorrupt, "remove the data and identity directories, and let the node join again", true
 	case errors.Is(err, engine.ErrDiskFull), errors.Is(err, syscall.ENOSPC):
 		return exitDiskFull, "free space, then start again", true
 	case errors.Is(err, syscall.EIO):
@@ -209,7 +212,7 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return exitOther, "another process uses this address; choose another one", true
 	case errors.Is(err, os.ErrPermission):
-		return exitOther, "check who owns the file and its directory", true
+		return exitOther, "check the owner and permissions of the file and its directory", true
 	}
 	return 0, "", false
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // useHugePages asks Linux to back the Go heap with huge pages, now and whenever the heap has grown. A node accesses its
-// memtables and caches at random, so with small pages it spends about a tenth of its time on address translation (ADR
-// 0039).
+// memtables and caches at random, so with small pages the node spends about a tenth of its time on address translation
+// (ADR 0039).
 //
-// It acts only if the system grants huge pages on request, and GODEBUG does not forbid them. It ignores errors,
-// because the size of pages affects only speed.
+// useHugePages acts only if the system grants huge pages on request, and GODEBUG does not forbid them. It ignores
+// errors, because the size of pages affects only speed.
 func useHugePages() {
 	mode, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	forbidden := strings.Contains(os.Getenv("GODEBUG"), "disablethp=1")
@@ -32,7 +32,8 @@ type hugeHeap struct {
 }
 
 // extend moves the new part of the heap to huge pages, and runs again after the next garbage collection. Each part is
-// moved only once: moving it again would take back memory that the runtime has returned to the system.
+// moved only once: the runtime may since have returned some of its pages to the system, and moving the part again would
+// allocate those pages again.
 func (h *hugeHeap) extend() {
 	defer runtime.AddCleanup(new([64]byte), (*hugeHeap).extend, h)
 	mapped := []metrics.Sample{{Name: "/memory/classes/total:bytes"}}

@@ -122,7 +122,7 @@ func (a *app) importWithProgress(ctx context.Context, im *importer, f *os.File) 
 	return summary, err
 }
 
-// progressLine returns the progress bar. Its length shows the part of the file that was read.
+// progressLine returns the progress bar. The filled part of the bar shows the share of the file that was read.
 func progressLine(read, total int64, messages uint64, elapsed time.Duration) string {
 	const width = 30
 	full := int(min(read, total) * width / total)

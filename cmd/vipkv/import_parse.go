@@ -11,22 +11,23 @@ import (
 	"unicode/utf8"
 )
 
-const importLineMax = 2 << 20 // maximum length of a line, in bytes
+const importLineBytesMax = 2 << 20 // maximum length of a line, in bytes
 
 // importMessage is one line of the file.
 type importMessage struct {
-	line         int
+	line         int // line number, from 1
 	tenant       string
 	conversation string
 	clientID     string
 	body         []byte // compact JSON: from, ts, text
 }
 
-// cost returns the approximate memory that the message needs.
+// cost returns the approximate number of bytes of memory that the message occupies.
 func (m *importMessage) cost() int64 {
 	return int64(len(m.tenant)+len(m.conversation)+len(m.clientID)+len(m.body)) + 256
 }
 
+// importLine is the JSON form of a line. The fields are pointers, so that missing fields can be detected.
 type importLine struct {
 	Tenant       *string `json:"tenant"`
 	Conversation *string `json:"conversation"`
@@ -36,6 +37,7 @@ type importLine struct {
 	Text         *string `json:"text"`
 }
 
+// importBody is the JSON form of a record's body.
 type importBody struct {
 	From string `json:"from"`
 	TS   int64  `json:"ts"`
@@ -78,8 +80,8 @@ func parseMessage(line []byte) (importMessage, error) {
 		return importMessage{}, err
 	}
 	b := bytes.TrimSuffix(body.Bytes(), []byte("\n"))
-	if len(b) > valueMax {
-		return importMessage{}, fmt.Errorf("the message has %d bytes, the limit of a record is %d", len(b), valueMax)
+	if len(b) > valueBytesMax {
+		return importMessage{}, fmt.Errorf("the message has %d bytes, the limit of a record is %d", len(b), valueBytesMax)
 	}
 	return importMessage{tenant: *l.Tenant, conversation: *l.Conversation, clientID: *l.ClientID, body: b}, nil
 }
@@ -100,7 +102,7 @@ func readMessages(r io.Reader, f func(importMessage) error) error {
 		in = bufio.NewReaderSize(z, 64<<10)
 	}
 	s := bufio.NewScanner(in)
-	s.Buffer(make([]byte, 0, 64<<10), importLineMax)
+	s.Buffer(make([]byte, 0, 64<<10), importLineBytesMax)
 	n := 0
 	for s.Scan() {
 		n++
@@ -118,7 +120,7 @@ func readMessages(r io.Reader, f func(importMessage) error) error {
 		}
 	}
 	if errors.Is(s.Err(), bufio.ErrTooLong) {
-		return failf(exitOther, "", "line %d: longer than %s", n+1, size(importLineMax))
+		return failf(exitOther, "", "line %d: longer than %s", n+1, size(importLineBytesMax))
 	}
 	if s.Err() != nil {
 		return fmt.Errorf("line %d: %w", n+1, s.Err())

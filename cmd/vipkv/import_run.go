@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	importMemory = 64 << 20 // maximum bytes of messages that are read but not yet appended
-	importQueue  = 256      // messages per worker; the reader waits when the queue is full
+	importMemoryBytes = 64 << 20 // maximum bytes of messages that are read but not yet appended
+	importQueueLength = 256      // messages per worker; the reader waits when the queue is full
 )
 
-// importer appends the messages of a file to their streams. It works on several conversations at a time, and on each
-// in the order of the file.
+// importer appends the messages of a file to their streams. Several conversations are imported concurrently, but the
+// messages of each conversation are appended in the order of the file.
 type importer struct {
 	cl       *client.Client // with the admin credential
 	creds    *credentials
 	batch    int // maximum number of records in one Append
 	parallel int // number of workers
 
-	memory   *semaphore.Weighted // enforces importMemory
+	memory   *semaphore.Weighted // enforces importMemoryBytes
 	progress atomic.Uint64       // messages appended or already in their stream, for the progress bar
 
 	tenants map[string]*client.Client // by name; used only by the goroutine that reads the file
@@ -48,12 +48,12 @@ type importSummary struct {
 
 // run imports all of r.
 func (im *importer) run(ctx context.Context, r io.Reader) (importSummary, error) {
-	im.memory = semaphore.NewWeighted(importMemory)
+	im.memory = semaphore.NewWeighted(importMemoryBytes)
 	im.tenants = make(map[string]*client.Client)
 	g, ctx := errgroup.WithContext(ctx)
 	workers := make([]*importWorker, im.parallel)
 	for i := range workers {
-		w := &importWorker{im: im, jobs: make(chan importJob, importQueue), streams: make(map[string]*importStream)}
+		w := &importWorker{im: im, jobs: make(chan importJob, importQueueLength), streams: make(map[string]*importStream)}
 		workers[i] = w
 		g.Go(func() error { return w.run(ctx) })
 	}
@@ -118,9 +118,9 @@ func (im *importer) tenantClient(ctx context.Context, name string) (*client.Clie
 type importWorker struct {
 	im        *importer
 	jobs      chan importJob
-	streams   map[string]*importStream
-	heldBytes int64                  // bytes of importer.memory that the next flush releases
-	unflushed map[*importStream]bool // streams with pending messages
+	streams   map[string]*importStream // by tenant and conversation
+	heldBytes int64                    // bytes of importer.memory that the next flush releases
+	unflushed map[*importStream]bool   // streams with pending messages
 }
 
 // run processes messages until the queue is closed. It appends pending messages when a batch is full and when the queue
@@ -152,6 +152,8 @@ func (w *importWorker) run(ctx context.Context) error {
 	}
 }
 
+// process passes a message to the importStream of its conversation. It flushes if the worker holds too much memory, or
+// if no messages are pending, in which case the flush only releases memory.
 func (w *importWorker) process(ctx context.Context, job importJob) error {
 	id := job.tenant + "\x00" + job.conversation
 	s := w.streams[id]
@@ -168,7 +170,8 @@ func (w *importWorker) process(ctx context.Context, job importJob) error {
 	} else {
 		delete(w.unflushed, s)
 	}
-	if err == nil && (w.heldBytes >= importMemory/int64(2*w.im.parallel) || len(w.unflushed) == 0) {
+	heldBytesMax := importMemoryBytes / int64(2*w.im.parallel)
+	if err == nil && (w.heldBytes >= heldBytesMax || len(w.unflushed) == 0) {
 		return w.flush(ctx)
 	}
 	return err

@@ -14,13 +14,13 @@ import (
 // Limits for appending one batch.
 const (
 	importBatchBytes = 256 << 10
-	resyncsMax       = 5 // attempts to append one batch after conflicts or unknown outcomes
+	resyncsMax       = 5 // attempts per batch that may end in a conflict or an unknown outcome
 )
 
 // importStream imports one conversation. Message number p of the conversation (its position) becomes record p of the
-// stream. Records that the stream has already are not appended again; the first and the last of them are compared with
-// the file by client id. The other messages are appended on condition that the stream has not changed. Only one worker
-// uses an importStream.
+// stream. Messages that are already in the stream are skipped. As a spot check, the client ids of the first and the
+// last of these records are compared with the file. The remaining messages are appended on condition that no other
+// client has appended to the stream meanwhile. Only one worker uses an importStream.
 type importStream struct {
 	tenant string
 	name   string
@@ -78,7 +78,7 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 // flush appends the pending messages. If the stream has changed, or the outcome of an append is unknown, flush
 // compares the messages with the stream and appends only those that are missing.
 func (s *importStream) flush(ctx context.Context) error {
-	unknown := false
+	unknown := false // true once an append has had an unknown outcome
 	for resyncs := 0; resyncs < resyncsMax; resyncs++ {
 		if len(s.pending) == 0 {
 			return nil
@@ -124,7 +124,7 @@ func (s *importStream) flush(ctx context.Context) error {
 		}
 	}
 	return failf(exitUnavailable, "run the import again: it continues where it stopped",
-		"line %d: conversation %q of tenant %q: the outcome stayed unknown", s.pending[0].line, s.name, s.tenant)
+		"line %d: conversation %q of tenant %q: the append could not be confirmed", s.pending[0].line, s.name, s.tenant)
 }
 
 // readHead updates s.lastSeq from the stream's head. It also reads the client ids of the first record after the old
@@ -176,9 +176,9 @@ func (s *importStream) checkClientID(position uint64, clientID string) error {
 	return nil
 }
 
-// dropExisting removes the pending messages that readHead has found in the stream, after comparing the known client
-// ids. The parameter from is the value of s.lastSeq before readHead. The flag ours is true if this import may have
-// appended the messages.
+// dropExisting removes the pending messages that readHead has found in the stream, after checking them against
+// s.clientIDs. The parameter from is the value of s.lastSeq before readHead. The flag ours is true if this import may
+// have appended the messages.
 func (s *importStream) dropExisting(from uint64, ours bool) error {
 	for i, m := range s.pending {
 		if p := from + uint64(i) + 1; p <= s.lastSeq {
@@ -233,15 +233,17 @@ func (s *importStream) finish(ctx context.Context) error {
 	return s.checkClientID(s.position, s.lastID)
 }
 
+// mismatch returns the error for a stream that does not match the file at the given position.
 func (s *importStream) mismatch(position uint64, reason string) error {
 	return failf(exitConflict, "the stream was not written by an import of this file, or the file has changed",
 		"conversation %q of tenant %q, position %d: %s", s.name, s.tenant, position, reason)
 }
 
-// repeatedIDError returns the error for a message with the same client id as another message of its conversation.
+// repeatedIDError returns the error for a message with the same client id as another message of its conversation. The
+// parameter other says where that message is.
 func (s *importStream) repeatedIDError(m importMessage, other string) error {
 	return failf(exitUsage, "give each message of a conversation a different client id",
-		"line %d: conversation %q of tenant %q: client id %q is also that of %s",
+		"line %d: conversation %q of tenant %q: client id %q was already used at %s",
 		m.line, s.name, s.tenant, m.clientID, other)
 }
 

@@ -283,7 +283,7 @@ func TestImportRefusesRepeatedClientIDs(t *testing.T) {
 	}
 	code, hint := explain(err)
 	if code != exitUsage || hint == "" || !strings.Contains(err.Error(), `line 4: `) ||
-		!strings.Contains(err.Error(), `"b" is also that of line 2`) {
+		!strings.Contains(err.Error(), `"b" was already used at line 2`) {
 		t.Errorf("exit %d, %v", code, err)
 	}
 	if n := len(cluster.Calls("Append")); n != 0 {

@@ -88,7 +88,7 @@ func newKeyfileRemove(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove FILE ID", Short: "Remove a root key from a keyfile", Args: argsBetween(2, 2),
 		Long: "Removes a root key from a keyfile. First check that vipkv cluster root-key list reports\n" +
-			"the key as unused, because a node does not start without a key that is needed. Run the\n" +
+			"the key as unused. A node refuses to start if a needed root key is missing. Run the\n" +
 			"command as the owner of the file.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if err := encryption.RemoveRootKey(args[0], args[1]); err != nil {

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const valueMax = 1 << 20 // maximum size of a value or a record, in bytes
+const valueBytesMax = 1 << 20 // maximum size of a value or a record, in bytes
 
 func newKV(a *app) *cobra.Command {
 	var enc codec

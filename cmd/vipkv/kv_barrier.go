@@ -20,8 +20,8 @@ func newBarrierSet(a *app) *cobra.Command {
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use: "set OWNER", Short: "Set or renew a barrier", Args: argsBetween(1, 1),
-		Long: "Keeps the tenant's keys readable at a timestamp, and prints that timestamp.\n" +
-			"To renew the barrier, pass the timestamp as --at.",
+		Long: "Keeps the tenant's keys readable at a timestamp, and prints that timestamp. OWNER is a\n" +
+			"name of your choice. To renew the barrier, repeat the command with the timestamp as --at.",
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			if at == 0 {
 				if at, err = cl.Begin(c.Context()); err != nil {
@@ -45,7 +45,7 @@ func newBarrierRelease(a *app) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			at, err := strconv.ParseUint(args[1], 10, 64)
 			if err != nil {
-				return usagef("vipkv kv barrier list shows it", "%q is not a timestamp", args[1])
+				return usagef("vipkv kv barrier list shows the timestamps", "%q is not a timestamp", args[1])
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -63,6 +63,8 @@ func newBarrierRelease(a *app) *cobra.Command {
 func newBarrierList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "Show the safe point and the barriers", Args: argsBetween(0, 0),
+		Long: "Shows the tenant's barriers and its safe point. Reads at timestamps before the safe\n" +
+			"point may be refused, because old versions may have been garbage collected.",
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			list, safe, err := cl.Barriers(c.Context())
 			if err != nil {

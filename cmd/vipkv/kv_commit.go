@@ -16,7 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-const commitFileMax = 32 << 20 // bytes; enough for 16 MiB of data in base64, plus the JSON syntax
+const commitFileBytesMax = 32 << 20 // enough for 16 MiB of data in base64, plus the JSON syntax
 
 const commitHelp = `Changes keys and appends to streams atomically, if all conditions hold. FILE
 (or - for standard input) has a JSON document such as:
@@ -32,6 +32,7 @@ append with "expect_last_seq" requires that the stream's last record has this nu
 To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
 "body_encoding" with the value "base64". Unknown fields are errors.`
 
+// commitFile is the JSON document that commitHelp describes.
 type commitFile struct {
 	Conditions []struct {
 		commitKey
@@ -77,7 +78,7 @@ func newCommit(a *app) *cobra.Command {
 				defer f.Close()
 				in = f
 			}
-			b, err := io.ReadAll(io.LimitReader(in, commitFileMax+1))
+			b, err := io.ReadAll(io.LimitReader(in, commitFileBytesMax+1))
 			if err != nil {
 				return fmt.Errorf("read %s: %w", args[0], err)
 			}
@@ -103,8 +104,8 @@ func newCommit(a *app) *cobra.Command {
 func parseCommit(b []byte) (client.Transaction, error) {
 	var file commitFile
 	var t client.Transaction
-	if len(b) > commitFileMax {
-		return t, fmt.Errorf("longer than %s", size(commitFileMax))
+	if len(b) > commitFileBytesMax {
+		return t, fmt.Errorf("longer than %s", size(commitFileBytesMax))
 	}
 	if err := strictJSON(b, &file); err != nil {
 		return t, err
@@ -198,7 +199,7 @@ func fromJSON(s *string, encoding string) ([]byte, error) {
 	return nil, fmt.Errorf("unknown encoding %q", encoding)
 }
 
-// strictJSON decodes exactly one document without unknown fields.
+// strictJSON decodes a JSON document into v. Unknown fields and data after the document are errors.
 func strictJSON(b []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
@@ -211,7 +212,8 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// commitProgress returns a function that notes every tenth report of a large commit: about one a second.
+// commitProgress returns a callback for Transaction.Progress. It prints every tenth report, about one per second, to
+// standard error. With --json it prints nothing.
 func (a *app) commitProgress() func(client.Progress) {
 	reports := 0
 	return func(p client.Progress) {

@@ -33,10 +33,10 @@ func newDel(a *app, enc *codec) *cobra.Command {
 	return c
 }
 
-const delRangeHelp = `Deletes all keys with a prefix, or from --start to before --end. Keys that are
-written while the command runs are kept. The command deletes in batches, so after an error only
-some keys may be deleted: run it again. To delete atomically, use the step delete-prefix of
-vipkv txn.`
+const delRangeHelp = `Deletes all keys with a prefix, or from --start up to but not including
+--end. Keys that are written while the command runs are kept. The command deletes in batches, so
+an error may leave some of the keys. In that case, run it again. To delete atomically, use the
+step delete-prefix of vipkv txn.`
 
 func newDelRange(a *app, enc *codec) *cobra.Command {
 	var prefix, start, end string

@@ -19,7 +19,7 @@ func newPut(a *app, enc *codec) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			value, err := enc.value(a, args[1], valueMax)
+			value, err := enc.value(a, args[1], valueBytesMax)
 			if err != nil {
 				return err
 			}

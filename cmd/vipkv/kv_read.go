@@ -23,6 +23,7 @@ func (r *readFlags) register(c *cobra.Command) {
 		"read from a follower, at this timestamp or later: pass the version of a write to see it")
 }
 
+// fromFollower reports whether the flags ask for a read from a follower.
 func fromFollower(c *cobra.Command) bool {
 	return c.Flags().Changed("stale") || c.Flags().Changed("min-at")
 }

@@ -64,6 +64,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 	return c
 }
 
+// scanBounds sets o.Start and o.End from the flags --prefix, --start and --end. It also validates o.Limit.
 func scanBounds(o *client.ScanOptions, enc *codec, prefix, start, end string) error {
 	if prefix != "" && (start != "" || end != "") {
 		return usagef("", "--prefix cannot be combined with --start or --end")
@@ -86,8 +87,8 @@ func scanBounds(o *client.ScanOptions, enc *codec, prefix, start, end string) er
 	return err
 }
 
-// scanJSON prints one document, item by item, so that memory stays bounded. It stops after limit items, unless limit
-// is 0.
+// scanJSON prints the items as one JSON document. It writes each item as it arrives, so that memory stays bounded. It
+// stops after limit items, unless limit is 0.
 func (a *app) scanJSON(items iter.Seq2[client.Item, error], limit int) error {
 	w := bufio.NewWriter(a.out)
 	w.WriteString(`{"items":[`) // a failed write is reported by Flush

@@ -29,8 +29,8 @@ other nodes. For longer maintenance, give the expected time with --down-for.
 const (
 	// drainPoll is the interval at which the progress of a drain is read.
 	drainPoll = 500 * time.Millisecond
-	// stoppedAfter is how long a node must have been silent to count as stopped. A shorter silence may only mean that a
-	// few heartbeats are late.
+	// stoppedAfter is how long a node must have sent no heartbeat to count as stopped. After a shorter time, its
+	// heartbeats may just be late.
 	stoppedAfter = 5 * time.Second
 )
 
@@ -88,7 +88,7 @@ func newNodeUndrain(a *app) *cobra.Command {
 func nodeArgument(arg string) (uint64, error) {
 	id, err := strconv.ParseUint(arg, 10, 64)
 	if err != nil || id == 0 {
-		return 0, usagef("the first column of vipkv node list", "%q is not a node", arg)
+		return 0, usagef("vipkv node list shows the ids", "%q is not a node id", arg)
 	}
 	return id, nil
 }

@@ -17,8 +17,8 @@ const nodeJoinHelp = `Lets the node on this machine join a cluster. If the node 
 it joins when it starts. --data or --config must have the same value as for vipkv start.
 
 To get a token, run vipkv node join-token create on any machine with the admin credential.
---join has the address of at least one node of the cluster, at which it listens for other nodes
-(--listen-peer). If --join is missing, the addresses in the configuration file are used.`
+Give --join the peer address (--listen-peer) of at least one node of the cluster. If --join is
+missing, the addresses in the configuration file are used.`
 
 func newNodeJoin(a *app) *cobra.Command {
 	var locator nodeLocator
@@ -61,7 +61,7 @@ func newNodeJoin(a *app) *cobra.Command {
 	}
 	locator.register(c)
 	f := c.Flags()
-	f.StringVar(&token, "token", "", "join token, or @FILE to read it from")
+	f.StringVar(&token, "token", "", "join token, or @FILE to read it from a file")
 	f.StringSliceVar(&join, "join", nil,
 		"address of at least one node of the cluster (its --listen-peer)")
 	f.DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait for the node")
@@ -73,7 +73,7 @@ expires.
 
 If a node has lost its identity directory but still has its data, create a token for that node
 with --node, and let it join with that token. The node must be stopped before you create the
-token. Its old key becomes invalid.`
+token. The node's old private key becomes invalid.`
 
 func newJoinToken(a *app) *cobra.Command {
 	var ttl time.Duration

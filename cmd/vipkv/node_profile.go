@@ -43,7 +43,8 @@ func newNodeProfile(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().IntVar(&seconds, "seconds", 10, "length of a cpu profile in seconds, 1 to 30")
-	c.Flags().StringVarP(&file, "output", "o", "", "file to write (default nodeNODE-KIND.pprof)")
+	c.Flags().StringVarP(&file, "output", "o", "",
+		"file to write (default node<NODE>-<KIND>.pprof)")
 	return c
 }
 

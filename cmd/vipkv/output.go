@@ -51,7 +51,7 @@ func (o object) bytes(name string, b []byte) object {
 	return o
 }
 
-// expires adds the time at which a value expires, if it does.
+// expires adds the field "expires_ms", unless t is zero.
 func (o object) expires(t time.Time) object {
 	if !t.IsZero() {
 		o["expires_ms"] = t.UnixMilli()
@@ -84,7 +84,7 @@ func formatValue(b []byte) string {
 	return s
 }
 
-// table prints rows in aligned columns; the first is the heading.
+// table prints rows in aligned columns. The first row is the heading.
 func (a *app) table(rows [][]string) error {
 	var widths []int
 	for _, row := range rows {
@@ -111,7 +111,8 @@ func (a *app) table(rows [][]string) error {
 // note prints a line to standard error, so that it is not part of the output.
 func (a *app) note(text string) { fmt.Fprintln(a.err, text) }
 
-// noteMore says that a list of the named things has ended at its limit.
+// noteMore tells the user that a list was cut off at --limit. The parameter things names the list's items, such as
+// "keys".
 func (a *app) noteMore(things string) {
 	a.note("more " + things + " follow: --limit N shows more, --limit 0 all")
 }
@@ -134,17 +135,17 @@ func size(n uint64) string {
 	return fmt.Sprintf("%.1f %ciB", f, " KMGTP"[unit])
 }
 
-// codec turns arguments into bytes.
+// codec decodes command-line arguments into bytes: as hexadecimal if hex is set (--hex), and otherwise as text.
 type codec struct{ hex bool }
 
-// decode returns the bytes of an argument.
-func (c codec) decode(what, arg string) ([]byte, error) {
+// decode returns the bytes of an argument. label names the argument in an error.
+func (c codec) decode(label, arg string) ([]byte, error) {
 	if !c.hex {
 		return []byte(arg), nil
 	}
 	b, err := hex.DecodeString(arg)
 	if err != nil {
-		return nil, usagef("without --hex it is taken as text", "%s %q is not hexadecimal", what, arg)
+		return nil, usagef("without --hex it is taken as text", "%s %q is not hexadecimal", label, arg)
 	}
 	return b, nil
 }

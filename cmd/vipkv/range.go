@@ -48,7 +48,7 @@ func newRange(a *app) *cobra.Command {
 			}
 			names := map[proto.TenantID]string{}
 			if !a.json {
-				// If the names cannot be read from the system range, the output shows the tenants' numbers.
+				// Ignore the error: without the names, the output shows the tenants' ids.
 				tenants, _ := cl.Admin().ListTenants(c.Context())
 				for _, t := range tenants {
 					names[proto.TenantID(t.Id)] = t.Name
@@ -95,8 +95,8 @@ func rangeJSON(r *vipkvpb.RangeInfo) object {
 	}.bytes("start", r.Start).bytes("end", r.End)
 }
 
-// formatBound formats the start or end of a range as the tenant and the tenant's key or stream. An empty key means that
-// the range is unbounded on that side, and is shown as unboundedLabel.
+// formatBound formats the start or end of a range as a tenant, followed by one of its keys or streams. An empty key
+// means that the range is unbounded on that side. It is shown as unboundedLabel in parentheses.
 func formatBound(key []byte, unboundedLabel string, names map[proto.TenantID]string) string {
 	if len(key) == 0 {
 		return "(" + unboundedLabel + ")"

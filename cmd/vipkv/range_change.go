@@ -21,11 +21,11 @@ func newRangeTransfer(a *app) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return usagef("the first column of vipkv range list", "%q is not a range", args[0])
+				return usagef("vipkv range list shows the ids", "%q is not a range id", args[0])
 			}
 			store, err := strconv.ParseUint(strings.TrimPrefix(args[1], "s"), 10, 64)
 			if err != nil {
-				return usagef("1 or s1", "%q is not a store", args[1])
+				return usagef("write a store id as 1 or s1", "%q is not a store id", args[1])
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -46,9 +46,9 @@ func newRangeSplit(a *app) *cobra.Command {
 	var coder codec
 	cmd := &cobra.Command{
 		Use: "split KEY", Short: "Split a range at a key",
-		Long: "Splits a range at a key, or at the next key at which a range may be split: the newest\n" +
-			"records of a stream always stay in one range. If a range already begins there, the\n" +
-			"command does nothing.\n\n" +
+		Long: "Splits a range at a key. The newest records of a stream must stay in one range, so if\n" +
+			"the split would separate them, the next allowed key is used instead. If a range already\n" +
+			"begins at the key, the command does nothing.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
 			"  vipkv range split --hex 000000016b6d        at a key that includes its tenant's prefix",
 		Args: argsBetween(1, 1),
@@ -58,7 +58,7 @@ func newRangeSplit(a *app) *cobra.Command {
 				return err
 			}
 			if tenant == "" && !coder.hex {
-				return usagef("--tenant NAME names the tenant that owns the key; --hex takes a whole key",
+				return usagef("give --tenant NAME, or --hex and a key that includes its tenant's prefix",
 					"--tenant is missing for key %q", args[0])
 			}
 			cl, err := a.open(c.Context())

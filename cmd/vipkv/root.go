@@ -27,7 +27,7 @@ type app struct {
 	in  io.Reader
 	out io.Writer
 	err io.Writer
-	env func(string) string
+	env func(string) string // os.Getenv, except in tests
 
 	endpoints  []string
 	credential string
@@ -47,6 +47,7 @@ func run(ctx context.Context, a *app, args []string) int {
 	if err == nil {
 		return exitOK
 	}
+	// After an error in the flags, a.json may not have been set yet.
 	json := a.json || slices.Contains(args[:optionsEnd(args)], "--json")
 	return report(a.err, err, json)
 }
@@ -83,12 +84,12 @@ func newRoot(a *app) *cobra.Command {
 	f.StringSliceVarP(&a.endpoints, "endpoints", "e", nil,
 		"address of at least one node, host:port (env VIPKV_ENDPOINTS; default "+defaultListen+")")
 	f.StringVar(&a.credential, "credential", "",
-		"credential of a tenant or administrator, or @FILE to read it from (env VIPKV_CREDENTIAL)")
+		"credential of a tenant or administrator, or @FILE that contains it (env VIPKV_CREDENTIAL)")
 	f.BoolVar(&a.json, "json", false, "print results and errors as JSON")
 	f.DurationVar(&a.timeout, "timeout", 10*time.Second,
 		"maximum duration of a call, with its retries")
 	f.BoolVar(&a.plaintext, "plaintext", false,
-		"connect without TLS, on this machine only; nodes need the flag too (clients: env VIPKV_PLAINTEXT)")
+		"no TLS, loopback only; give it to both nodes and clients (env VIPKV_PLAINTEXT, for clients only)")
 	root.AddCommand(
 		newKV(a), newTxn(a), newStream(a), newTenant(a), newNode(a), newRange(a), newStatus(a),
 		newImport(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
@@ -119,7 +120,7 @@ func newGroup(use, short string, sub ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// argsBetween requires between low and high arguments; high < 0: any number.
+// argsBetween returns a validator that requires low to high arguments. A negative high means no upper limit.
 func argsBetween(low, high int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) < low || (high >= 0 && len(args) > high) {
@@ -130,7 +131,8 @@ func argsBetween(low, high int) cobra.PositionalArgs {
 }
 
 // withClient returns a RunE function that opens a client and passes it to the callback. Commands that validate their
-// arguments call a.open themselves afterwards, so that a missing credential does not hide a usage error.
+// arguments do not use withClient. They validate first and then call a.open, so that a missing credential does not hide
+// an error in the arguments.
 func (a *app) withClient(
 	run func(c *cobra.Command, cl *client.Client, args []string) error,
 ) func(*cobra.Command, []string) error {

@@ -17,7 +17,8 @@ import (
 type nodeConfig struct {
 	Data    string `yaml:"data"`    // directory
 	Keyfile string `yaml:"keyfile"` // outside of Data
-	// Identity is the directory of the node's key. Default: Data with the suffix .identity.
+	// Identity is the directory for the node's private key and its record of cluster membership. Default: Data with the
+	// suffix .identity.
 	Identity string `yaml:"identity"`
 
 	Listen     string `yaml:"listen"`      // for clients; port 0: any
@@ -55,8 +56,9 @@ const startHelp = `Runs a node until it gets SIGINT or SIGTERM. A second signal 
 If the node already belongs to a cluster, it continues with its data. A new node must either
 create a cluster or join one. Give --init to create one, or --join and --join-token to join one.
 Without these flags, the node waits until you run vipkv cluster init or vipkv node join on its
-machine. --init has no effect on a node that has ever belonged to a cluster. So a node whose
-data disk is not mounted does not create a second cluster by accident.
+machine. --init has no effect on a node that has ever belonged to a cluster, even if its data
+directory is empty. So a node whose data disk is not mounted does not create a second cluster
+by accident.
 
 All flags but --init can also be given in a YAML file (--config), with their names as keys. There,
 --join is a list, and --locality and --set are maps. A flag on the command line overrides the
@@ -109,16 +111,16 @@ func newStart(a *app) *cobra.Command {
 	f.StringVar(&flags.Advertise, "advertise", "",
 		"address at which clients reach the node (default --listen)")
 	f.StringVar(&flags.AdvertisePeer, "advertise-peer", "",
-		"address at which other nodes reach it (default --listen-peer)")
+		"address at which other nodes reach the node (default --listen-peer)")
 	f.StringVar(&flags.AdvertiseHTTP, "advertise-http", "",
-		"address that vipkv status shows (default --listen-http)")
+		"HTTP address that vipkv status shows for the node (default --listen-http)")
 	f.StringVar(&flags.Identity, "identity", "",
-		"directory for the node's key (default: DATA.identity)")
+		"directory for the node's private key and membership (default: DATA.identity)")
 	f.BoolVar(&flags.Init, "init", false, "create a cluster, unless this node already belongs to one")
 	f.StringSliceVar(&flags.Join, "join", nil,
 		"address of at least one node of the cluster to join (its --listen-peer)")
 	f.StringVar(&flags.JoinToken, "join-token", "",
-		"token from vipkv node join-token create, or @FILE to read it from")
+		"token from vipkv node join-token create, or @FILE that contains it")
 	f.StringSliceVar(&flags.Names, "names", nil,
 		"other host names and IP addresses at which clients reach the node, for its certificate")
 	f.StringToStringVar(&flags.Locality, "locality", nil,
@@ -146,12 +148,12 @@ func decodeConfig(b []byte, cfg *nodeConfig) error {
 		return err
 	}
 	if err := d.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
-		return errors.New("more than one document")
+		return errors.New("the file has more than one YAML document")
 	}
 	return nil
 }
 
-// overrideConfig overwrites the fields of cfg whose flags were set on the command line.
+// overrideConfig copies from flags to cfg the fields whose flags were set on the command line, as reported by given.
 func overrideConfig(cfg, flags *nodeConfig, given func(string) bool) {
 	for name, dstSrc := range map[string][2]*string{
 		"data": {&cfg.Data, &flags.Data}, "keyfile": {&cfg.Keyfile, &flags.Keyfile},
@@ -196,7 +198,7 @@ func (c *nodeConfig) validate() error {
 		return usagef("vipkv start --data DIR --keyfile FILE", "--data is missing")
 	}
 	if c.Keyfile == "" {
-		return usagef("vipkv keyfile create FILE makes one", "--keyfile is missing")
+		return usagef("create a keyfile: vipkv keyfile create FILE", "--keyfile is missing")
 	}
 	for _, addr := range c.addresses() {
 		if _, _, err := net.SplitHostPort(addr.value); err != nil {

@@ -26,11 +26,11 @@ import (
 //	                   ops=write,sync,create,open,read,remove,rename   the operations; required
 //	                   err=ENOSPC|EIO                                  the error; required
 //	                   path=PART                                       only on files with this part in their path
-//	                   skip=N, count=N                                 the first N succeed, the next N fail (0: all)
+//	                   skip=N, count=N                                 how many succeed, how many then fail (0: all)
 //	                   arm=FILE
 //	VIPKV_FAULT_POINT  the process kills itself with SIGKILL
-//	                   name=POINT                                      the point (package fault/point); required
-//	                   hit=N                                           at its N-th hit; default 1
+//	                   name=POINT                                      a point of package fault/point; required
+//	                   hit=N                                           when the point is reached the N-th time; default 1
 //	                   arm=FILE
 //	VIPKV_FAULT_CLOCK  the wall clock is off by the duration in this file, such as "-20m" or "26280h"; without
 //	                   the file it is right. Replace the file atomically: it is read each time.
@@ -110,11 +110,12 @@ func parseFaultRule(text string) (rule engine.FaultRule, err error) {
 		return err
 	})
 	if err == nil && (rule.Ops == 0 || rule.Err == nil) {
-		err = fmt.Errorf("ops and err are needed, have %q", text)
+		err = fmt.Errorf("the keys ops and err are required in %q", text)
 	}
 	return rule, err
 }
 
+// armPoint parses the value of VIPKV_FAULT_POINT, and makes the process kill itself at that point.
 func armPoint(text string) error {
 	var name point.Name
 	var active func() bool

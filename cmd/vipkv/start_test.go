@@ -39,7 +39,7 @@ func TestConfigFileIsStrict(t *testing.T) {
 		{"data: /d\ncolour: blue\n", "line 2: field colour not found"},
 		{"data: [1]\n", "line 1"},
 		{"data: a\ndata: b\n", "already defined"},
-		{"data: a\n---\ndata: b\n", "more than one document"},
+		{"data: a\n---\ndata: b\n", "more than one YAML document"},
 	} {
 		cfg := defaultNodeConfig()
 		if err := decodeConfig([]byte(c.file), &cfg); err == nil || !strings.Contains(err.Error(), c.says) {

@@ -32,8 +32,8 @@ func newStatus(a *app) *cobra.Command {
 	}
 }
 
-// showStatus prints the status. If it has problems, showStatus returns an error, so that the exit code agrees with
-// the text.
+// showStatus prints the status. If the cluster has problems, showStatus also returns an error, so that the command
+// exits with exitProblems.
 func (a *app) showStatus(s *vipkvpb.StatusResponse) (err error) {
 	if a.json {
 		err = a.printJSON(statusJSON(s))

@@ -21,7 +21,7 @@ func newReplace(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			body, err := codec{}.value(a, append(args, "-")[2], valueMax)
+			body, err := codec{}.value(a, append(args, "-")[2], valueBytesMax)
 			if err != nil {
 				return err
 			}
@@ -104,6 +104,8 @@ func seqArgument(s string) (uint64, error) {
 	return seq, nil
 }
 
+// printAmended prints the result of a replace or a redact, or returns err if it is not nil. The parameter how is
+// "replaced" or "redacted".
 func (a *app) printAmended(stream, how string, seq, version uint64, err error) error {
 	if err != nil {
 		return streamError(stream, err)

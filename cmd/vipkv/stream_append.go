@@ -27,11 +27,11 @@ func newAppend(a *app) *cobra.Command {
 			}
 			if len(clientIDs) > 0 && len(clientIDs) != len(bodies) {
 				return usagef("give --client-id once for each record",
-					"%d --client-id for %d records", len(clientIDs), len(bodies))
+					"--client-id is given %d times for %d records", len(clientIDs), len(bodies))
 			}
 			records := make([]client.Record, len(bodies))
 			for i, b := range bodies {
-				body, err := codec{}.value(a, b, valueMax)
+				body, err := codec{}.value(a, b, valueBytesMax)
 				if err != nil {
 					return err
 				}

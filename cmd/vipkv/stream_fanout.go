@@ -23,7 +23,7 @@ func newFanOut(a *app) *cobra.Command {
 		Use: "fan-out BODY|- NAME...", Short: "Append one record to many streams", Long: fanOutHelp,
 		Args: argsBetween(2, -1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
-			if record.Body, err = (codec{}).value(a, args[0], valueMax); err != nil {
+			if record.Body, err = (codec{}).value(a, args[0], valueBytesMax); err != nil {
 				return err
 			}
 			names := args[1:]
@@ -48,8 +48,8 @@ func newFanOut(a *app) *cobra.Command {
 	return c
 }
 
-// fanOutBytesMax is the maximum size of a request. The command checks it first, so that it does not encode gigabytes
-// that the cluster would refuse.
+// fanOutBytesMax is the cluster's limit on the size of a BatchAppend. The command checks the limit itself, to avoid
+// encoding gigabytes that the cluster would refuse anyway.
 const fanOutBytesMax = 4 << 20
 
 func (a *app) printOutcomes(names []string, outcomes []client.AppendOutcome) error {

@@ -48,7 +48,7 @@ func newRead(a *app) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.IntVar(&last, "last", 0, "print this number of the newest records, the oldest of them first")
+	f.IntVar(&last, "last", 0, "print only this many of the newest records, oldest first")
 	f.Uint64Var(&o.After, "after", 0, "print records with a greater number")
 	f.Uint64Var(&o.Before, "before", 0, "print records with a smaller number; 0: no limit")
 	f.BoolVar(&o.Reverse, "reverse", false, "print the newest record first")

@@ -21,6 +21,7 @@ func newCredentials(a *app, admin bool) *cobra.Command {
 	return newGroup("credential", short, c.create(), c.list(), c.revoke())
 }
 
+// credentialCommands builds the subcommands create, list and revoke.
 type credentialCommands struct {
 	*app
 	admin   bool   // true: admin credentials; false: those of a tenant

@@ -37,9 +37,9 @@ This appends a message only if its sender is a member:
   vipkv txn "get member/1/ada" "append room/1 hello"`
 
 const (
-	txnStepsMax  = 100_000
-	txnScriptMax = 20 << 20 // bytes of all steps
-	txnItemsMax  = 10_000   // items that the steps of a transaction print
+	txnStepsMax       = 100_000
+	txnScriptBytesMax = 20 << 20 // bytes of all steps
+	txnItemsMax       = 10_000   // limit on the items that get and scan steps print
 )
 
 // txnStep is one line of a transaction.
@@ -95,14 +95,15 @@ func newTxn(a *app) *cobra.Command {
 	return cmd
 }
 
+// txnSteps parses the steps in args, or those on standard input if the only argument is "-".
 func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 	if len(args) == 1 && args[0] == "-" {
-		b, err := io.ReadAll(io.LimitReader(a.in, txnScriptMax+1))
+		b, err := io.ReadAll(io.LimitReader(a.in, txnScriptBytesMax+1))
 		if err != nil {
 			return nil, fmt.Errorf("read the steps: %w", err)
 		}
-		if len(b) > txnScriptMax {
-			return nil, fmt.Errorf("the steps have more than %s", size(txnScriptMax))
+		if len(b) > txnScriptBytesMax {
+			return nil, fmt.Errorf("the steps have more than %s", size(txnScriptBytesMax))
 		}
 		args = strings.Split(string(b), "\n")
 	}
@@ -133,7 +134,7 @@ func parseStep(line string) (s txnStep, err error) {
 		key, _ = strconv.Unquote(quoted) // QuotedPrefix has checked it
 		value, hasValue = strings.CutPrefix(rest[len(quoted):], " ")
 		if !hasValue && value != "" {
-			return s, errors.New("a quoted key must end with its closing quote")
+			return s, errors.New("a space must follow the closing quote of a key")
 		}
 	} else {
 		key, value, hasValue = strings.Cut(rest, " ")
@@ -188,7 +189,9 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 			seen = append(seen, item)
 		case "add":
 			tx.Add(s.key, s.delta)
-			if _, err := tx.Get(ctx, s.key); err != nil { // an error of the commit would not name the key
+			// Read the key back to detect a value that is not a number. The commit would detect it too, but its error
+			// would not name the key.
+			if _, err := tx.Get(ctx, s.key); err != nil {
 				return nil, keyError(s.key, err)
 			}
 		case "scan":

@@ -90,7 +90,7 @@ func TestFanOut(t *testing.T) {
 	run("x", "stream fan-out - b c --client-id m", exitOK, "b       appended before: 1 to 1\nc       ok, 1 to 1\n")
 	run("", "stream fan-out y c d --client-id m", exitConflict, "d       ok, 1 to 1\n")
 	run("", "stream fan-out y c --client-id m --json", exitConflict, `{"outcomes":[{"error":{"code":"conflict"`)
-	run(strings.Repeat("x", valueMax), "stream fan-out - a b c d e", exitUsage, "5.0 MiB")
+	run(strings.Repeat("x", valueBytesMax), "stream fan-out - a b c d e", exitUsage, "5.0 MiB")
 }
 
 func TestDelRange(t *testing.T) {

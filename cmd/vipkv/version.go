@@ -17,7 +17,8 @@ func newVersion(a *app) *cobra.Command {
 	}
 }
 
-// version returns the version that the build recorded: that of the module, or the commit.
+// version returns the version that the build recorded: the module's version if it has one, and otherwise the commit
+// hash.
 func version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
