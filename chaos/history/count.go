@@ -11,7 +11,7 @@ type Counts struct {
 	Failed  int           `json:"fail"`
 	Unknown int           `json:"info"`
 	Writes  int           `json:"-"` // acknowledged operations that changed data
-	Longest time.Duration `json:"-"` // slowest operation
+	Longest time.Duration `json:"-"` // duration of the slowest operation
 }
 
 // CountAll counts the operations of a history.

@@ -20,7 +20,7 @@ func ReadFaults(r io.Reader) ([]Fault, error) { return readLines(r, "fault", (*F
 // WriteFaults writes faults as newline-delimited JSON. Invalid faults are errors.
 func WriteFaults(w io.Writer, all []Fault) error { return writeLines(w, all, (*Fault).validate) }
 
-// readLines reads newline-delimited JSON. noun is the name of an item in errors.
+// readLines reads newline-delimited JSON. noun is the word for an item in error messages.
 func readLines[T any](r io.Reader, noun string, validate func(*T) error) (items []T, err error) {
 	dec := json.NewDecoder(r)
 	dec.DisallowUnknownFields()

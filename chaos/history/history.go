@@ -8,7 +8,7 @@ import (
 // Type is the outcome of an operation.
 type Type string
 
-// The outcomes.
+// The outcomes; the package comment defines them. Info (Jepsen's term) means that the outcome is unknown.
 const (
 	OK   Type = "ok"
 	Fail Type = "fail"
@@ -18,19 +18,20 @@ const (
 // Kind is the kind of an operation.
 type Kind string
 
-// The kinds of operations.
+// The kinds of operations. Each comment names the data type that the operation acts on, and the fields of Op that it
+// uses.
 const (
 	Read   Kind = "read"   // register: Result is the value; "": none
 	Write  Kind = "write"  // register: Arg is the value
-	CAS    Kind = "cas"    // register: Arg replaces Expect; Result is "true" if it did, or "false"
-	Append Kind = "append" // stream: Arg is the record's client id; Result is its number, decimal
+	CAS    Kind = "cas"    // register: Arg replaces Expect; Result is "true" on a match, else "false"
+	Append Kind = "append" // stream: Arg is the record's client id; Result is its number in the stream
 	Stream Kind = "stream" // stream: List has the ids of all records, in order
-	Add    Kind = "add"    // set: Arg is the element; its own key is Key + "/" + Arg
+	Add    Kind = "add"    // set: Arg is the element, stored under the key Key + "/" + Arg
 	Set    Kind = "set"    // set: List has all elements
 	Incr   Kind = "incr"   // counter: Arg is the addend, decimal; Result is the sum after it
 	Count  Kind = "count"  // counter: Result is the sum, decimal
-	Txn    Kind = "txn"    // reads and writes the steps in Txn at one moment
-	// Scan sets List to the stored values of the tenant's first or last Limit keys.
+	Txn    Kind = "txn"    // transaction: executes the steps in Txn atomically
+	// Scan sets List to the stored values of the tenant's first Limit keys, or of its last ones if Backward is set.
 	Scan Kind = "scan"
 )
 
@@ -39,7 +40,7 @@ type Part string
 
 // The kinds of steps.
 const (
-	PartRead   Part = "r"      // Result is the value read; List its elements, if the key is a list
+	PartRead   Part = "r"      // Result is the value read; for a list, List has its elements
 	PartWrite  Part = "w"      // Value is the new value
 	PartAppend Part = "append" // Value is added to the end of the key's list
 	PartIncr   Part = "incr"   // Value is the addend, decimal; Result is the sum after it
@@ -50,9 +51,9 @@ type Way string
 
 // The ways. All but Batched use the client's interactive transactions.
 const (
-	Batched  Way = ""         // one read of all keys, then a commit with conditions
-	ByGets   Way = "gets"     // each step gets its key
-	ByScans  Way = "scans"    // each step scans a span with its key
+	Batched  Way = ""         // reads all keys at once, then commits if they are unchanged
+	ByGets   Way = "gets"     // each step reads its key with Get
+	ByScans  Way = "scans"    // each step scans a span that contains only its key
 	Snapshot Way = "snapshot" // as ByGets, under snapshot isolation
 )
 
@@ -69,7 +70,7 @@ type Mop struct {
 
 // Op is one operation of one client. Its Kind defines the meaning of Arg, Expect, Result and List.
 type Op struct {
-	Client   int    `json:"client"`
+	Client   int    `json:"client"`             // the client's number
 	Workload string `json:"workload,omitempty"` // name of the workload
 	// Tenant owns the key. It is empty if the run uses only one tenant.
 	Tenant   string `json:"tenant,omitempty"`
@@ -90,19 +91,19 @@ type Op struct {
 	// Version is the commit timestamp of a write, or of the value that a read saw. It is 0 if it is not known, or if
 	// the read found no value.
 	Version uint64 `json:"version,omitempty"`
-	// Base is the version that a conditional write (cas, incr, advance) required to be the newest. 0: not known, or
-	// no value.
+	// Base is the version that a conditional write (cas, incr, advance) read. The write takes effect only if the key still
+	// has this version. Base is 0 if it is not known, or if the key had no value.
 	Base uint64 `json:"base,omitempty"`
-	// At is the timestamp of a read of several keys. 0: it has none.
+	// At is the timestamp of a read of several keys. It is 0 if the operation has no read timestamp.
 	At uint64 `json:"at,omitempty"`
-	// Past is true if the client chose At among the timestamps of earlier reads.
+	// Past is true for a read of an earlier state: the client set At to the timestamp of an earlier read.
 	Past bool `json:"past,omitempty"`
 	// Invoke is the time at which the client began the operation.
 	Invoke int64 `json:"invoke_ns"`
 	// Return is the time of the response or, if the outcome is Info, the time at which the client gave up.
 	Return   int64  `json:"return_ns"`
 	Type     Type   `json:"type"`
-	Endpoint string `json:"endpoint,omitempty"`
+	Endpoint string `json:"endpoint,omitempty"` // address of the node that was called, if known
 	Err      string `json:"err,omitempty"`
 }
 
@@ -128,18 +129,18 @@ func (o *Op) Validate() error {
 	case Read, Write, CAS, Append, Stream, Add, Set, Incr, Count, Txn, Scan,
 		Advance, Pull, Inbox, Touch, Peek:
 	default:
-		return fmt.Errorf("unknown op %q", o.Kind)
+		return fmt.Errorf("unknown kind of operation %q", o.Kind)
 	}
 	switch o.Type {
 	case OK, Fail, Info:
 	default:
-		return fmt.Errorf("unknown type %q", o.Type)
+		return fmt.Errorf("unknown outcome (type) %q", o.Type)
 	}
 	for i := range o.Txn {
 		switch o.Txn[i].Part {
 		case PartRead, PartWrite, PartAppend, PartIncr:
 		default:
-			return fmt.Errorf("unknown part of a transaction %q", o.Txn[i].Part)
+			return fmt.Errorf("unknown kind of transaction step %q", o.Txn[i].Part)
 		}
 	}
 	if o.Return < o.Invoke {

@@ -5,19 +5,19 @@ import (
 	"strings"
 )
 
-// The kinds of operations of a messenger. A cursor is a number that only grows: the last record that a user has
-// read.
+// The kinds of operations of a messaging application. Each conversation is a stream. A cursor is the number of the last
+// record that a user has read in a conversation; it only grows.
 const (
 	// Advance raises a cursor to at least Arg. Expect is its value before, Result its value after. All are decimal.
 	Advance Kind = "advance"
 	// Pull reads up to Limit records of a stream: those after number Arg or, if Backward is set, the newest. List
 	// has an Entry for each, and Result is the number of the last record in the stream.
 	Pull Kind = "pull"
-	// Inbox reads a user's cursors, which have the keys Key + "/" + name. For each cursor, List has an Unread with its
-	// value and the last record number of the stream Arg + name.
+	// Inbox reads all cursors of a user. The cursor of the conversation with a given name has the key Key + "/" + name,
+	// and its stream is Arg + name. List has one Unread for each cursor.
 	Inbox Kind = "inbox"
 	Touch Kind = "touch" // writes the value Arg, which expires after TTLMs
-	Peek  Kind = "peek"  // reads such a value; "": there is none
+	Peek  Kind = "peek"  // reads a value that Touch wrote; Result is "" if there is none
 )
 
 // AdvanceReadOnly is the Arg of an Advance that only reads.
@@ -41,7 +41,8 @@ func ParseEntry(s string) (e Entry, err error) {
 	return e, nil
 }
 
-// Unread is a conversation in a user's inbox. Last - Cursor records are unread.
+// Unread is a conversation in a user's inbox. Cursor is the user's cursor, and Last is the number of the last record in
+// the stream. Their difference is the number of unread records.
 type Unread struct {
 	Name         string
 	Cursor, Last uint64
