@@ -14,13 +14,13 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// Each read is tried up to dumpAttempts times, with a pause between.
+// Each read is tried up to dumpAttempts times, with a pause of dumpPause between attempts.
 const (
 	dumpAttempts = 20
 	dumpPause    = 100 * time.Millisecond
 )
 
-// retry retries a read until it succeeds, up to dumpAttempts times.
+// retry calls read until it succeeds, up to dumpAttempts times.
 func retry[T any](ctx context.Context, read func() (T, error)) (result T, err error) {
 	for range dumpAttempts {
 		if result, err = read(); err == nil || ctx.Err() != nil {
@@ -71,7 +71,8 @@ func (d dumper) addKeys(ctx context.Context, prefix string) error {
 				return older, err
 			})
 			if len(found) > 0 && found[0].Version >= v.Version {
-				return fmt.Errorf("%s: a read at %d saw version %d", k.Key, v.Version-1, found[0].Version)
+				return fmt.Errorf("%s: a read at timestamp %d saw the later version %d",
+					k.Key, v.Version-1, found[0].Version)
 			}
 		}
 		d.Keys = append(d.Keys, k)

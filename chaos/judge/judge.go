@@ -15,13 +15,13 @@ import (
 // Options are the options of All. The zero value requires strict serializability, at least one acknowledged
 // operation, and that every fault had a visible effect.
 type Options struct {
-	// Level of isolation. Default cycle.StrictSerializable.
+	// Level is the isolation level to check. Default cycle.StrictSerializable.
 	Level cycle.Level
 	// MinOK is the minimum number of successful operations. With fewer, check.Guard returns a void
 	// verdict. Default 1.
 	MinOK int
-	// Dump is the final state of the store. judge.All compares the history with it and uses it to resolve unknown
-	// outcomes. nil: not known.
+	// Dump is the final state of the store. If it is not nil, All compares the history with it, and uses it to resolve
+	// unknown outcomes.
 	Dump *check.Dump
 	// RegisterLimit is the time limit for checking that one register is linearizable. Default 20 s.
 	RegisterLimit time.Duration
@@ -56,7 +56,7 @@ func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 	}
 	if len(verdicts) == 1 {
 		verdicts = append(verdicts, check.Verdict{Checker: "judge", Outcome: check.Void, Ops: len(ops),
-			Reason: "no checker knows the kinds of these operations"})
+			Reason: "no checker applies to these kinds of operations"})
 	}
 	return verdicts
 }
@@ -78,12 +78,12 @@ func Err(verdicts []check.Verdict) error {
 // globalCheckers returns the checkers that judge all workloads together.
 func globalCheckers(ops []history.Op, o Options) (checkers []check.Checker) {
 	tenants := map[string]bool{}
-	stamped := false
+	hasTimestamps := false
 	for i := range ops {
 		tenants[ops[i].Tenant] = true
-		stamped = stamped || ops[i].Version != 0 || ops[i].At != 0
+		hasTimestamps = hasTimestamps || ops[i].Version != 0 || ops[i].At != 0
 	}
-	if stamped {
+	if hasTimestamps {
 		checkers = append(checkers, check.NewTimestamps(check.TimestampOptions{
 			Snapshot: o.Level == cycle.SnapshotIsolation,
 		}))
@@ -130,12 +130,12 @@ func (t *traits) hasAny(kinds ...history.Kind) bool {
 
 // workloadCheckers returns the checkers for one workload.
 func workloadCheckers(t traits, o Options) (checkers []check.Checker) {
-	add := func(fits bool, c ...check.Checker) {
-		if fits {
+	add := func(applies bool, c ...check.Checker) {
+		if applies {
 			checkers = append(checkers, c...)
 		}
 	}
-	// In a workload with transfers or lists, the checkers of these transactions replace the register checker.
+	// A workload with transfers or lists is judged by the bank or cycle checker instead of the register checker.
 	registers := t.hasAny(history.Write, history.CAS) && !t.transfers && !t.lists
 	add(registers, check.NewRegisters(check.RegisterOptions{Limit: o.RegisterLimit, HTML: o.HTML}))
 	add(t.hasAny(history.Append, history.Stream), check.NewStreams())
