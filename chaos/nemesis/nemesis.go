@@ -14,12 +14,12 @@ type Capability string
 const (
 	Process Capability = "process" // kill, pause and start a node's process
 	Network Capability = "network" // drop or delay messages of nodes and clients
-	Disk    Capability = "disk"    // act on the disk with a node's data
+	Disk    Capability = "disk"    // act on the disk that holds a node's data
 	Clock   Capability = "clock"   // change the time that a node sees
 	Limits  Capability = "limits"  // limit the CPU or memory of a node
 	Members Capability = "members" // add machines, or remove them for good
-	Admin   Capability = "admin"   // only the admin credential, no access to hosts
-	Client  Capability = "client"  // only the harness's own clients, no access to hosts
+	Admin   Capability = "admin"   // call the admin API; needs no access to hosts
+	Client  Capability = "client"  // control the harness's own clients; needs no access to hosts
 )
 
 // Kind says how a fault's targets are chosen.
@@ -29,11 +29,11 @@ type Kind string
 const (
 	One       Kind = "one"       // a random node
 	Minority  Kind = "minority"  // as many nodes as can fail without losing the majority
-	Leader    Kind = "leader"    // the node that leads a key's range, or most ranges of the run
-	Placement Kind = "placement" // the node of the placement driver
+	Leader    Kind = "leader"    // the node that leads the range of Target.Key, or the most ranges
+	Placement Kind = "placement" // the node that runs the active placement driver
 	All       Kind = "all"       // all nodes at once
 	Numbered  Kind = "node"      // the node with a given id
-	Range     Kind = "range"     // a range of the run
+	Range     Kind = "range"     // a range that holds keys of the workloads
 	Harness   Kind = "clients"   // the harness itself
 )
 
@@ -43,8 +43,8 @@ type Fault struct {
 	Text    string // a description in one sentence
 	Needs   Capability
 	Targets []Kind // possible kinds of targets
-	// RisksQuorum is true if the targets may drop out of their quorums while the fault lasts, so that a majority can be
-	// lost.
+	// RisksQuorum is true if the targets may be unable to take part in raft while the fault lasts, so that a range can
+	// lose its majority.
 	RisksQuorum bool
 	// LosesData is true if the targets lose data that they had not replicated to other nodes.
 	LosesData bool
@@ -54,7 +54,7 @@ type Fault struct {
 
 func nodes() []Kind { return []Kind{One, Minority, Leader, Placement, All, Numbered} }
 
-// Faults returns the vocabulary, grouped by the part that a fault affects.
+// Faults returns all kinds of faults, grouped by the part of the system that they affect.
 func Faults() []Fault {
 	return []Fault{
 		{Name: "kill", Needs: Process, Targets: nodes(), RisksQuorum: true,
@@ -80,7 +80,7 @@ func Faults() []Fault {
 		{Name: "cut", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "Messages from one node to one other node are dropped."},
 		{Name: "cut-pair", Needs: Network, Targets: nodes(), RisksQuorum: true,
-			Text: "A node and one other node do not reach each other; the rest reaches both."},
+			Text: "A node and one other node do not reach each other; all others reach both."},
 		{Name: "cut-send", Needs: Network, Targets: nodes(), RisksQuorum: true,
 			Text: "Messages from a node to other nodes are dropped; it still receives theirs."},
 		{Name: "cut-receive", Needs: Network, Targets: nodes(), RisksQuorum: true,
@@ -106,7 +106,7 @@ func Faults() []Fault {
 			Aliases: []string{"log-stall"},
 			Text:    "Writes to the disk hang until the fault ends."},
 		{Name: "apply-stall", Needs: Disk, Targets: nodes(),
-			Text: "Committed entries wait to be applied."},
+			Text: "A node delays applying committed entries."},
 		{Name: "disk-slow", Needs: Disk, Targets: nodes(),
 			Text: "The disk is many times slower."},
 		{Name: "disk-full", Needs: Disk, Targets: nodes(), RisksQuorum: true,
@@ -117,7 +117,7 @@ func Faults() []Fault {
 			Text:    "Reads and writes of the disk fail."},
 		{Name: "disk-rot", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
 			Aliases: []string{"rot"},
-			Text:    "Bytes on the disk change by themselves."},
+			Text:    "Bytes on the disk are silently corrupted."},
 
 		{Name: "clock-jump", Needs: Clock, Targets: nodes(), Aliases: []string{"clock-wrong"},
 			Text: "A node's clock jumps ahead or back."},
@@ -136,7 +136,7 @@ func Faults() []Fault {
 		{Name: "ping-pong", Needs: Admin, Targets: []Kind{Range},
 			Text: "A range's leadership is handed away and back, several times."},
 		{Name: "split", Needs: Admin, Targets: []Kind{Range},
-			Text: "A range is split; that is not undone."},
+			Text: "A range is split; the split is not undone afterwards."},
 		{Name: "split-crash", Needs: Process, Targets: []Kind{Range}, RisksQuorum: true,
 			Text: "A range is split and a node with one of its replicas is killed at that moment."},
 		{Name: "split-behind", Needs: Network, Targets: []Kind{Range},
@@ -145,7 +145,7 @@ func Faults() []Fault {
 			Text: "A replica is moved to another store."},
 
 		{Name: "disconnect", Needs: Client, Targets: []Kind{Harness},
-			Text: "All connections of the run's clients end, with their calls, and are made again."},
+			Text: "All clients lose their connections and their calls in flight, and reconnect."},
 		{Name: "hot-key", Needs: Client, Targets: []Kind{Harness},
 			Text: "One key is read and written as fast as possible."},
 	}
@@ -164,8 +164,8 @@ func Find(name string) (Fault, bool) {
 // Target is the target of a fault.
 type Target struct {
 	Kind Kind
-	Key  string // for Leader: a key in the range; empty: the leader of most ranges
-	Node uint64 // for Numbered: its id
+	Key  string // for Leader: a key in the range; empty: the node that leads the most ranges
+	Node uint64 // for Numbered: the node's id
 }
 
 // ParseTarget reads "one", "minority", "leader", "leader:KEY", "placement", "all", "node:3", "range" or "clients".
@@ -192,7 +192,7 @@ func ParseTarget(s string) (Target, error) {
 		}
 	}
 	return t, fmt.Errorf(
-		"unknown target %q: one, minority, leader, leader:KEY, placement, all or node:ID", s)
+		"unknown target %q: want one, minority, leader, leader:KEY, placement, all or node:ID", s)
 }
 
 // String returns the form that ParseTarget reads.
