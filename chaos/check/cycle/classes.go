@@ -58,14 +58,15 @@ type cycleSearch struct {
 	g *graph
 }
 
-// reportClass reports one cycle of class k in each component for which no worse anomaly was reported. timeKinds holds
-// the kinds of time edges (process, realtime) that the cycle may use in addition to those of k.
+// reportClass reports one cycle of class k in each component that contains no anomaly found earlier. The caller goes
+// through the classes worst first. timeKinds holds the kinds of time edges (process, realtime) that the cycle may use
+// in addition to those of k.
 func (s *cycleSearch) reportClass(k class, timeKinds kind) {
 	v := &view{g: s.g, kinds: k.kinds | timeKinds, noAdjacentRW: k.noAdjacentRW}
 	sets, componentOf := v.components()
 	skip := make([]bool, len(sets))
 	for _, c := range s.f.covered {
-		for side := range int32(2) {
+		for side := range int32(2) { // a transaction has two states; see view
 			if at := componentOf[2*c[0]+side]; at >= 0 && within(c, componentOf, at) {
 				skip[at] = true
 			}
@@ -82,8 +83,8 @@ func (s *cycleSearch) reportClass(k class, timeKinds kind) {
 		if skip[i] {
 			continue
 		}
-		if found > describedMax {
-			s.f.covered = append(s.f.covered, s.twoOf(set))
+		if found > describedMax { // further cycles would not be described, so skip the search
+			s.f.covered = append(s.f.covered, s.sampleTxns(set))
 			continue
 		}
 		cycle := rest.shortest(set, componentOf, first)
@@ -111,9 +112,9 @@ func within(txns, componentOf []int32, component int32) bool {
 	return true
 }
 
-// twoOf returns two transactions of a component. The caller adds them to findings.covered, so that
-// the searches for milder classes skip the component.
-func (s *cycleSearch) twoOf(set []int32) []int32 {
+// sampleTxns returns two transactions of a component, which stand for a cycle that was not searched for. The caller
+// adds them to findings.covered, so that the searches for less severe classes skip the component.
+func (s *cycleSearch) sampleTxns(set []int32) []int32 {
 	var out []int32
 	for _, state := range set {
 		if t := state / 2; t < s.g.txns && (len(out) == 0 || out[0] != t) {

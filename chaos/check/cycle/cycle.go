@@ -22,9 +22,10 @@ const (
 )
 
 const (
-	// describedMax is the number of anomalies of one name that are described. Further ones are only counted.
+	// describedMax is the number of anomalies with the same name that get a description. Further ones are only counted.
 	describedMax = 5
-	// effortMax bounds the edges visited to find one short cycle.
+	// effortMax limits the search for a short cycle in one component: after visiting this many edges, view.shortest
+	// returns the best cycle found so far.
 	effortMax = 1_000_000
 )
 
@@ -75,13 +76,13 @@ type findings struct {
 	names     []string        // in the order in which they were found
 	count     map[string]int  // number of anomalies by name
 	described []check.Anomaly // the anomalies that have a description
-	// covered has the sets of transactions of all anomalies found so far, described or not. A component that
-	// contains such a set is not searched for milder cycles.
+	// covered has a set of transactions for each cycle, lost update, G1b read and misordered append found so far. A
+	// component that contains such a set is not searched for less severe cycles.
 	covered [][]int32
 }
 
-// add counts an anomaly. Unless enough anomalies of that name are described, it calls explain for a description,
-// which must refer to txns as T1, T2 and so on.
+// add counts an anomaly. For the first describedMax anomalies of a name, it calls explain for a description. The
+// description must refer to txns as T1, T2 and so on.
 func (f *findings) add(name string, txns []int32, explain func() string) {
 	if f.count[name] == 0 {
 		f.names = append(f.names, name)
@@ -105,7 +106,7 @@ func (f *findings) addOn(l *list, name string, txns []int32, format string, args
 	})
 }
 
-// overLimit tells whether there are more anomalies of a name than are described.
+// overLimit tells whether more than describedMax anomalies with this name were found.
 func (f *findings) overLimit(name string) bool { return f.count[name] > describedMax }
 
 func (f *findings) summary() string {
@@ -128,7 +129,7 @@ type transactions struct {
 // txn is one transaction that touches a list.
 type txn struct {
 	op   *history.Op
-	keys []int32 // keys[i] is the list that step i touches; -1: none
+	keys []int32 // keys[i] is the index in transactions.lists of step i's list; -1: none
 	// committed is true if the transaction was acknowledged, or its outcome is unknown and a read shows one of its
 	// appends.
 	committed bool
@@ -139,8 +140,8 @@ func (t *txn) ok() bool { return t.op.Type == history.OK }
 // keyID identifies a key of a tenant.
 type keyID struct{ tenant, key string }
 
-// collect finds the lists and the transactions that touch them. It fails if a value is appended to a list twice: a
-// read of it would not identify the append.
+// collect finds the lists and the transactions that touch them. It fails if the same value is appended to a list twice,
+// because a read of that value would not identify the append.
 func collect(ops []history.Op) (*transactions, error) {
 	h := &transactions{}
 	listIndex := map[keyID]int32{}

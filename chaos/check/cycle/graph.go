@@ -12,8 +12,8 @@ import (
 type kind uint8
 
 const (
-	ww        kind = 1 << iota
-	wwUnshown      // ww to an append that no read shows
+	ww        kind = 1 << iota // the package comment defines ww, wr, rw, process and realtime
+	wwUnshown                  // ww to an append that no read shows
 	wr
 	rw
 	process
@@ -26,11 +26,14 @@ const (
 // dataKinds is the set of kinds that follow from the contents of lists, not from time.
 const dataKinds = ww | wwUnshown | wr | rw
 
-// edge says that its target node comes after its source. Nodes below graph.txns are transactions.
+// edge says that its target node must come after its source node. A node with a number below graph.txns is a
+// transaction, and the number is its index in transactions.txns.
 type edge struct {
-	to   int32
-	key  int32 // the list, for dataKinds
-	at   int32 // index in list.order of to's append (wr: of the append read); unshown: len(order)
+	to  int32
+	key int32 // for dataKinds: the index of the list in transactions.lists
+	// at is the index in list.order of the target's append, or len(list.order) if no read shows that append. For a wr
+	// edge, it is the index of the source's append that the target read.
+	at   int32
 	kind kind
 }
 
@@ -39,7 +42,7 @@ type edge struct {
 // graph linear in the size of the history.
 type graph struct {
 	txns  int32    // number of transactions
-	edges [][]edge // by the node at which they start
+	edges [][]edge // the outgoing edges of each node
 }
 
 // addNode adds an auxiliary node.
@@ -74,12 +77,13 @@ func (h *transactions) addDataEdges(g *graph, key int32) {
 	l := h.lists[key]
 	end := unshownWriters{g: g, l: l, key: key}
 	end.build()
-	// precede adds an edge from t to the writer of l.committed[i] or, after the last one, to all of l.unshown.
-	precede := func(t int32, i int, shown, unshown kind) {
+	// precede adds an edge from t to the writer of l.committed[i], with the kind shownKind. If i is past the end of
+	// l.committed, it instead adds edges from t to all of l.unshown, with the kind unshownKind.
+	precede := func(t int32, i int, shownKind, unshownKind kind) {
 		if i < len(l.committed) {
-			g.addEdge(t, edge{l.writer(l.committed[i]), key, l.committed[i], shown})
+			g.addEdge(t, edge{l.writer(l.committed[i]), key, l.committed[i], shownKind})
 		} else {
-			end.addEdgesFrom(t, unshown)
+			end.addEdgesFrom(t, unshownKind)
 		}
 	}
 	for i, at := range l.committed {
@@ -164,8 +168,8 @@ func (h *transactions) addProcessEdges(g *graph) {
 	}
 }
 
-// addRealtimeEdges adds edges from every transaction to those invoked after it had returned. They lead through a chain
-// of nodes, one for each return, to keep the graph small.
+// addRealtimeEdges adds edges from each acknowledged transaction to all transactions that were invoked after it had
+// returned. To keep the graph small, the edges go through a chain of auxiliary nodes, one for each return.
 func (h *transactions) addRealtimeEdges(g *graph) {
 	calls := h.byInvoke()
 	var returns []int32

@@ -13,23 +13,23 @@ const candidateReadsMax = 64
 // list is a key to which transactions append.
 type list struct {
 	keyID
-	appends []element        // of all transactions, in the order of the history and of their steps
+	appends []element        // all appends to the list, ordered by transaction, then by step
 	byValue map[string]int32 // index in appends of each value
-	reads   []read           // of acknowledged transactions
+	reads   []read           // the reads of the list by acknowledged transactions
 
 	// order is the longest valid read of the list. appendIndex[i] is the index in appends of order[i], or -1 if no
-	// transaction appended it or it is a duplicate.
+	// transaction appended that value or the value occurs earlier in order.
 	order       []string
 	appendIndex []int32
 	committed   []int32 // indexes in list.order of committed appends, ascending
-	unshown     []int32 // transactions, ascending, with a committed append that is not in list.order
+	unshown     []int32 // committed transactions with an append that no read shows, ascending
 
 	// curTxn is the transaction that transactions.checkInternal is checking. The fields below describe that transaction.
 	curTxn  int32
-	own     []string // the values that it has appended so far
-	hasRead bool     // it has read this list
+	own     []string // the values that the transaction has appended so far
+	hasRead bool     // the transaction has read this list
 	initial []string // the result of its first read of this list
-	since   int      // own[since:] was appended after that read
+	since   int      // own[since:] was appended after the first read
 }
 
 // element is one append.
@@ -38,7 +38,7 @@ type element struct {
 	txn     int32
 	at      int32 // index in list.order; -1: not there
 	notLast bool  // its transaction appended to this list again later
-	stray   bool  // it is in a read that contradicts list.order
+	stray   bool  // the value is in a read that contradicts list.order
 }
 
 // read is one step that read a list.
@@ -46,7 +46,7 @@ type read struct {
 	txn, step int32
 	own       int32 // how many trailing elements of the result are the reader's own appends
 	first     bool  // no earlier step of its transaction read this list
-	bad       bool  // an anomaly was reported for it, and it is not used further
+	bad       bool  // the read shows an anomaly, so later checks ignore it
 }
 
 func (h *transactions) result(r *read) []string { return h.txns[r.txn].op.Txn[r.step].List }
@@ -74,8 +74,8 @@ func (h *transactions) inferOrder(f *findings) {
 	}
 }
 
-// chooseOrder sets l.order to the longest read without an impossible element (see transactions.firstImpossible). If it
-// finds none, it takes the longest read.
+// chooseOrder sets l.order to the longest read without an impossible element (see transactions.firstImpossible). If
+// none of the candidateReadsMax longest reads qualifies, it takes the longest read.
 func (l *list) chooseOrder(h *transactions) {
 	sorted := make([]*read, len(l.reads))
 	for i := range l.reads {
@@ -97,7 +97,9 @@ func (l *list) chooseOrder(h *transactions) {
 	}
 }
 
-// firstImpossible returns the first element of a list that cannot be there, and the name of the anomaly.
+// firstImpossible returns the first element of got, a read of l, that no correct store could return: an element that
+// was never appended, occurs twice, or was appended by a failed transaction. It also returns the name of the anomaly,
+// or "" if there is no such element.
 func (h *transactions) firstImpossible(l *list, got []string) (value, name string) {
 	seen := make(map[int32]bool, len(got))
 	for _, v := range got {
@@ -172,7 +174,7 @@ func (l *list) classifyAppends(h *transactions) {
 // writer returns the transaction that appended l.order[at].
 func (l *list) writer(at int32) int32 { return l.appends[l.appendIndex[at]].txn }
 
-// appendsOf returns the appends of one transaction, which are adjacent in appends.
+// appendsOf returns the appends of one transaction, which are adjacent in l.appends.
 func (l *list) appendsOf(t int32) []element {
 	i := sort.Search(len(l.appends), func(i int) bool { return l.appends[i].txn >= t })
 	j := i
@@ -241,7 +243,8 @@ func (h *transactions) checkOwnSteps(f *findings, l *list, r *read) {
 	f.addOn(l, "internal", []int32{r.txn}, "T1 read %s of %s, %s.", formatList(got), l, what)
 }
 
-// showsLater tells whether a list that t read has an element that t appends only later.
+// showsLater tells whether a read by t shows a value that t appended only after the read. got is the result of the
+// read, with t's earlier appends removed from its end.
 func (l *list) showsLater(t int32, got []string) bool {
 	for _, e := range l.appendsOf(t) {
 		known := e.at >= 0 && int(e.at) < len(got) && got[e.at] == e.value

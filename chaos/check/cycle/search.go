@@ -34,9 +34,9 @@ func (v *view) step(s int32, e *edge) (int32, bool) {
 // components returns the strongly connected components with more than one state, by Tarjan's algorithm. componentOf[s]
 // is the index in sets of a state's component, or -1 if it is in none.
 func (v *view) components() (sets [][]int32, componentOf []int32) {
-	const closed = math.MaxInt32
+	const closed = math.MaxInt32             // the depth of a state whose component is complete
 	var open []int32                         // visited, and not yet in a component
-	depth := make([]int32, 2*len(v.g.edges)) // 0 until visited, then 1 + index in open, then closed
+	depth := make([]int32, 2*len(v.g.edges)) // 0: not visited; 1 + index in open; or closed
 	componentOf = slices.Repeat([]int32{-1}, len(depth))
 	var visit func(s int32) (low int32) // returns the least depth of the open states that s reaches
 	visit = func(s int32) (low int32) {
@@ -98,8 +98,8 @@ func (v *view) shortest(set, componentOf []int32, first kind) []hop {
 	return best
 }
 
-// cycle finds a shortest cycle from root, breadth first, of at most limit hops. It also returns the number of edges
-// visited.
+// cycle searches breadth first for a shortest cycle through root with at most limit hops. cost is the number of edges
+// that it visited.
 func (v *view) cycle(componentOf []int32, root int32, first kind, limit int) (_ []hop, cost int) {
 	entry := *v
 	entry.kinds = first

@@ -9,7 +9,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// printedMax bounds the elements of a list, and the steps of a transaction, in a description.
+// printedMax is the maximum number of list elements, and of transaction steps, that a description shows.
 const printedMax = 8
 
 // quote quotes a value if it has unusual characters.
@@ -21,7 +21,7 @@ func quote(s string) string {
 	return s
 }
 
-// formatList formats a list. Of a long one it shows only the end.
+// formatList formats a list. It shows only the last printedMax elements.
 func formatList(list []string) string {
 	var words []string
 	if n := len(list) - printedMax; n > 0 {
@@ -128,7 +128,7 @@ func (h *transactions) externalRead(t, key int32) []string {
 	return nil
 }
 
-// lastBefore returns the last append of a transaction in l.order[:pos].
+// lastBefore returns the last value that transaction t appended among l.order[:pos].
 func (l *list) lastBefore(t, pos int32) string {
 	value := ""
 	for _, e := range l.appendsOf(t) {

@@ -1,7 +1,7 @@
 package cycle
 
 // reportBadRead reports why read r is not a prefix of l.order. If r is nil, it reports an impossible element of l.order
-// itself. It skips an element v if reported[v] is set.
+// itself. reported holds the impossible elements that were reported already; each is reported only once.
 func (h *transactions) reportBadRead(f *findings, l *list, r *read, reported map[string]bool) {
 	got := l.order
 	if r != nil {
@@ -11,7 +11,7 @@ func (h *transactions) reportBadRead(f *findings, l *list, r *read, reported map
 	if name == "" && r != nil {
 		other := h.conflictingRead(l, got)
 		f.addOn(l, "incompatible-order", []int32{r.txn, other.txn},
-			"T1 read %s of %s, and T2 read %s: neither is the beginning of the other.",
+			"T1 read %s of %s, and T2 read %s: neither is a prefix of the other.",
 			formatList(got), l, formatList(h.result(other)))
 	}
 	if name == "" || reported[value] {
@@ -31,8 +31,8 @@ func (h *transactions) reportBadRead(f *findings, l *list, r *read, reported map
 		"T1 read %s of %s, "+why, formatList(h.result(r)), l, quote(value))
 }
 
-// witness returns the read to show in a report: r, or if r is nil, the shortest read that has value the given
-// number of times.
+// witness returns the read to show in a report. If r is not nil, that is r. Otherwise it is the shortest read that
+// contains value at least the given number of times.
 func (h *transactions) witness(l *list, r *read, value string, times int) *read {
 	if r != nil {
 		return r
@@ -55,7 +55,8 @@ func (h *transactions) witness(l *list, r *read, value string, times int) *read 
 	return r
 }
 
-// conflictingRead returns the shortest read that is a prefix of l.order and contradicts got.
+// conflictingRead returns the shortest read that agrees with l.order at the first position where got differs from
+// l.order.
 func (h *transactions) conflictingRead(l *list, got []string) *read {
 	same := 0
 	for same < len(got) && same < len(l.order) && got[same] == l.order[same] {
@@ -99,8 +100,8 @@ func (h *transactions) checkLists(f *findings) {
 	}
 }
 
-// reportMisordered reports and returns each transaction whose appends to l appear in l.order in the
-// wrong order, or of which l.order has a later append but not an earlier one.
+// reportMisordered reports each transaction whose appends to l are in l.order in the wrong order, or with an earlier
+// append missing. It returns the set of these transactions.
 func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 	reported := map[int32]bool{}
 	for i := 1; i < len(l.appends); i++ {
