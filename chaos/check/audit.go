@@ -13,7 +13,7 @@ import (
 // versions that were ever written, so the store must not have collected garbage.
 type Dump struct {
 	Keys []DumpKey `json:"keys,omitempty"`
-	// Streams have one version for each record, in the order of their numbers, from 1.
+	// The Versions of a stream are its records: Versions[i] is record number i+1.
 	Streams []DumpKey `json:"streams,omitempty"`
 }
 
@@ -24,7 +24,7 @@ type DumpKey struct {
 	Versions []DumpVersion `json:"versions"`
 }
 
-// DumpVersion is one version of a key, or one record of a stream, whose Value is the record's client id.
+// DumpVersion is one version of a key, or one record of a stream. For a record, Value is the client id.
 type DumpVersion struct {
 	Version uint64 `json:"version"`
 	Value   string `json:"value"`
@@ -33,14 +33,15 @@ type DumpVersion struct {
 // Audit compares a history with the final state of its store. Each acknowledged write must be stored exactly once, at
 // its version, and each stored version must come from an operation of the history.
 //
-// It also returns the history with the writes of unknown outcome resolved, which makes later searches faster. A
-// write that is in the store becomes acknowledged, with a return time by which it had taken effect; any other
-// becomes refused. A missing write with a time to live stays unknown.
+// Audit also returns a copy of the history in which the writes of unknown outcome are resolved, which makes later
+// searches faster. A write that is in the store becomes acknowledged, and its return time becomes a time by which it
+// had certainly taken effect. A write that is missing becomes refused, unless it has a time to live: such a write may
+// have expired, so it stays unknown.
 //
 // The dump must contain only data that the history's workloads wrote.
 //
-// Anomalies: lost-write, moved-write (there at another version), double-apply, wrong-value, wrong-number,
-// refused-write, phantom-version, torn-transaction, duplicate-version.
+// Anomalies: lost-write, moved-write (stored at another version than the acknowledged one), double-apply, wrong-value,
+// wrong-number, refused-write, phantom-version, torn-transaction, duplicate-version.
 func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 	a := &audit{f: &findings{}, keys: map[keyID]*auditedKey{}, streams: map[keyID]*auditedKey{},
 		found: map[*history.Op]*foundWrite{}}
@@ -75,7 +76,7 @@ type audit struct {
 	f       *findings
 	keys    map[keyID]*auditedKey
 	streams map[keyID]*auditedKey
-	found   map[*history.Op]*foundWrite // writes found without an acknowledged version
+	found   map[*history.Op]*foundWrite // stored writes whose version the history lacks
 }
 
 // auditedKey is one key or stream of the store, with the writes to it.
@@ -85,7 +86,7 @@ type auditedKey struct {
 	writes   []keyWrite
 }
 
-// foundWrite is the place of a write in the store.
+// foundWrite is the version and the value with which a write is stored.
 type foundWrite struct {
 	version uint64
 	value   string // the stored value, or the number of a record
@@ -142,7 +143,7 @@ func (a *audit) checkKey(name keyID, k *auditedKey) {
 	}
 	for _, w := range k.writes {
 		if w.op.Type == history.OK && w.version == 0 && a.found[w.op] == nil && w.value != "" {
-			a.f.report("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
+			a.f.report("lost-write", evidence(w.op), "%s: an acknowledged write is missing", name)
 		}
 	}
 }
@@ -159,10 +160,10 @@ func (a *audit) checkAcknowledged(name keyID, k *auditedKey, w keyWrite) {
 		if moved >= 0 && k.writers[moved] == nil {
 			k.writers[moved] = w.op
 			a.f.report("moved-write", evidence(w.op),
-				"%s: the write is stored as version %d", name, k.versions[moved].Version)
+				"%s: the write is stored under another version, %d", name, k.versions[moved].Version)
 			return
 		}
-		a.f.report("lost-write", evidence(w.op), "%s: an acknowledged write is not there", name)
+		a.f.report("lost-write", evidence(w.op), "%s: an acknowledged write is missing", name)
 		return
 	}
 	if k.writers[i] != nil && k.writers[i] != w.op {
@@ -182,10 +183,13 @@ func isAcknowledged(k *auditedKey, version uint64) bool {
 	})
 }
 
-// findWriter finds the writer of k.versions[i], a version that no acknowledgement names. If several writes fit, it
-// takes the earliest, which is consistent with every read that a later one would be consistent with.
+// findWriter finds the writer of k.versions[i], a version that no acknowledged write reported. If several writes could
+// have written it, findWriter takes the one that was invoked first. That choice cannot cause a false anomaly: any read
+// that a later write would explain, the earliest write explains too.
 func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 	v := k.versions[i]
+	// Candidates, in case no write fits fully: repeated is already stored at another version, refused has failed, and
+	// partial fits this key but not its other keys (checkAtomic reports that).
 	var repeated, refused, partial *history.Op
 	for _, w := range k.writes {
 		o := w.op
@@ -215,7 +219,7 @@ func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 			"%s: the write is stored a second time, as version %d", name, v.Version)
 	case refused != nil:
 		a.f.report("refused-write", evidence(refused),
-			"%s: the write is stored as version %d", name, v.Version)
+			"%s: a refused write is stored as version %d", name, v.Version)
 	default:
 		a.f.report("phantom-version", nil,
 			"%s holds %q as version %d, but no operation wrote it", name, v.Value, v.Version)
@@ -277,8 +281,8 @@ func (a *audit) explains(w keyWrite, k *auditedKey, v DumpVersion) bool {
 	})
 }
 
-// baseOf returns the version that must have been the newest when w took effect. known is false if w had no such
-// condition, or its version was not recorded.
+// baseOf returns the version that the key must have had just before the conditional write w took effect. known is false
+// if w is unconditional, or if the history does not record that version.
 func baseOf(w keyWrite) (base uint64, known bool) {
 	switch w.op.Kind {
 	case history.CAS, history.Incr, history.Advance:

@@ -14,7 +14,7 @@ func (a *audit) checkStream(name keyID, s *auditedKey) {
 	for i, r := range s.versions {
 		if at[r.Value] != 0 {
 			a.f.report("double-apply", evidence(s.writer(r.Value)),
-				"Stream %s: %s is there as %d and as %d", name, r.Value, at[r.Value], i+1)
+				"Stream %s: %s is stored as record %d and as record %d", name, r.Value, at[r.Value], i+1)
 			continue
 		}
 		at[r.Value] = i + 1
@@ -24,7 +24,7 @@ func (a *audit) checkStream(name keyID, s *auditedKey) {
 	for _, w := range s.writes {
 		if w.op.Type == history.OK && at[w.value] == 0 && !lost[w.value] {
 			lost[w.value] = true
-			a.f.report("lost-write", evidence(w.op), "Stream %s: an acknowledged record is not there", name)
+			a.f.report("lost-write", evidence(w.op), "Stream %s: an acknowledged record is missing", name)
 		}
 	}
 }
@@ -54,10 +54,11 @@ func (a *audit) checkRecord(name keyID, s *auditedKey, i int) {
 		case o.Type == history.Info:
 			a.found[o] = &foundWrite{version: r.Version, value: number}
 		case o.Type == history.OK && o.Result != number:
-			a.f.report("wrong-number", evidence(o), "Stream %s: %s is record %s", name, r.Value, number)
+			a.f.report("wrong-number", evidence(o),
+				"Stream %s: %s is stored under another number, %s", name, r.Value, number)
 		case o.Type == history.OK && o.Version != 0 && o.Version != r.Version:
 			a.f.report("moved-write", evidence(o),
-				"Stream %s: %s is there as version %d", name, r.Value, r.Version)
+				"Stream %s: %s is stored under another version, %d", name, r.Value, r.Version)
 		}
 	}
 	switch {
@@ -65,7 +66,8 @@ func (a *audit) checkRecord(name keyID, s *auditedKey, i int) {
 		a.f.report("phantom-version", nil,
 			"Stream %s: record %s is %q, but no operation appended it", name, number, r.Value)
 	case !possible:
-		a.f.report("refused-write", evidence(attempt), "Stream %s: the write is record %s", name, number)
+		a.f.report("refused-write", evidence(attempt),
+			"Stream %s: a refused append is stored as record %s", name, number)
 	}
 }
 
@@ -99,9 +101,9 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 	return out
 }
 
-// effectDeadlines returns a function that finds the time by which a write had certainly taken effect: the earliest end
-// of an operation that saw or wrote this version, or a newer one, of one of its keys. Without such an operation, it is
-// the end of the history.
+// effectDeadlines returns a function that finds a time by which the write o, stored at the given version, had certainly
+// taken effect. That time is the earliest return of an operation that saw or wrote this version, or a newer one, on one
+// of o's keys. If there is no such operation, it is the end of the history.
 func effectDeadlines(ops []history.Op) func(o *history.Op, version uint64) int64 {
 	facts, end := knownVersions(ops), int64(math.MinInt64)
 	for i := range ops {

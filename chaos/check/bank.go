@@ -10,9 +10,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewBank checks transfers between accounts: each transaction that reads all accounts sees the total of all
-// deposits, and no balance is below zero. An account is a key to which a transaction adds (PartIncr). If no
-// transaction reads all accounts, the verdict is void.
+// NewBank checks transfers between accounts: each transaction that reads all accounts sees the total of all deposits,
+// and no balance is below zero. An account is a key that some transaction increments (PartIncr). A deposit is the net
+// amount that an operation adds to all accounts, such as the initial balances. If no transaction reads all accounts,
+// the verdict is void.
 //
 // Anomalies: total-changed, negative-balance, not-a-number.
 func NewBank() Checker {
@@ -87,8 +88,8 @@ func formatBounds(low, high int64) string {
 	return fmt.Sprintf("between %d and %d", low, high)
 }
 
-// netDeposit returns the amount that an operation adds to all accounts together. touches is true if it touches an
-// account.
+// netDeposit returns the amount that an operation adds to all accounts together. touches is true if the operation reads
+// or writes an account.
 func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches bool, err error) {
 	sum := func(key, value string) {
 		if !accounts[key] || err != nil {
@@ -116,11 +117,11 @@ func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches 
 	return amount, touches, err
 }
 
-// checkBalances checks each balance that a transaction received, and returns the total of those that it read. readAll
-// is true if the transaction read every account and changed none.
+// checkBalances checks each balance that a transaction received, and returns the sum of the balances in its read steps.
+// readAll is true if the transaction read every account and changed none.
 func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum int64, readAll bool) {
 	read := map[string]bool{}
-	moved := false // it changed an account, so its results mix old and new balances
+	moved := false // the transaction changed an account, so its results mix old and new balances
 	for i := range o.Txn {
 		m := &o.Txn[i]
 		if !accounts[m.Key] || m.Part != history.PartRead && m.Part != history.PartIncr {

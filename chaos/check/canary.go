@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// A canary is a text that occurs only in the values of one tenant. Keys, stream names and client ids have none, because
-// they are not encrypted. A canary contains an incompressible token, so that a search of the disks finds every canary
-// that was stored unencrypted, even in a compressed block.
+// A canary is a text that occurs only in the values of one tenant. Tests search the disks for canaries to find values
+// that were stored unencrypted. Keys, stream names and client ids are never encrypted, so they must not contain a
+// canary. A canary contains an incompressible token, so that the search finds it even in a compressed block.
 const (
 	canaryMark     = "canary:"
 	canaryTokenLen = 24 // length of the token: 18 bytes of a hash, in base64
@@ -20,8 +20,8 @@ func CanaryToken(tenant string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:canaryTokenLen]
 }
 
-// CanaryValue returns a value of a tenant: its canary, followed by unique. CanaryValue(tenant, "") is the common
-// prefix of all its values. The tenant's name must have neither colon nor space.
+// CanaryValue returns a value of a tenant: the tenant's canary, followed by the text unique. CanaryValue(tenant, "") is
+// the common prefix of all its values. The tenant's name must have neither colon nor space.
 func CanaryValue(tenant, unique string) string {
 	return canaryMark + tenant + ":" + CanaryToken(tenant) + ":" + unique
 }

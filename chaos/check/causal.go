@@ -39,8 +39,8 @@ func NewCausalReverse() Checker {
 // causalRead is a read, with the two writes that decide whether it saw writes out of order.
 type causalRead struct {
 	read    *history.Op
-	seen    *history.Op // of the writes that it saw, the one that began last
-	missing *history.Op // of the acknowledged writes that it missed, the one that ended first
+	seen    *history.Op // the write that began last among those that the read saw
+	missing *history.Op // the write that was acknowledged first among those that the read missed
 }
 
 func (c *causalRead) see(w *history.Op) {
@@ -93,7 +93,7 @@ func (k *keyHistory) firstMissed(s *observation) *history.Op {
 	return nil
 }
 
-// writer returns the operation that wrote the value that s saw; nil: not known.
+// writer returns the operation that wrote the value that s saw, or nil if it is not known.
 func (k *keyHistory) writer(s *observation) *history.Op {
 	if i, ok := k.find(s.version); ok {
 		return k.versions[i].op

@@ -9,9 +9,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewCounter checks counters: a sum lies between the additions acknowledged before the read and all that may have
-// taken effect by its end. If there are only positive additions, sums do not go back. Each counter needs a final
-// read, as for NewStreams.
+// NewCounter checks counters. The sum that an operation receives must include all additions that were acknowledged
+// before the operation began, and may include any other addition that was not refused and began before the operation
+// ended. If no addition is negative, sums must never decrease. Each counter needs a read after its last acknowledged
+// addition, or the verdict is void.
 //
 // Anomalies: lost-increment (the sum is too small), double-apply (too large), went-back, same-sum (two additions
 // return the same sum), not-a-number.
@@ -110,9 +111,10 @@ func checkRising(name keyID, reads []sumRead, f *findings) {
 	}
 }
 
-// tally bounds a sum at any moment, from additions of which some have an unknown outcome.
+// tally computes the least and the greatest possible value of a sum at any time. The value is uncertain because
+// additions may be in flight or have an unknown outcome.
 type tally struct {
-	gains, losses amounts
+	gains, losses amounts // the positive and the negative additions
 }
 
 // amounts holds the additions of one sign. started lists them all by their start time; ended lists the acknowledged
@@ -121,9 +123,10 @@ type amounts struct {
 	started, ended []addend
 }
 
+// addend is one addition. at is the time at which it started or ended.
 type addend struct {
 	at     int64
-	amount int64 // after accumulate: the sum up to here
+	amount int64 // after tally.accumulate: the sum of this and all earlier amounts in its list
 	op     *history.Op
 }
 
@@ -142,6 +145,8 @@ func (t *tally) add(o *history.Op, amount int64) {
 	}
 }
 
+// accumulate sorts each list by time and replaces its amounts by running sums. It must be called once, after the last
+// add.
 func (t *tally) accumulate() {
 	for _, list := range [][]addend{t.gains.started, t.gains.ended, t.losses.started, t.losses.ended} {
 		slices.SortStableFunc(list, func(a, b addend) int { return cmp.Compare(a.at, b.at) })
@@ -151,7 +156,7 @@ func (t *tally) accumulate() {
 	}
 }
 
-// sumUpTo returns the sum of all amounts at or before a moment.
+// sumUpTo returns the sum of all amounts at or before the time at. The list must be accumulated.
 func sumUpTo(list []addend, at int64) int64 {
 	i := sort.Search(len(list), func(i int) bool { return list[i].at > at })
 	if i == 0 {

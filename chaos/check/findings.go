@@ -16,8 +16,8 @@ const anomaliesMax = 5
 
 // findings collects the results of a checker, for its Verdict.
 type findings struct {
-	ops       int    // operations judged
-	workload  string // of these operations; empty if there are several
+	ops       int    // number of operations judged
+	workload  string // the workload of these operations; empty if they belong to several
 	anomalies []Anomaly
 	counts    map[string]int // anomalies by name, including those beyond anomaliesMax
 	undecided []string       // reasons recorded by markUndecided
@@ -43,7 +43,8 @@ func (f *findings) countOp(o *history.Op) {
 	}
 }
 
-// evidence lists the operations that show an anomaly, in the order of the explanation. nil ones are left out.
+// evidence lists the operations that show an anomaly, in the order of the explanation. findings.report skips nil
+// operations.
 func evidence(ops ...*history.Op) []*history.Op { return ops }
 
 // report records an anomaly. Its text begins with the formatted message, followed by a sentence for each operation.
@@ -103,7 +104,7 @@ func (s keyID) compare(t keyID) int {
 
 func keyOf(o *history.Op) keyID { return keyID{o.Tenant, o.Key} }
 
-// groupByKey returns the operations of the given kinds by key.
+// groupByKey returns the operations of the given kinds by key, and counts them as judged in f.
 func groupByKey(ops []history.Op, f *findings, kinds ...history.Kind) map[keyID][]*history.Op {
 	out := map[keyID][]*history.Op{}
 	for i := range ops {

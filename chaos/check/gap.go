@@ -9,10 +9,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// Gap is a time in which no operation of one group was acknowledged.
+// Gap is a period in which no operation of one group was acknowledged.
 type Gap struct {
 	Group    string
-	From, To int64 // of the history's clock
+	From, To int64 // in ns, on the history's clock
 }
 
 // Length returns the duration of the gap.
@@ -23,7 +23,7 @@ func (g Gap) Within(from, to int64) time.Duration {
 	return time.Duration(max(0, min(g.To, to)-max(g.From, from)))
 }
 
-// LongestGap returns the longest time between from and to that one of the gaps covers.
+// LongestGap returns the length of the longest gap, counting only the part of each gap between from and to.
 func LongestGap(gaps []Gap, from, to int64) (longest time.Duration) {
 	for _, g := range gaps {
 		longest = max(longest, g.Within(from, to))
@@ -34,9 +34,9 @@ func LongestGap(gaps []Gap, from, to int64) (longest time.Duration) {
 // ByKey groups operations by their keys, for Gaps.
 func ByKey(o *history.Op) string { return o.Key }
 
-// Gaps returns the gaps of each group of operations, the longest first. A group has gaps from its first call until
-// its last return. group(o) names the group of o, or is "" to leave o out.
-// The load should be steady, because a pause of the clients looks like a gap.
+// Gaps returns the gaps of each group of operations, the longest first. The time from a group's first call to its last
+// return is cut into gaps at each acknowledgement. group(o) names the group of o, or is "" to leave o out. The load
+// should be steady, because a pause of the clients looks like a gap.
 func Gaps(ops []history.Op, group func(o *history.Op) string) (gaps []Gap) {
 	open := map[string]Gap{}
 	var ended []*history.Op

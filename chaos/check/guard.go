@@ -15,7 +15,7 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 		f.countOp(&ops[i])
 	}
 	if acknowledged := history.CountAll(ops).OK; acknowledged < minOK {
-		f.markVoid("%d operations were acknowledged, at least %d must be", acknowledged, minOK)
+		f.markVoid("%d operations were acknowledged; at least %d are required", acknowledged, minOK)
 	}
 	for _, x := range faults {
 		if !x.Effective {
@@ -23,7 +23,7 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 				time.Duration(x.Start).Round(time.Millisecond), cmp.Or(x.Evidence, "there is no evidence"))
 		}
 	}
-	f.ops++ // minOK alone decides whether an empty history is void
+	f.ops++ // f.verdict would call an empty history void, but here only minOK decides that
 	v := f.verdict()
 	v.Checker, v.Ops = "guard", len(ops)
 	return v

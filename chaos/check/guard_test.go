@@ -69,7 +69,7 @@ func TestGuard(t *testing.T) {
 		fault history.Fault
 	}{
 		"": {150, bitten},
-		"180 operations were acknowledged, at least 999": {999, bitten},
+		"180 operations were acknowledged; at least 999": {999, bitten},
 		"had no effect: the process lived":               {0, fault},
 	} {
 		v := check.Guard(steady(), []history.Fault{c.fault}, c.ops)

@@ -8,9 +8,9 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewLongFork checks that all reads of the same keys see the writes in one order: it is an anomaly if one read sees
-// x newer and y older than another read does. It compares transactions that read exactly the same keys and write
-// nothing. The order of a key's values comes from their versions.
+// NewLongFork checks that all reads of the same keys see the writes in one order: if one read sees a newer version of
+// key x than another read, it must not see an older version of key y. The checker compares transactions that read
+// exactly the same keys and write nothing. The order of a key's values comes from their versions.
 //
 // Anomaly: long-fork.
 func NewLongFork() Checker {
@@ -38,8 +38,8 @@ func namesOf(observations []observation) string {
 	return strings.Join(names, "\x00")
 }
 
-// checkForks checks that the reads agree on one order. They do if, sorted by the versions that they saw, no read has an
-// older version of any key than the read before it.
+// checkForks checks that the reads agree on one order. It sorts the reads by the versions that they saw. They agree if
+// no read then has an older version of any key than the read before it.
 func checkForks(reads []*history.Op, f *findings) {
 	seen := make([][]observation, len(reads))
 	for i, o := range reads {
@@ -62,7 +62,8 @@ func checkForks(reads []*history.Op, f *findings) {
 		}
 		if newer >= 0 && older >= 0 {
 			f.report("long-fork", evidence(a[0].op, b[0].op),
-				"The first read has %s newer and %s older, the second the reverse", a[newer].key, a[older].key)
+				"The first read saw a newer version of %s than the second, but an older version of %s",
+				a[newer].key, a[older].key)
 		}
 	}
 }

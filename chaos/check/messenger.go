@@ -10,10 +10,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewMessenger checks the operations of a messenger. Partial reads of streams have no gaps, include all
-// acknowledged records in their span, and always show a record at the same number. Cursors never go back and hold a
-// value that a client has requested. An inbox shows every cursor, and the number of unread records is possible for
-// each conversation.
+// NewMessenger checks the operations of a messaging application (see history.Advance, history.Pull and history.Inbox).
+// Partial reads of streams have no gaps, include all acknowledged records in their span, and always show a record at
+// the same number. A cursor never decreases, and never exceeds the greatest value that a client has requested. An inbox
+// shows every cursor, and no cursor is past the end of its stream.
 //
 // Anomalies: hole, lost-record, stale-read, wrong-number, diverging-reads, phantom-record, refused-record,
 // future-record; cursor-went-back, phantom-cursor; negative-unread, phantom-head; malformed.
@@ -45,7 +45,7 @@ type streamFacts struct {
 	numbers peaks                  // record numbers, by the time of their acknowledgement
 	starts  []int64                // start times of appends that may have taken effect
 	readBy  map[uint64]*history.Op // a read that returned each record number
-	ids     map[uint64]string      // the record id that this read returned
+	ids     map[uint64]string      // the record id that the read in readBy returned
 	heads   peaks                  // the numbers that reads reported for the last record
 }
 
@@ -137,7 +137,7 @@ func (m *messenger) checkPull(o *history.Op) {
 	t := m.stream(name)
 	head, err := strconv.ParseUint(o.Result, 10, 64)
 	if err != nil {
-		m.f.report("malformed", evidence(o), "The last number of the stream is not a number")
+		m.f.report("malformed", evidence(o), "The stream's last record number cannot be parsed")
 		return
 	}
 	after, _ := strconv.ParseUint(o.Arg, 10, 64)
@@ -152,7 +152,7 @@ func (m *messenger) checkPull(o *history.Op) {
 			return
 		}
 		if e.Number != next {
-			m.f.report("hole", evidence(o), "Stream %s: number %d where %d belongs", name, e.Number, next)
+			m.f.report("hole", evidence(o), "Stream %s: got record %d, want %d", name, e.Number, next)
 			return
 		}
 		m.checkShown(name, t, e, o)
@@ -175,17 +175,19 @@ func (m *messenger) checkPull(o *history.Op) {
 	}
 }
 
-// checkHead checks that a stream has no more records than may have been appended.
+// checkHead checks last, the number that the read o reported for the last record of a stream. It must not exceed the
+// number of records that may have been appended by then.
 func (m *messenger) checkHead(name keyID, t *streamFacts, last uint64, o *history.Op) {
 	t.heads.add(o.Return, last, o)
 	asked := sort.Search(len(t.starts), func(i int) bool { return t.starts[i] > o.Return })
 	if last > uint64(asked) {
 		m.f.report("phantom-head", evidence(o),
-			"Stream %s: it has %d records, of %d that may have been appended", name, last, asked)
+			"Stream %s has %d records, but at most %d were appended", name, last, asked)
 	}
 }
 
-// checkShown checks one record at its number.
+// checkShown checks a record that the read o returned: the record must have been appended, and its number must agree
+// with its acknowledgement and with other reads.
 func (m *messenger) checkShown(name keyID, t *streamFacts, e history.Entry, o *history.Op) {
 	if !t.checkPresent(name, o, e.ID, m.f) {
 		return
@@ -203,16 +205,16 @@ func (m *messenger) checkShown(name keyID, t *streamFacts, e history.Entry, o *h
 	t.readBy[e.Number], t.ids[e.Number] = o, e.ID
 }
 
-// checkCursor checks the value of a cursor that a client received; 0 if the cursor does not exist.
+// checkCursor checks got, the value of a cursor that the operation o received. got is 0 if the cursor does not exist.
 func (m *messenger) checkCursor(name keyID, got uint64, o *history.Op) {
 	c := cmp.Or(m.cursors[name], &cursor{})
 	if least, by := c.received.maxBefore(o.Invoke); got < least {
 		m.f.report("cursor-went-back", evidence(by, o),
-			"Cursor %s: it was %d, and is %d", name, least, got)
+			"Cursor %s went back from %d to %d", name, least, got)
 	}
 	if most, by := c.requested.maxBefore(o.Return + 1); got > most {
 		m.f.report("phantom-cursor", evidence(by, o),
-			"Cursor %s: it is %d, but no client requested more than %d", name, got, most)
+			"Cursor %s is %d, but no client requested more than %d", name, got, most)
 	}
 }
 
@@ -231,7 +233,7 @@ func (m *messenger) checkInbox(o *history.Op) {
 		t := m.stream(stream)
 		if newest, by := t.numbers.maxBefore(o.Invoke); u.Last < newest {
 			m.f.report("lost-record", evidence(by, o),
-				"Stream %s: an inbox shows an end before the acknowledged record %d", stream, newest)
+				"Stream %s: in an inbox, the stream ends before the acknowledged record %d", stream, newest)
 		}
 		m.checkHead(stream, t, u.Last, o)
 		if u.Last < u.Cursor {

@@ -6,10 +6,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewMonotonic checks that no client sees a key go back: after it has seen or written a version, it never reads an
-// older one. The checker also judges reads of whole streams, which only grow. It ignores reads at a past timestamp.
+// NewMonotonic checks that a client that has seen or written a version of a key never reads an older version of that
+// key. The checker also judges reads of whole streams, which only grow. It ignores reads at a past timestamp.
 //
-// Anomalies: went-back, not-own-write (older than a write of the client itself).
+// Anomalies: went-back, not-own-write (the read is older than a write of the same client).
 func NewMonotonic() Checker {
 	return checker{"monotonic", func(ops []history.Op, f *findings) {
 		m := monotonic{map[session]*observation{}, f}
@@ -68,6 +68,6 @@ func (m *monotonic) see(s *observation, own bool) {
 			name, what = "not-own-write", "its own write"
 		}
 		m.f.report(name, evidence(had.op, s.op),
-			"%s: a client saw something older than %s", s.key, what)
+			"%s: a client read a state older than %s", s.key, what)
 	}
 }

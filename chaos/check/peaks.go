@@ -8,10 +8,11 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// peaks is a series of timed values. maxBefore returns the greatest value before a given time.
+// peaks is a series of values with times. After a call of accumulate, maxBefore returns the greatest value before a
+// given time.
 type peaks []peak
 
-// peak is the fact that a value existed at a time, with the operation that shows it.
+// peak is one value of the series, with its time and the operation that it comes from.
 type peak struct {
 	at    int64
 	value uint64
@@ -40,8 +41,9 @@ func (p peaks) maxBefore(t int64) (value uint64, op *history.Op) {
 	return p[i-1].value, p[i-1].op
 }
 
-// forEachDrop calls onDrop for each operation in p whose value is below that of an operation that ended before it
-// began. The times in p must be those at which the operations ended.
+// forEachDrop finds values that went back. It calls onDrop(from, to) if to.op began after from.op had ended, and yet
+// to.value is below from.value. The times in p must be the return times of the operations, and p must not be
+// accumulated.
 func (p peaks) forEachDrop(onDrop func(from, to peak)) {
 	highest := slices.Clone(p)
 	highest.accumulate()

@@ -8,9 +8,9 @@ import (
 )
 
 // NewPresence checks values with a time to live. A value must be readable until it expires or is overwritten, and never
-// afterwards. Time is measured by the store's timestamps, so clocks may jump: a read took place after the timestamps of
-// all operations that ended before it, and before those of all operations that began after it. In a history without
-// timestamps, expiry is not checked.
+// afterwards. The checker measures time by the store's timestamps, so it does not depend on any wall clock. It bounds
+// the time of a read from below by the timestamps of the operations that ended before the read, and from above by those
+// of the operations that began after it. In a history without timestamps, expiry is not checked.
 //
 // Anomalies: gone-too-early, there-too-long, replaced-value, phantom-value, refused-value.
 func NewPresence() Checker {
@@ -50,7 +50,8 @@ func checkPresence(name keyID, ops []*history.Op, c *storeClock, f *findings) {
 	}
 }
 
-// lastAcknowledged returns the newest value acknowledged before t. written is sorted by version.
+// lastAcknowledged returns the write with the newest version among those acknowledged before t, or nil. written is
+// sorted by version.
 func lastAcknowledged(written []*history.Op, t int64) *history.Op {
 	for i := len(written) - 1; i >= 0; i-- {
 		if written[i].Return < t {
@@ -60,14 +61,16 @@ func lastAcknowledged(written []*history.Op, t int64) *history.Op {
 	return nil
 }
 
-// peek is a read, the operation that wrote the value it saw, the newest write acknowledged before it began, and all
-// writes of unknown outcome.
+// peek is one read of a value with a time to live, with the writes that are needed to judge it.
 type peek struct {
-	read, writer, newest *history.Op
-	unknown              []*history.Op
+	read    *history.Op
+	writer  *history.Op   // the write of the value that was read; nil: none
+	newest  *history.Op   // the newest write acknowledged before the read began; nil: none
+	unknown []*history.Op // all writes of the key with an unknown outcome
 }
 
-// replacedByExpired returns true if a write of unknown outcome may have replaced the value, and may have expired since.
+// replacedByExpired tells whether a write of unknown outcome may have replaced the value and then expired before the
+// read. That would explain a read that found no value.
 func (p *peek) replacedByExpired(c *storeClock) bool {
 	return slices.ContainsFunc(p.unknown, func(w *history.Op) bool {
 		return w.Invoke < p.read.Return && c.earliest(w)+w.TTLMs <= c.latest(p.read)
@@ -105,8 +108,8 @@ func expiry(touch *history.Op) int64 {
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
 	ended peaks // timestamps, by the end of their operations
-	// begun has the timestamps by the start of their operations. Times and values are inverted, so that peaks.maxBefore
-	// finds the least timestamp after a moment.
+	// begun has the timestamps by the start of their operations. Times are negated and values are complemented, so that
+	// peaks.maxBefore finds the least timestamp after a given time.
 	begun peaks
 }
 
@@ -115,7 +118,7 @@ func clockOf(ops []history.Op) *storeClock {
 	for i := range ops {
 		o := &ops[i]
 		at := o.At
-		if at == 0 && o.Writes() && o.Kind != history.Append { // a retried record has its old timestamp
+		if at == 0 && o.Writes() && o.Kind != history.Append { // a retried append returns an old version
 			at = o.Version
 		}
 		if o.Type != history.OK || at == 0 || o.Past {
@@ -129,12 +132,13 @@ func clockOf(ops []history.Op) *storeClock {
 	return c
 }
 
-// earliest and latest bound the millisecond in which a read took place.
+// earliest returns a lower bound on the store's time, in ms, at which o took place.
 func (c *storeClock) earliest(o *history.Op) int64 {
 	ts, _ := c.ended.maxBefore(o.Invoke)
 	return proto.Timestamp(ts).Physical()
 }
 
+// latest returns an upper bound on the store's time, in ms, at which o took place.
 func (c *storeClock) latest(o *history.Op) int64 {
 	ts, _ := c.begun.maxBefore(-o.Return)
 	return proto.Timestamp(^ts).Physical()

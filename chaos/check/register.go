@@ -19,19 +19,20 @@ import (
 
 // RegisterOptions are the options of NewRegisters. The zero value is valid.
 type RegisterOptions struct {
-	// Limit bounds the search for one register. Default 20 s.
+	// Limit is the time limit for checking one register. Default 20 s.
 	Limit time.Duration
-	// HTML is a directory. For each register that does not pass, porcupine writes a picture register-NAME.html into
-	// it. Empty: none.
+	// HTML is a directory. For each register that does not pass, porcupine writes a diagram, register-NAME.html, into this
+	// directory. If HTML is empty, no diagrams are written.
 	HTML string
 }
 
-// NewRegisters checks that reads, writes and compare-and-sets of each register are linearizable. Keep a register's
-// operations under 500, its clients under 6 and its operations of type info under 9: the search is exponential in
-// the number of concurrent operations. Keys with transactions or additions are not registers, and are not judged.
+// NewRegisters checks that reads, writes and compare-and-sets of each register are linearizable. The search is
+// exponential in the number of concurrent operations, so a register should have fewer than 500 operations, 6 clients
+// and 9 operations of unknown outcome. Keys that a transaction or an increment writes are not registers, and are not
+// judged.
 //
-// Anomalies: phantom-read (of a value that no operation wrote), refused-write (seen), future-read, lost-write (a
-// read finds no value after a write), stale-read, wrong-cas, not-linearizable (a write completes the
+// Anomalies: phantom-read (a read saw a value that no operation wrote), refused-write (a read saw a refused write),
+// future-read, lost-write (a read found no value after a write), stale-read, wrong-cas, not-linearizable (any other
 // contradiction).
 func NewRegisters(o RegisterOptions) Checker {
 	o.Limit = cmp.Or(o.Limit, 20*time.Second)
@@ -42,7 +43,7 @@ func NewRegisters(o RegisterOptions) Checker {
 type registerResult struct {
 	result porcupine.CheckResult
 	ops    []*history.Op // a small set of operations that is not linearizable
-	err    error         // from writing the picture
+	err    error         // from writing the diagram
 }
 
 func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
@@ -78,11 +79,11 @@ func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 			f.report(kind, evidence(r.ops...),
 				"Register %s: %s", name, what)
 		default:
-			f.markUndecided("register %s: %d operations were not decided in %v",
+			f.markUndecided("register %s: the check of %d operations did not finish within %v",
 				name, len(registers[name]), o.Limit)
 		}
 		if r.err != nil {
-			f.markUndecided("register %s: write the picture: %v", name, r.err)
+			f.markUndecided("register %s: write the diagram: %v", name, r.err)
 		}
 	}
 }
@@ -107,7 +108,8 @@ func fileName(name keyID) string {
 	return regexp.MustCompile(`[^A-Za-z0-9._-]+`).ReplaceAllString(s, "-")
 }
 
-// classifyAnomaly names and describes the anomaly, from the operation that completes the contradiction.
+// classifyAnomaly names and describes the anomaly. last is the operation whose response made the history
+// non-linearizable, and the slice all holds every operation of the register.
 func classifyAnomaly(last *history.Op, all []*history.Op) (name, what string) {
 	if last.Kind != history.Read {
 		if last.Kind == history.CAS {
@@ -172,8 +174,8 @@ func registerOperations(ops []*history.Op, cutoff int64) []porcupine.Operation {
 	return out
 }
 
-// registerOperation returns false for refused operations, for reads without a response, and for operations that
-// begin after cutoff.
+// registerOperation converts one operation as registerOperations does. It returns false for refused operations, for
+// reads without a response, and for operations that begin after cutoff.
 func registerOperation(o *history.Op, cutoff int64) (porcupine.Operation, bool) {
 	answered := o.Type == history.OK && o.Return <= cutoff
 	op := porcupine.Operation{

@@ -5,7 +5,8 @@ import (
 )
 
 // NewSets checks sets of unique elements: acknowledged elements stay for ever, refused ones never appear, and an
-// element that one read saw is in every later read. Each set needs a final read, as for NewStreams.
+// element that one read saw is in every later read. Each set needs a read after its last acknowledged addition, or the
+// verdict is void.
 //
 // Anomalies: lost-element, duplicate-element, refused-element, phantom-element, future-element, stale-read.
 func NewSets() Checker { return perKey("sets", checkSet, history.Add, history.Set) }
@@ -19,7 +20,8 @@ func checkSet(name keyID, ops []*history.Op, f *findings) {
 	s.checkFinal(name, f)
 }
 
-// checkSeen checks that an element of unknown outcome, once a read has seen it, is in every read that begins later.
+// checkSeen checks that once a read has seen an element, every later read has it too. It covers the elements that were
+// not yet acknowledged when the later read began; checkMissing covers the others.
 func (s *elements) checkSeen(name keyID, f *findings) {
 	firstSeen := map[string]*history.Op{} // the read that saw the element and ended first
 	for _, r := range s.reads {

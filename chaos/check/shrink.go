@@ -11,19 +11,20 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// shrinkStepLimit bounds the search for one smaller contradiction.
+// shrinkStepLimit is the time limit for checking whether one operation can be removed.
 const shrinkStepLimit = 300 * time.Millisecond
 
-// shrinkLimit bounds all of these searches together.
+// shrinkLimit is the time limit for all attempts to remove operations. It also limits each search of
+// earliestContradiction.
 const shrinkLimit = 5 * time.Second
 
-// shrinkRegister finds a small set of a register's operations that is not linearizable. The operation that
-// completes the contradiction comes last.
+// shrinkRegister finds a small set of a register's operations that is not linearizable. The last operation in the
+// result is the one whose response causes the contradiction.
 //
-// It cuts the history at the earliest return that cannot be explained. Then it tries to remove reads and failed
-// compare-and-sets, and writes whose values no other operation saw or expected. Removing these never makes a
-// linearizable history contradictory, so a contradiction in the result is also one in the whole history. If a search
-// takes too long, the operation stays.
+// It cuts the history at the earliest return that cannot be explained. Then it tries to remove reads and
+// compare-and-sets that did not match, and writes whose values no other operation saw or expected. Removing these never
+// makes a linearizable history contradictory, so a contradiction in the result is also one in the whole history. If the
+// check of a removal times out, the operation is kept.
 func shrinkRegister(ops []*history.Op) []*history.Op {
 	cutoff := earliestContradiction(ops)
 	kept := slices.DeleteFunc(slices.Clone(ops), func(o *history.Op) bool {
@@ -41,7 +42,7 @@ func shrinkRegister(ops []*history.Op) []*history.Op {
 			}
 		}
 	}
-	// The last operation with a response completes the contradiction.
+	// Move the operation with the last response to the end: that response causes the contradiction.
 	last := 0
 	for i, o := range kept {
 		if o.Type == history.OK && o.Return <= cutoff {
@@ -81,8 +82,8 @@ func readsOnly(o *history.Op, _ []*history.Op) bool {
 	return o.Kind == history.Read || unmatched(o)
 }
 
-// unseenWrite tells whether o is a write whose value no operation in rest saw, expected, or may have failed to
-// match.
+// unseenWrite tells whether o is a write on which no operation in rest depends: none read or expected its value, and no
+// compare-and-set may have failed to match because of o.
 func unseenWrite(o *history.Op, rest []*history.Op) bool {
 	return !readsOnly(o, nil) && !slices.ContainsFunc(rest, func(r *history.Op) bool {
 		switch {

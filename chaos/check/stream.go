@@ -9,10 +9,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewStreams checks append-only streams: records are numbered 1..n, each acknowledged one is there once, at its
-// number, numbers follow real time, and reads are not stale and agree. Each stream needs a read that was invoked
-// after all its acknowledged appends had returned, or the verdict is void. Appends of the same id are retries of
-// one record.
+// NewStreams checks append-only streams: records are numbered 1..n, each acknowledged record occurs once and has the
+// acknowledged number, numbers follow real time, and reads are not stale and agree with each other. Each stream needs a
+// read that was invoked after all its acknowledged appends had returned, or the verdict is void. Appends of the same id
+// are retries of one record.
 //
 // Anomalies: lost-record, duplicate-record, wrong-number, two-numbers (a retry returned another number),
 // wrong-order, refused-record, phantom-record, future-record, stale-read, diverging-reads.
@@ -33,7 +33,7 @@ func checkStream(name keyID, ops []*history.Op, f *findings) {
 type element struct {
 	id           string
 	first        *history.Op // the earliest attempt
-	acknowledged *history.Op // the earliest acknowledgement; nil: none
+	acknowledged *history.Op // the attempt that was acknowledged first; nil: none
 	failed       bool        // every attempt was refused
 	number       int         // acknowledged record number; 0: none
 }
@@ -46,7 +46,8 @@ func (e *element) ackedAt() int64 {
 	return e.acknowledged.Return
 }
 
-// elements holds the writes to a stream or a set, and its complete reads. The reads are sorted by invocation.
+// elements holds the writes to a stream or a set, and the successful reads of the whole stream or set, sorted by
+// invocation time.
 type elements struct {
 	noun  string // "record" or "element", for names and texts of anomalies
 	byID  map[string]*element
@@ -136,7 +137,7 @@ func (s *elements) checkRead(name keyID, r *history.Op, f *findings) {
 		e := s.byID[id]
 		if at[id] != 0 {
 			f.report("duplicate-"+s.noun, evidence(cmp.Or(e, &element{}).first, r),
-				"%s: %s is there twice, as %d and %d", name, id, at[id], number)
+				"%s: %s was read twice, at positions %d and %d", name, id, at[id], number)
 			continue
 		}
 		at[id] = number
@@ -148,19 +149,20 @@ func (s *elements) checkRead(name keyID, r *history.Op, f *findings) {
 	s.checkMissing(name, r, at, f)
 }
 
-// checkPresent checks that the read r may have seen id.
+// checkPresent checks an id that the read r returned. It reports an anomaly and returns false if the id was never
+// written, was refused, or was written only after r ended.
 func (s *elements) checkPresent(name keyID, r *history.Op, id string, f *findings) bool {
 	e := s.byID[id]
 	switch {
 	case e == nil:
 		f.report("phantom-"+s.noun, evidence(r),
-			"%s: %q is there, but no operation wrote it", name, id)
+			"%s: %q was read, but no operation wrote it", name, id)
 	case e.failed:
 		f.report("refused-"+s.noun, evidence(e.first, r),
-			"%s: %s is there, although it was refused", name, id)
+			"%s: %s was read, although its write was refused", name, id)
 	case e.first.Invoke > r.Return:
 		f.report("future-"+s.noun, evidence(r, e.first),
-			"%s: %s is there before it was written", name, id)
+			"%s: %s was read before it was written", name, id)
 	default:
 		return true
 	}
@@ -172,7 +174,7 @@ func (s *elements) checkPresent(name keyID, r *history.Op, id string, f *finding
 func (s *elements) checkMissing(name keyID, r *history.Op, at map[string]int, f *findings) {
 	for _, e := range s.all {
 		if e.ackedAt() >= r.Invoke {
-			return // all that follow end later
+			return // s.all is sorted, so no further element was acknowledged before r began
 		}
 		if at[e.id] != 0 {
 			continue
@@ -181,17 +183,17 @@ func (s *elements) checkMissing(name keyID, r *history.Op, at map[string]int, f 
 		i := slices.IndexFunc(later, func(l *history.Op) bool { return slices.Contains(l.List, e.id) })
 		if i >= 0 {
 			f.report("stale-read", evidence(e.acknowledged, r, later[i]),
-				"%s: %s had been acknowledged and is not there; a later read has it", name, e.id)
+				"%s: %s had been acknowledged but is missing from a read; a later read has it", name, e.id)
 		} else {
 			f.report("lost-"+s.noun, evidence(e.acknowledged, r),
-				"%s: %s had been acknowledged and is not there", name, e.id)
+				"%s: %s had been acknowledged but is missing from a read", name, e.id)
 		}
 		return // one anomaly per read is enough
 	}
 }
 
-// checkAgreement checks that of two reads the shorter is a prefix of the longer, and that no read is shorter than
-// one that ended before it began.
+// checkAgreement checks that every read is a prefix of the longest read, and that no read is shorter than one that
+// ended before it began.
 func (s *elements) checkAgreement(name keyID, f *findings) {
 	if len(s.reads) == 0 {
 		return

@@ -28,7 +28,7 @@ func NewTenants() Checker {
 			}
 		}
 		if n := len(heard); n < 2 {
-			f.markVoid("%d tenants received values: two are needed", n)
+			f.markVoid("%d tenants received values; at least two are required", n)
 		}
 	}}
 }
@@ -37,7 +37,7 @@ func NewTenants() Checker {
 func received(o *history.Op) []string {
 	out := append([]string{o.Result, o.Err}, o.List...)
 	if o.Kind == history.CAS {
-		out = append(out, o.Expect) // it was read
+		out = append(out, o.Expect) // the client read Expect from the store
 	}
 	for i := range o.Txn {
 		m := &o.Txn[i]

@@ -14,23 +14,23 @@ type TimestampOptions struct {
 	Snapshot bool
 }
 
-// NewTimestamps checks isolation by the store's timestamps: versions are commit timestamps, and reads of several
+// NewTimestamps uses the store's timestamps to check isolation: versions are commit timestamps, and reads of several
 // keys have a read timestamp. It detects every violation among operations with timestamps, in O(n log n). A history
 // without timestamps is void.
 //
-// A write of unknown outcome gets its version from a read that saw its value, on all keys that it wrote. Until a
-// read has seen it, it proves nothing.
+// If a read saw the value of a write of unknown outcome, the checker takes the version that the read saw as the version
+// of that write, on all keys that it wrote. If no read saw the value, the write is ignored.
 //
-// Anomalies of reads: missed-write (a version at or below the read's timestamp was not seen), future-read (one
-// above it was seen), stale-read (of one key, older than a version known before), phantom-version (no operation
-// wrote it), refused-write, wrong-value.
+// Anomalies of reads: missed-write (a version at or below the read's timestamp was not seen), future-read (a version
+// above the read's timestamp was seen), stale-read (a read of one key returned an older version than an earlier
+// operation had seen), phantom-version (no operation wrote the version), refused-write, wrong-value.
 //
 // Anomalies of writes and of order: duplicate-version, double-apply (one write at two versions), lost-update (another
-// write came between the version that a conditional write found and its own), write-skew (like lost-update, on a key
-// that the transaction only read), commit-order (a commit timestamp is not above a timestamp known before the write
-// began), read-order (a read shows the state before a timestamp that was known when it began), early-commit (a commit
+// write came between the read and the commit of a conditional write), write-skew (like lost-update, on a key that the
+// transaction only read), commit-order (a commit timestamp is not above a timestamp known before the write began),
+// read-order (a read shows a state older than a timestamp known before the read began), early-commit (a commit
 // timestamp is not above the transaction's read timestamp), stream-order (the versions of records do not increase with
-// their numbers).
+// their numbers). A timestamp is known once an operation that reported it has returned.
 func NewTimestamps(o TimestampOptions) Checker {
 	return checker{"timestamps", func(ops []history.Op, f *findings) {
 		t := &timestamps{o: o, f: f, keys: timelines(ops), resolved: map[*history.Op]uint64{}}
@@ -64,12 +64,13 @@ type timestamps struct {
 	resolved map[*history.Op]uint64 // versions of writes of unknown outcome that a read saw
 }
 
-// timeline is the versions of one key.
+// timeline holds the versions of one key.
 type timeline struct {
 	versions []keyVersion // sorted
-	// unresolved holds writes that may have taken effect at an unknown version, by value; "": the value is not known.
+	// unresolved holds writes that may have taken effect at an unknown version, by the value written. Writes whose value
+	// is not known either are under "".
 	unresolved map[string][]keyWrite
-	refused    []keyWrite
+	refused    []keyWrite // writes that failed
 }
 
 // keyVersion is one version of a key.
@@ -112,7 +113,7 @@ func timelines(ops []history.Op) map[keyID]*timeline {
 	return keys
 }
 
-// resolve finds the writers of versions that reads saw but no acknowledgement named.
+// resolve finds the writers of versions that reads saw but that no acknowledged write reported.
 func (t *timestamps) resolve(ops []history.Op) {
 	for i := range ops {
 		for _, s := range observedBy(&ops[i]) {

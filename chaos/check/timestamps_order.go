@@ -6,8 +6,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// checkRealTime checks that an operation's timestamp is not below that of any operation, on any key, that ended before
-// it began. A commit's timestamp must be greater.
+// checkRealTime checks that timestamps follow real time, across all keys. If operation a ended before operation b
+// began, b's read timestamp must be at least a's timestamp, and b's commit timestamp must be greater.
 func (t *timestamps) checkRealTime(ops []history.Op) {
 	var facts peaks
 	first := map[keyID]*history.Op{} // the earliest attempt to append each record
@@ -41,11 +41,11 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 		newest, by := facts.maxBefore(begun)
 		if v := t.versionOf(o); v != 0 && v <= newest {
 			t.f.report("commit-order", evidence(by, o),
-				"A commit has timestamp %d, and %d was known before it began", v, newest)
+				"A commit has timestamp %d, but %d was known before it began", v, newest)
 		}
 		if o.Type == history.OK && o.At != 0 && !o.Past && o.At < newest {
 			t.f.report("read-order", evidence(by, o),
-				"A read took place at timestamp %d, and %d was known before it began", o.At, newest)
+				"A read took place at timestamp %d, but %d was known before it began", o.At, newest)
 		}
 		if o.Type == history.OK && o.At == 0 {
 			t.checkNewestReads(o, newest, by)
@@ -53,14 +53,14 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 	}
 }
 
-// checkNewestReads checks that an operation without a read timestamp sees all versions at or below known. That is the
-// greatest timestamp of the operations that ended before it began, and by is the operation that had it.
+// checkNewestReads checks that an operation without a read timestamp sees all versions at or below known. known is the
+// greatest timestamp of the operations that ended before o began, and by is the operation with that timestamp.
 func (t *timestamps) checkNewestReads(o *history.Op, known uint64, by *history.Op) {
 	for _, s := range observedBy(o) {
 		n := t.timeline(s.key).newestUpTo(known, o)
 		if s.hasVersion && n != nil && n.version > s.version {
 			t.f.report("read-order", evidence(n.op, by, o),
-				"%s: a read missed version %d, and timestamp %d was known before it began",
+				"%s: a read missed version %d, although timestamp %d was known before it began",
 				s.key, n.version, known)
 		}
 	}

@@ -41,7 +41,7 @@ func (t *timestamps) checkObservations(o *history.Op) {
 	}
 }
 
-// checkConditions checks that no other write came between the versions that a conditional operation found and its
+// checkConditions checks each key that a conditional write has read: the key must not change between the read and the
 // commit. Unconditional writes observe nothing, so they always pass.
 func (t *timestamps) checkConditions(o *history.Op) {
 	version := t.versionOf(o)
@@ -52,7 +52,7 @@ func (t *timestamps) checkConditions(o *history.Op) {
 		t.f.report("early-commit", evidence(o),
 			"A transaction committed at or below the timestamp of its reads")
 	}
-	done := *o // it took effect, so its conditions held, even if its client got no response
+	done := *o // o took effect, so its reads count even if its client got no response
 	done.Type = history.OK
 	writes := writesOf(o)
 	for _, s := range observedBy(&done) {
@@ -74,8 +74,9 @@ func (t *timestamps) checkConditions(o *history.Op) {
 	}
 }
 
-// checkPointReads checks that a read of one key sees no older version than one known before it began, and no write
-// that began after it ended.
+// checkPointReads checks the reads without a read timestamp. Such a read must not return a version older than one that
+// an earlier operation saw or wrote; earlier means that the operation ended before the read began. It must also not
+// return a write that began after the read ended.
 func (t *timestamps) checkPointReads(ops []history.Op) {
 	known := knownVersions(ops)
 	for _, versions := range known {
@@ -88,7 +89,7 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 			}
 			if newest, by := known[s.key].maxBefore(o.Invoke); newest > s.version {
 				t.f.report("stale-read", evidence(by, o),
-					"%s: version %d was read, and version %d was known before", s.key, s.version, newest)
+					"%s: version %d was read, but version %d was known before", s.key, s.version, newest)
 			}
 			l := t.timeline(s.key)
 			at, ok := l.find(s.version)
@@ -101,10 +102,11 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 }
 
 // checkSets checks that a scan at a timestamp has exactly the elements added at or below it. Each element is added
-// once. If its version is unknown, it must be in all scans from the first one that has it.
+// once. If the version of an element is unknown and one scan has the element, all scans at later timestamps must have
+// it too.
 func (t *timestamps) checkSets(ops []history.Op) {
 	adds, scans := groupByKey(ops, &findings{}, history.Add), groupByKey(ops, &findings{}, history.Set)
-	seenBy := map[*history.Op]*history.Op{} // for an add, a scan with its element
+	seenBy := map[*history.Op]*history.Op{} // for each add, a scan that returned its element
 	for _, k := range sortedKeys(scans) {
 		sortBy(scans[k], func(o *history.Op) uint64 { return o.At })
 		for _, scan := range scans[k] {
@@ -115,12 +117,13 @@ func (t *timestamps) checkSets(ops []history.Op) {
 			for _, a := range adds[k] {
 				switch version := t.versionOf(a); {
 				case in[a.Arg] && version > scan.At:
-					t.f.report("future-read", evidence(a, scan), "%s is in a scan at timestamp %d", a.Arg, scan.At)
+					t.f.report("future-read", evidence(a, scan),
+						"%s is in a scan at timestamp %d, but was added later", a.Arg, scan.At)
 				case in[a.Arg]:
 					seenBy[a] = scan
 				case seenBy[a] != nil || version != 0 && version <= scan.At:
 					t.f.report("missed-write", evidence(a, seenBy[a], scan),
-						"%s is not in a scan at timestamp %d", a.Arg, scan.At)
+						"%s is missing from a scan at timestamp %d", a.Arg, scan.At)
 				}
 			}
 		}

@@ -20,13 +20,14 @@ type keyWrite struct {
 type observation struct {
 	key        keyID
 	value      string
-	version    uint64 // 0: the key did not exist, if hasVersion is true
+	version    uint64 // 0 with hasVersion set means that the key did not exist
 	hasVersion bool   // version is valid
 	hasValue   bool   // value is valid
 	op         *history.Op
 }
 
-// writesOf lists the writes of o to keys, even if o failed. The elements of a set are keys of their own.
+// writesOf lists the writes of o to keys, even if o failed. Each element of a set has its own key. Appends to streams
+// are not listed.
 func writesOf(o *history.Op) []keyWrite {
 	w := keyWrite{key: keyOf(o), value: o.Arg, version: o.Version, op: o}
 	switch {
@@ -143,7 +144,8 @@ func txnObservations(o *history.Op) []observation {
 	return out
 }
 
-// knownVersions returns the versions of each key that successful operations saw or wrote, with the times of their ends.
+// knownVersions returns the versions of each key that successful operations saw or wrote, each with the return time of
+// its operation.
 func knownVersions(ops []history.Op) map[keyID]peaks {
 	known := map[keyID]peaks{}
 	for o := range succeeded(ops) {

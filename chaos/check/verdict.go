@@ -34,7 +34,7 @@ type Anomaly struct {
 	Ops  []history.Op `json:"ops,omitempty"`
 }
 
-// Checker judges the operations of one workload. It must not modify ops.
+// Checker judges the operations of one workload. Check must not modify ops.
 type Checker interface {
 	Name() string
 	Check(ops []history.Op) Verdict

@@ -64,7 +64,7 @@ func TestChaosCheck(t *testing.T) {
 		t.Errorf("an empty history: exit %d: %s", code, out)
 	}
 	if code, out, _ := vipkv(t, "", "chaos", "check", good, "--min-ok", "4"); code != exitVerdict ||
-		!strings.Contains(out, "3 operations were acknowledged, at least 4 must be") {
+		!strings.Contains(out, "3 operations were acknowledged; at least 4 are required") {
 		t.Errorf("too few: exit %d: %s", code, out)
 	}
 }
