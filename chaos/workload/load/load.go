@@ -17,7 +17,7 @@ import (
 
 const (
 	paceDefault = 40 * time.Millisecond
-	// how far behind an open loop may be; older operations are dropped
+	// lateMax is how far a client may fall behind Config.Rate. The client skips older operations.
 	lateMax = 5 * time.Second
 )
 
@@ -29,9 +29,9 @@ type Config struct {
 	Workloads []workload.Workload
 	// Pace is the mean pause of a client between two operations. Default 40 ms.
 	Pace time.Duration
-	// Rate is the number of operations per second of all clients together, in an open loop: after a late answer a
-	// client works without pauses until it has caught up. It skips operations that are more than 5 s overdue. 0: a
-	// closed loop with Pace.
+	// Rate is the number of operations per second of all clients together. If Rate is set, the load is an open loop: after
+	// a slow response, a client works without pauses until it has caught up, but skips operations that are more than 5 s
+	// overdue. If Rate is 0, the load is a closed loop, in which clients pause for Pace.
 	Rate float64
 	// Seed for drawing operations. Runs in real time are not reproducible anyway.
 	Seed uint64
@@ -42,7 +42,7 @@ func (c *Config) validate() error {
 		return errors.New("load: no workloads")
 	}
 	if c.Rate < 0 || c.Pace < 0 {
-		return errors.New("load: a rate or a time is negative")
+		return errors.New("load: Rate or Pace is negative")
 	}
 	seen := map[string]bool{}
 	for _, w := range c.Workloads {
@@ -56,13 +56,13 @@ func (c *Config) validate() error {
 
 // Load runs the clients of all workloads.
 type Load struct {
-	Began time.Time // when the history's clock showed 0
-	cfg   Config    // in an open loop, Pace is the time between two operations of a client
+	Began time.Time // time 0 of the history
+	cfg   Config    // if Rate is set, Start derives Pace from it
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
 	mu         sync.Mutex   // guards the fields below and the workloads; not held during store calls
-	ops        []history.Op // in the order of their ends
+	ops        []history.Op // ordered by return time
 	lastClient int          // number of the newest client
 }
 
@@ -119,8 +119,8 @@ func (l *Load) complete(ctx context.Context, w workload.Workload, ops []history.
 	return workload.Complete(ctx, wait.Real{}, ops, exec)
 }
 
-// carryOut carries out one operation and records it. *client is the client's number in the history, or 0 if it needs a
-// new one: at its start, and after an unknown outcome.
+// carryOut carries out one operation and records it. *client is the client's number in the history, or 0 if carryOut
+// must assign a new number. It is 0 before the client's first operation, and after an operation of unknown outcome.
 func (l *Load) carryOut(ctx context.Context, w workload.Workload, client *int, op *history.Op) {
 	op.Invoke = l.Now()
 	workload.Exec(ctx, l.cfg.Stores[op.Tenant], op)
@@ -171,7 +171,7 @@ func (l *Load) Ops() []history.Op {
 	return append([]history.Op(nil), l.ops...)
 }
 
-// Since counts the operations that have returned since a time of the history's clock.
+// Since counts the operations that have returned since from, a time on the clock of Now.
 func (l *Load) Since(from int64) history.Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 // probePace is the time between two writes to a key of a Probe: 20 writes a second.
 const probePace = 50 * time.Millisecond
 
-// Probe writes to keys at a fixed rate and records when each write was acknowledged. The loop is open: a cluster that
-// hangs does not reduce the rate.
+// Probe writes to keys at a fixed rate and records when each write was acknowledged. It does not wait for one write
+// before it starts the next, so the rate stays the same while the cluster hangs.
 type Probe struct {
 	cl    workload.Store
 	keys  [][]byte
@@ -75,7 +75,7 @@ func (p *Probe) Stop() []history.Op {
 // Now returns the time since the probe started, in nanoseconds.
 func (p *Probe) Now() int64 { return time.Since(p.began).Nanoseconds() }
 
-// Silence returns the longest time that any key has now been without an acknowledgement.
+// Silence returns the time since a key's last acknowledged write, for the key that has waited longest.
 func (p *Probe) Silence() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
