@@ -12,7 +12,8 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// Faults holds the probability of each fault, from 0 to 1. The first three faults may happen to a correct store.
+// Faults holds the probability of each fault, from 0 to 1. LostAnswer, Late and Refused also happen with a correct
+// store; the others are bugs.
 type Faults struct {
 	// LostAnswer applies a write but reports an unknown outcome.
 	LostAnswer float64
@@ -39,7 +40,7 @@ type Faults struct {
 	Swapped float64
 	// Immortal returns a value after it has expired.
 	Immortal float64
-	// Forgetful appends a record although its id exists already.
+	// Forgetful appends a record although the stream already has a record with that client id.
 	Forgetful float64
 	// Garbled changes one bit of a value that is read.
 	Garbled float64

@@ -12,8 +12,9 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// read runs f under the lock, with the tenant and the timestamp to read at (0 means now). It
-// returns that timestamp. Faults.Foreign gives f another tenant, and Faults.Stale an older timestamp.
+// read calls f under the lock, with a tenant and a read timestamp, and returns the timestamp to report. Normally the
+// tenant is t, and both timestamps are the parameter at, or the current timestamp if at is 0. The fault Foreign passes
+// another tenant to f, and the fault Stale an older timestamp.
 func (t *tenant) read(ctx context.Context, at uint64, f func(*tenant, uint64)) (uint64, error) {
 	c := t.c
 	err := c.call(ctx, func() error {

@@ -21,7 +21,7 @@ type version struct {
 	ts      uint64
 	value   []byte
 	deleted bool
-	expires int64 // milliseconds; 0: never
+	expires int64 // ms since 1970; 0: never
 }
 
 // tenant holds the data of one tenant. Cluster.mu guards its fields.
@@ -33,10 +33,10 @@ type tenant struct {
 
 // mode says how a write is applied.
 type mode struct {
-	dry       bool // not at all
-	unchecked bool // regardless of its conditions
-	torn      bool // only its first part
-	duplicate bool // even if its id exists already
+	dry       bool // compute the result, but store nothing
+	unchecked bool // ignore the conditions
+	torn      bool // apply only the first half of the mutations
+	duplicate bool // append a record even if its client id exists already
 }
 
 // newestLocked returns the version of a key at a timestamp, or the zero version if the key does not exist then.
