@@ -10,19 +10,19 @@ import (
 const (
 	bankAccounts  = 6
 	bankBalance   = 100 // initial balance of each account
-	bankAmountMax = 20  // largest amount
-	bankReadOneIn = 3   // one in so many operations reads all accounts
-	bankPastOneIn = 4   // one in so many of those reads reuses an earlier read's timestamp
+	bankAmountMax = 20  // largest amount of one transfer
+	bankReadOneIn = 3   // one operation in this many reads all accounts
+	bankPastOneIn = 4   // one such read in this many reuses an earlier read's timestamp
 	bankReadTimes = 256 // number of earlier read timestamps to keep
 )
 
-// bank: clients transfer money between accounts and read all accounts at one timestamp, sometimes that of an earlier
-// read.
+// bank is a workload in which clients transfer money between accounts, and read all accounts at one timestamp. Some
+// reads reuse the timestamp of an earlier read.
 type bank struct {
 	*base
 	accounts  []string
 	readTimes []uint64 // timestamps of the latest reads, a ring buffer
-	added     int      // how many timestamps were ever added
+	added     int      // number of timestamps ever added to readTimes
 }
 
 func newBank(o Options) Workload {
@@ -33,8 +33,8 @@ func newBank(o Options) Workload {
 	return w
 }
 
-// Setup implements Workload. A transaction commits only if its keys are unchanged since it read them, so an attempt
-// of unknown outcome cannot take effect after a later attempt.
+// Setup implements Workload. The transaction is safe to repeat (I4). It commits only if its keys are unchanged since it
+// read them, so a delayed attempt cannot reset the balances after a later attempt has committed.
 func (w *bank) Setup() []history.Op {
 	op := w.op(history.Txn, "")
 	for _, a := range w.accounts {

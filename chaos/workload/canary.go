@@ -10,8 +10,8 @@ import (
 // edgeItems is the number of keys that a scan of the "canary" workload asks for.
 const edgeItems = 20
 
-// newCanary makes a workload in which several tenants use the same names, and must never see each other's data. Each
-// tenant's operations are also checked as in register, set and streams.
+// newCanary makes a workload in which several tenants use the same keys and stream names, and must never see each
+// other's data. Each tenant's operations are also checked as in register, set and streams.
 func newCanary(o Options) Workload {
 	if len(o.Tenants) == 0 {
 		o.Tenants = []string{"a", "b"}
@@ -44,7 +44,8 @@ func newCanary(o Options) Workload {
 		case 10:
 			return w.op(history.Stream, streams[t].pick(r))
 		}
-		op := w.op(history.Scan, "") // at one end of the tenant's keys, next to those of another tenant
+		// Scan the tenant's first or last keys, which are stored next to another tenant's keys.
+		op := w.op(history.Scan, "")
 		op.Limit, op.Backward = edgeItems, r.IntN(2) == 0
 		return op
 	}

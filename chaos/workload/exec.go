@@ -15,30 +15,34 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// appendAttempts is how often a record is sent under the same client id while its outcome is unknown, as a messaging
-// client does.
+// appendAttempts is the maximum number of attempts to append a record. Like a messaging client, a workload resends the
+// record under the same client id while the outcome is unknown.
 const appendAttempts = 3
 
 // listSeparator separates the elements of a list that is stored as one value. Elements must not contain it.
 const listSeparator = " "
 
-// Exec carries op out on s and fills in the result, the outcome and the error, but not the client and the times. If
-// op names a tenant, written values carry its canary, a prefix that names it. Reads remove the canary; a value with the
-// canary of another tenant is returned unchanged.
+// Exec executes op on s and fills in the result, the outcome and the error. The caller fills in the client and the
+// times. If op has a tenant, Exec prefixes each written value with the tenant's canary (see check.CanaryValue), and
+// strips that canary from the values that it reads. A value with another tenant's canary is returned unchanged. Each
+// kind of operation makes these calls:
 //
 //	read, write    Get, Put
-//	cas            Get, and a Put on condition that the value (Expect) is unchanged. Values are unique, so the
-//	               version identifies the value
-//	append, stream an Append of one record with Arg as its client id, or a Commit (With); a Read of all records
-//	add, set       a Put under a key of its own for each element; a scan of all of them at one timestamp
-//	incr, count    Get, and a Put of the sum on condition that the key is unchanged; Get
+//	cas            Get, which sets Expect, then a Put on condition that the key's version is unchanged
+//	append         an Append of one record with Arg as its client id; Op.With may select a Commit or a batch instead
+//	stream         a Read of all records
+//	add            a Put of the element under its own key
+//	set            a scan of all elements at one timestamp
+//	incr           Get, then a Put of the sum on condition that the key is unchanged
+//	count          Get
 //	txn            BatchGet of its keys at one timestamp (At, if Past), and, if it writes, a Commit on condition
 //	               that all these keys are unchanged; or an interactive transaction (Way)
 //	scan           a page of the tenant's first or last keys
 //	advance        Get, and, if the cursor is lower, a Put on condition that it is unchanged; retried on conflict
 //	pull           one page of a stream
-//	inbox          a scan of the cursors at one timestamp, then the end of each stream
-//	touch, peek    a Put with a TTL; Get
+//	inbox          a scan of the cursors at one timestamp, then a Read of the last record of each stream
+//	touch          a Put with a TTL
+//	peek           Get
 func Exec(ctx context.Context, s Store, op *history.Op) {
 	var err error
 	switch op.Kind {
@@ -70,14 +74,15 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 	case history.Inbox:
 		err = execInbox(ctx, s, op)
 	default:
-		err = fmt.Errorf("unknown op %q", op.Kind)
+		err = fmt.Errorf("unknown kind of operation %q", op.Kind)
 	}
 	if op.Type, op.Err = Outcome(err); err != nil {
 		op.Result, op.List = "", nil
 	}
 }
 
-// Outcome classifies an error. An ambiguous write may still take effect; any other error means that it did not.
+// Outcome classifies an error. An ambiguous write may still take effect; any other error means that the operation had
+// no effect.
 func Outcome(err error) (history.Type, string) {
 	var ambiguous *rpcerr.AmbiguousError
 	switch {
@@ -143,15 +148,16 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	}
 }
 
-// appendOnce makes one attempt to append the records, in the way that op.With selects. A transaction also involves the
-// plain key that has the stream's name: it either requires that this key does not exist, or deletes it. The
-// transaction's outcome is recorded with the stream in the first case, and with the key in the second. Neither case
-// leaves a value that checkers would see.
+// appendOnce makes one attempt to append the records, in the way that op.With selects. If op.With selects a
+// transaction, the transaction also involves the plain key with the same name as the stream. With PartRead, it requires
+// that this key does not exist, and the store records the transaction's outcome with the stream. With PartWrite, it
+// deletes the key, and the store records the outcome with the key. Neither variant leaves a value that the checkers
+// would see.
 func appendOnce(
 	ctx context.Context, s Store, op *history.Op, records []client.Record,
 ) (client.Appended, error) {
 	t := client.Transaction{Appends: []client.Append{{Stream: op.Key, Records: records}}}
-	if c, ok := s.(*client.Client); ok && op.With == history.PartAppend { // a Store has no batches
+	if c, ok := s.(*client.Client); ok && op.With == history.PartAppend { // Store lacks BatchAppend
 		batch := append(t.Appends, client.Append{Stream: op.Key + "+", Records: records})
 		outcomes, _ := c.BatchAppend(ctx, batch, client.BatchAppendOptions{})
 		return outcomes[0].Appended, outcomes[0].Err
@@ -180,7 +186,7 @@ func execStream(ctx context.Context, s Store, op *history.Op) error {
 	for i, r := range records {
 		op.List = append(op.List, recordID(op, &r))
 		if r.Seq != uint64(i+1) {
-			op.List[i] = fmt.Sprintf("hole: number %d where %d belongs", r.Seq, i+1)
+			op.List[i] = fmt.Sprintf("hole: got record %d, want %d", r.Seq, i+1)
 		}
 	}
 	return err
@@ -248,7 +254,7 @@ func add(value, addend string) (string, error) {
 var errOverdrawn = errors.New("a balance would fall below zero")
 
 func execTxn(ctx context.Context, s Store, op *history.Op) error {
-	if c, ok := s.(*client.Client); ok && op.Way != history.Batched { // a Store has no Txn
+	if c, ok := s.(*client.Client); ok && op.Way != history.Batched { // Store lacks TxnWith
 		return execInteractive(ctx, c, op)
 	}
 	var keys [][]byte

@@ -9,11 +9,11 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// txnAttempts is how often an interactive transaction runs before it gives up.
+// txnAttempts is the maximum number of attempts of an interactive transaction.
 const txnAttempts = 3
 
-// execInteractive carries out the reads and appends of op one by one. Unlike applySteps, it relies on the SDK for
-// read-your-writes. op gets the results of the last attempt.
+// execInteractive carries out the reads and appends of op one by one. Unlike applySteps, it relies on the client
+// library for read-your-writes. op gets the results of the last attempt.
 func execInteractive(ctx context.Context, c *client.Client, op *history.Op) error {
 	attempts, o := 0, client.TxnOptions{Snapshot: op.Way == history.Snapshot}
 	done, err := c.TxnWith(ctx, o, func(tx *client.Tx) error {

@@ -13,7 +13,8 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// advanceAttempts is how often an advance is tried when other clients change the cursor.
+// advanceAttempts is the maximum number of attempts of an advance. An attempt fails if another client changes the
+// cursor meanwhile.
 const advanceAttempts = 4
 
 func execAdvance(ctx context.Context, s Store, op *history.Op) error {
@@ -33,7 +34,7 @@ func execAdvance(ctx context.Context, s Store, op *history.Op) error {
 			return err
 		}
 	}
-	return fmt.Errorf("another client changed the cursor %d times", advanceAttempts)
+	return fmt.Errorf("other clients changed the cursor during each of %d attempts", advanceAttempts)
 }
 
 // parseSeq parses the number of a record. "" means 0.

@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	forkWriteOneIn = 4 // one in so many operations writes the next key
-	forkOldOneIn   = 8 // one in so many reads is of an earlier group
+	forkWriteOneIn = 4 // one operation in this many writes the next key
+	forkOldOneIn   = 8 // one read in this many picks a random group instead of the current one
 )
 
-// fork: each key is written once, and each read covers all keys of a group at one timestamp. All reads must agree on
-// the order of the writes (no long fork). A read that sees a write must also see every write that was acknowledged
-// before that write began (no causal reverse). The keys of a group are far apart, so that other keys and range borders
-// lie between them.
+// fork is a workload that writes the keys of a group one by one, each key once, and then starts a new group. Each read
+// covers all keys of a group at one timestamp. All reads must agree on the order of the writes (no long fork). A read
+// that sees a write must also see every write that was acknowledged before that write began (no causal reverse). The
+// keys of a group are far apart, so that other keys and range boundaries lie between them.
 type fork struct {
 	*base
-	group   int
+	group   int // number of the group that is being written
 	written int // keys of the group for which a write was drawn
 }
 

@@ -8,11 +8,12 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// groupSize is the number of clients that share a key, including one reader. With more, counters would have too many
-// conflicts, and the check of a register would be slow.
+// groupSize is the number of clients that share a key, including one that mostly reads (see mustRead). With more
+// clients, counters would have too many conflicts, and the check of a register would be slow.
 const groupSize = 3
 
-// inGroups divides the clients into groups of the given size, each with one rotating key, which is passed to draw.
+// inGroups divides the clients into groups of the given size, and gives each group one rotating key. draw receives the
+// key of the client's group. name is a part of the keys, and read is the kind of operation that reads a whole key.
 func (b *base) inGroups(size int, name string, read history.Kind,
 	draw func(r *rand.Rand, slot int, k *rotating) history.Op) Workload {
 	for i := range (b.Clients() + size - 1) / size {
@@ -49,7 +50,8 @@ func newMonotonic(o Options) Workload {
 	})
 }
 
-// newCounter makes a workload that adds to sums. An addition succeeds only if the sum is unchanged since it was read.
+// newCounter makes a workload that increments counters. An increment succeeds only if the counter is unchanged since it
+// was read.
 func newCounter(o Options) Workload {
 	const readOneIn, addendMax = 5, 9
 	w := newBase("counter", o, 2*groupSize)
@@ -91,7 +93,8 @@ func newStreams(o Options) Workload {
 	return w.inGroups(groupSize, "", history.Stream, draw)
 }
 
-// drawSendMode draws how an append is sent: a third are in transactions, and a sixth in batches.
+// drawSendMode draws how an append is sent: a third of the appends go in transactions, a sixth in batches, and the
+// others alone.
 func drawSendMode(r *rand.Rand, op history.Op) history.Op {
 	op.With = [6]history.Part{history.PartRead, history.PartWrite, history.PartAppend}[r.IntN(6)]
 	return op

@@ -9,18 +9,21 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// base implements Workload for operations on rotating keys. Workloads with more state embed it.
+// base implements Workload for operations on keys that are replaced from time to time (see rotating). Workloads with
+// more state embed it.
 type base struct {
 	Options // with the number of clients and the tenants filled in
 	name    string
-	// prefix begins all keys. It is the run's prefix followed by the workload's name.
+	// prefix is the prefix of the workload's values and of most of its keys: Options.Prefix followed by the workload's
+	// name.
 	prefix     string
-	valueCount int // how many unique values were made
+	valueCount int // number of unique values generated so far
 	keys       []*rotating
 	draw       func(r *rand.Rand, slot int) history.Op
 }
 
-// newBase returns a workload with the given number of clients for each tenant. Without tenants it uses o.Tenant.
+// newBase returns a workload with the given number of clients for each tenant. o.Clients, if set, overrides the total
+// number of clients. If no tenants are given, the workload uses o.Tenant.
 func newBase(name string, o Options, clients int, tenants ...string) *base {
 	if o.Tenants = tenants; len(tenants) == 0 {
 		o.Tenants = []string{o.Tenant}
@@ -42,10 +45,10 @@ func (b *base) Draw(r *rand.Rand, slot int) history.Op {
 	return op
 }
 
-// Setup implements Workload for workloads without preparations.
+// Setup implements Workload for workloads that need no setup.
 func (b *base) Setup() []history.Op { return nil }
 
-// Ended implements Workload. It counts the writes of unknown outcome.
+// Ended implements Workload. It counts the writes of unknown outcome on each current key.
 func (b *base) Ended(op *history.Op) {
 	for _, k := range b.keys {
 		if op.Type == history.Info && op.Writes() && op.Tenant == k.tenant && op.Key == k.current() {
@@ -80,12 +83,13 @@ func (b *base) write(kind history.Kind, key string, slot int) history.Op {
 	return op
 }
 
-// readerWriteOneIn is how often a reader writes: once in so many operations.
+// In one out of readerWriteOneIn operations, a reader (see mustRead) acts like the other clients, and so may write.
 const readerWriteOneIn = 16
 
-// mustRead reports whether the client with index slot must read this time. In each group of clients that share a key,
-// the last one is a reader. A writer soon notices that a leader can no longer commit, and tries another node; a reader
-// stays with the old leader as long as it answers, and so detects stale reads.
+// mustRead reports whether the client with index slot must read this time. group is the number of clients that share a
+// key. In a group of three or more, the last client is a reader: it almost always reads. Readers are needed to detect
+// stale reads. A writing client quickly notices that a deposed leader cannot commit, and moves to another node. A
+// reader stays with the deposed leader for as long as that leader answers.
 func mustRead(r *rand.Rand, slot, group int) bool {
 	return group > 2 && slot%group == group-1 && r.IntN(readerWriteOneIn) > 0
 }
@@ -103,7 +107,8 @@ type rotating struct {
 	generation, ops, unknowns int
 }
 
-// newKey adds a rotating key. The kind of operation that reads the whole key determines when the key is replaced.
+// newKey adds a rotating key. read is the kind of operation that reads the whole key. It selects the limits at which
+// the key is replaced.
 func (b *base) newKey(tenant, name string, read history.Kind) *rotating {
 	k := &rotating{tenant: tenant, name: name, readKind: read, unknownsMax: math.MaxInt}
 	switch read {
@@ -132,14 +137,15 @@ func (r *rotating) keyForWrite() string {
 	return r.current()
 }
 
-// keyForRead counts a read and returns the current key. A read never replaces the key: otherwise readers would move on
-// while a writer still waits for an old leader, and would miss stale data.
+// keyForRead counts a read and returns the current key. A read never replaces the key. Otherwise readers would move on
+// to an empty key while the writers are still blocked at a deposed leader, and a stale read of the old key would go
+// undetected.
 func (r *rotating) keyForRead() string {
 	r.ops++
 	return r.current()
 }
 
-// oldReadOneIn is how rarely pick draws among all generations: once in so many calls.
+// In one out of oldReadOneIn calls, pick chooses among all generations instead of returning the current key.
 const oldReadOneIn = 5
 
 // pick returns the current key, or sometimes an earlier one.
@@ -167,7 +173,8 @@ func (r *rotating) keys() []string {
 // Options.Prefix is p involve several ranges.
 func SplitKeys(p string) [][]byte { return [][]byte{[]byte(p + "f"), []byte(p + "t")} }
 
-// spread returns key number i of a group. Consecutive keys lie on different sides of SplitKeys.
+// spread returns key number i of a group. Once the ranges are split at SplitKeys, consecutive keys are in different
+// ranges.
 func spread(prefix, group string, i int) string {
 	return fmt.Sprintf("%s%c/%s/%d", prefix, "amz"[i%3], group, i)
 }

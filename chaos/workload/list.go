@@ -9,11 +9,11 @@ import (
 
 const (
 	listKeys  = 3 // lists in use at a time
-	listSteps = 4 // most steps of one transaction
+	listSteps = 4 // maximum number of steps in a transaction
 )
 
-// list: transactions append to lists and read them. The content of a list shows the order of its appends. Lists in
-// use at the same time are replaced together.
+// list is a workload in which transactions append to lists and read them. The content of a list shows the order of its
+// appends. After a number of transactions, all listKeys lists are replaced by new ones.
 type list struct {
 	*base
 	lists *rotating // the common part of the lists' keys
@@ -55,7 +55,7 @@ func (w *list) Draw(r *rand.Rand, _ int) history.Op {
 	return op
 }
 
-// Final implements Workload. It reads each list alone, because they may be in different ranges by now.
+// Final implements Workload. It reads each list in a transaction of its own.
 func (w *list) Final() (ops []history.Op) {
 	for _, lists := range w.lists.keys() {
 		for i := range listKeys {

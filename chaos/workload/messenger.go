@@ -11,25 +11,28 @@ import (
 
 const (
 	messengerClients = 6
-	devices          = 3 // clients (devices) of one user
-	conversations    = 6 // of each tenant; the first is the busiest
-	pullRecords      = 20
-	latestRecords    = 50
-	resendOneIn      = 100 // one in so many sends repeats the last one under the same id
-	// A resend comes at most this many operations after the send, because a store forgets old ids.
-	resendWithin  = 50
+	devices          = 3   // clients (devices) of one user
+	conversations    = 6   // per tenant; the first conversation is the busiest
+	pullRecords      = 20  // page size when pulling new messages or scrolling back
+	latestRecords    = 50  // page size when opening a conversation
+	resendOneIn      = 100 // one send in this many repeats the previous send under the same id
+	// resendWithin is the maximum number of operations between a send and its resend. A store forgets old ids, so it would
+	// not recognise a much later resend as a duplicate.
+	resendWithin = 50
+	// presenceTTLMs is the usual time to live of a presence value (a user's online status).
 	presenceTTLMs = 500
-	// Some values have this longer TTL, so that they are overwritten by values that expire earlier.
+	// presenceLongMs is the time to live of some presence values. It tests that a value does not reappear when the value
+	// that overwrote it expires first.
 	presenceLongMs = 20_000
 	editKeys       = 4 // editable messages of a conversation
 )
 
-// messenger does the operations of a messenger's back end in realistic proportions: it sends and resends messages,
-// moves read cursors from several devices of a user, pulls new messages, opens conversations, lists inboxes, checks
-// membership, edits messages, and refreshes presence.
+// messenger is a workload with the operations of a messaging application, in realistic proportions. It sends and
+// resends messages, advances a user's cursors (see history.Advance) from several devices, pulls new messages,
+// opens conversations, lists inboxes, checks membership, edits messages, and refreshes presence.
 type messenger struct {
 	*base
-	users  int               // of each tenant
+	users  int               // number of users of each tenant
 	states []messengerTenant // the state of each tenant
 	drawn  int               // operations drawn so far
 }
@@ -37,7 +40,7 @@ type messenger struct {
 // messengerTenant is one tenant's conversations and users.
 type messengerTenant struct {
 	members    []*rotating           // a register for each conversation and user
-	edits      []*rotating           // a log for each conversation
+	edits      []*rotating           // key prefix of each conversation's log and editable messages
 	lastSeq    [conversations]uint64 // highest known record number of each conversation
 	lastSend   history.Op            // last append that did not fail
 	lastSendAt int                   // value of messenger.drawn when lastSend ended
@@ -112,14 +115,15 @@ func (t *messengerTenant) recentSeq(r *rand.Rand, c int, distance uint64) string
 	return strconv.FormatUint(t.lastSeq[c]-min(t.lastSeq[c], r.Uint64N(distance+1)), 10)
 }
 
-// inbox reads the cursors of a user. Its key is their common prefix.
+// inbox returns an operation that reads the cursors of a user. The operation's Key is the common prefix of the cursors'
+// keys.
 func (w *messenger) inbox(user int) history.Op {
 	op := w.op(history.Inbox, fmt.Sprintf("%su/%d", w.prefix, user))
 	op.Arg = w.prefix + "c/"
 	return op
 }
 
-// edit changes a message and appends to the conversation's change log, or reads both.
+// edit returns a transaction that either changes a message and appends to the conversation's change log, or reads both.
 func (w *messenger) edit(r *rand.Rand, log string) history.Op {
 	keys := []string{log + "/log", fmt.Sprintf("%s/%d", log, r.IntN(editKeys))}
 	if r.IntN(2) == 0 {

@@ -13,7 +13,8 @@ type Options struct {
 	Prefix string
 	// Clients is the number of clients. 0: the workload's default.
 	Clients int
-	// Tenant of the operations. All values then carry its canary. Empty: no tenant, and plain values.
+	// Tenant is the tenant of the operations. If it is set, all values begin with the tenant's canary (see
+	// check.CanaryValue).
 	Tenant string
 	// Tenants is used by the workloads "canary" (default: "a" and "b") and "messenger" (default: Tenant).
 	Tenants []string
@@ -71,7 +72,7 @@ func New(name string, o Options) (Workload, error) {
 			return m.make(o), nil
 		}
 	}
-	return nil, fmt.Errorf("no workload %q; there are %s", name, strings.Join(Names(), ", "))
+	return nil, fmt.Errorf("unknown workload %q; want one of %s", name, strings.Join(Names(), ", "))
 }
 
 // NewAll creates the named workloads, or all if names is empty.

@@ -24,13 +24,14 @@ func stripCanary(op *history.Op, value []byte) string {
 	return strings.TrimPrefix(string(value), check.CanaryValue(op.Tenant, ""))
 }
 
-// BodyMark begins the body of each record that a workload appends.
+// BodyMark is the prefix of the body of each record that a workload appends.
 const BodyMark = "message "
 
 // body returns the body of the record with this client id.
 func body(id string) string { return BodyMark + id }
 
-// recordID returns the client id of a record, or a description if its body does not belong to this id.
+// recordID returns the client id of a record. If the record has the wrong body, it returns a description of the record
+// instead, which the checkers then report as an id that was never written.
 func recordID(op *history.Op, r *client.Record) string {
 	if got := stripCanary(op, r.Body); got != body(r.ClientID) {
 		return "record " + r.ClientID + " with the body " + got
@@ -38,7 +39,8 @@ func recordID(op *history.Op, r *client.Record) string {
 	return r.ClientID
 }
 
-// element returns the element of a set, or a description if key and value do not match.
+// element returns the set element that an item stores. If key and value do not match, it returns a description of the
+// item instead, which the checkers then report as an element that was never added.
 func element(op *history.Op, i *client.Item) string {
 	value := stripCanary(op, i.Value)
 	if name := strings.TrimPrefix(string(i.Key), op.Key+"/"); name != value {

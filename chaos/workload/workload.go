@@ -12,7 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// Workload defines the operations of the clients in a run. It knows neither time nor transport, so the simulator and
+// Workload defines the operations of the clients in a run. It uses no clock and no connection, so the simulator and
 // real clients use the same workloads. It is not safe for concurrent use.
 type Workload interface {
 	Name() string
@@ -30,8 +30,8 @@ type Workload interface {
 	Final() []history.Op
 }
 
-// Store has the calls that operations consist of, within one tenant. client.Client implements it. Errors are those of
-// package client.
+// Store is the part of one tenant's client that Exec needs. client.Client implements it. Other implementations must
+// return the same errors.
 type Store interface {
 	Get(ctx context.Context, key []byte) (client.Item, error)
 	BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]client.Item, uint64, error)
@@ -56,7 +56,7 @@ func Complete(
 		if exec(&op); op.Type == history.OK {
 			ops = ops[1:]
 		} else if err := w.Sleep(ctx, retryPause); err != nil {
-			return fmt.Errorf("%s of %s: %w; the last answer: %s", op.Kind, op.Key, err, op.Err)
+			return fmt.Errorf("%s of %s: %w; the last attempt failed with: %s", op.Kind, op.Key, err, op.Err)
 		}
 	}
 	return nil
