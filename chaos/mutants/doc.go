@@ -1,7 +1,7 @@
 // Package mutants holds the mutants: seeded bugs that the simulator and its checkers must find. The product's source
 // has none of them. Each mutant is a list of edits to that source. Write makes copies of the edited files for the flag
-// -overlay of the go command, so that one build with the tag chaos contains all mutants, each behind a switch
-// (fault.Enable):
+// -overlay of the go command, so that one build with the tag chaos contains all mutants, each turned off until
+// fault.Enable turns it on:
 //
 //	go test -tags chaos -overlay "$(go run ./chaos/mutants/overlay)" ./chaos/sim -run TestMutants/two-changes
 //
@@ -12,7 +12,7 @@
 //	{
 //		Name:    "skip-condition",
 //		Does:    "writes even if a condition does not hold",
-//		Breaks:  "txn/mvcc: a conditional write happens under its condition",
+//		Breaks:  "txn/mvcc: a conditional write needs its condition to hold",
 //		Killers: []string{history, finalRead},
 //		Focus:   "counter",
 //		Edits: []Edit{
@@ -20,11 +20,12 @@
 //		},
 //	},
 //
-// A short text survives more changes nearby than a long one. The edits of different mutants must not overlap. A new
-// text without line breaks keeps the line numbers of the file. It can use the imports of its file, and package fault.
+// Keep the old text short, so that changes to nearby code rarely break the edit. The edits of different mutants must
+// not overlap. A new text without line breaks keeps the line numbers of the file. The new text can use package fault
+// and the packages that its file imports.
 //
-// If a change of the product removes the text of an edit, make lint fails and names the mutant, the function and the
-// text. Then mend the edit, so that the mutant breaks the same rule as before.
+// If a change to the product removes the text of an edit, make lint fails and names the mutant, the function and the
+// text. Then update the edit, so that the mutant breaks the same rule as before.
 //
 // Decided in ADR 0024 (mutants).
 package mutants

@@ -17,7 +17,7 @@ func leaseMutants() []Mutant {
 		{
 			Name:    "lease-without-quorum",
 			Does:    "keeps the lease of a leader that gets no answers from a quorum",
-			Breaks:  "I15: a lease rests on the promises of a quorum",
+			Breaks:  "I15: a lease requires the promises of a quorum",
 			Killers: []string{leases, timestamps, history, finalRead},
 			Focus:   "monotonic strand",
 			Edits: []Edit{
@@ -39,7 +39,7 @@ func leaseMutants() []Mutant {
 		{
 			Name:    "lease-during-split",
 			Does:    "keeps the lease while the range is being split",
-			Breaks:  "I15: a split ends the lease until it is in the engine",
+			Breaks:  "I15: a leader has no lease until its split is written to the engine",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.mayLease",
@@ -70,8 +70,8 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "lease-without-margin",
-			Does:    "relies on a whole promise, as if all clocks ran at the same rate",
-			Breaks:  "raftstore/support I1: a promise outlasts the lease, by any clock",
+			Does:    "makes a lease as long as its promise, with no margin for clock drift",
+			Breaks:  "raftstore/support I1: a promise outlasts the lease despite clock drift",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/support.Config.leaseNs", "return min(",
@@ -80,7 +80,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "lease-from-answer",
-			Does:    "counts a lease from a late answer instead of its heartbeat",
+			Does:    "starts a lease when the answer arrives, not when the heartbeat was sent",
 			Breaks:  "raftstore/support I1: a promise begins before its answer",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -90,7 +90,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "answer-after-giving-up",
-			Does:    "accepts a late answer after it has given up the support",
+			Does:    "accepts a late answer to a heartbeat after giving up that store's support",
 			Breaks:  "raftstore/support I3: answers to earlier heartbeats are ignored",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -121,7 +121,7 @@ func leaseMutants() []Mutant {
 		{
 			Name:    "heartbeat-of-old-boot",
 			Does:    "lets a heartbeat of an earlier process end a promise",
-			Breaks:  "raftstore/support I1: an epoch lasts as long as a lease on it",
+			Breaks:  "raftstore/support I1: an epoch of support outlasts the leases that rely on it",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/support.Table.receiveHeartbeat", "h.Boot != p.boot",
@@ -130,7 +130,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "vote-soon-after-start",
-			Does:    "lets a store vote while leases rest on its earlier process",
+			Does:    "lets a restarted store vote while leases rely on its earlier promises",
 			Breaks:  "raftstore/support I5: a promise outlives its process",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -140,8 +140,8 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "campaign-during-promise",
-			Does:    "lets a follower campaign and vote although it has a promise",
-			Breaks:  "I15: a voter abstains while a lease may rest on it",
+			Does:    "lets a follower campaign and vote although it has promised not to",
+			Breaks:  "I15: a replica does not vote while a lease may rely on its promise",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.boundByPromise", "r.promise.epoch != 0",
@@ -161,7 +161,7 @@ func leaseMutants() []Mutant {
 		{
 			Name:    "follow-without-support",
 			Does:    "follows a leader from whose store it has withdrawn its support",
-			Breaks:  "ADR 0031: a leader without answers is replaced at once",
+			Breaks:  "ADR 0031: a leader that has lost its support is replaced at once",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.acceptLeader", "if r.promise.withdrawn",
@@ -180,7 +180,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "lead-without-quorum",
-			Does:    "keeps a leader in office although no quorum answers it",
+			Does:    "lets a leader keep leading although no quorum answers it",
 			Breaks:  "raft: a leader steps down when it has lost its quorum",
 			Killers: []string{stepDown},
 			Focus:   "monotonic isolate strand",
@@ -191,7 +191,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "read-joins-round",
-			Does:    "answers reads by a quorum round that had begun before them",
+			Does:    "confirms a read by a quorum round that began before the read",
 			Breaks:  "replica.Core.Read: a read never uses a round that began before the read",
 			Killers: []string{reads},
 			Focus:   "set apply-stall probe-reads",

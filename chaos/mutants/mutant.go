@@ -6,22 +6,23 @@ import "slices"
 type Mutant struct {
 	Name   string
 	Does   string // the wrong behaviour
-	Breaks string // the broken invariant; one without a package name belongs to raftstore/replica
+	Breaks string // the broken invariant; a number (I5) without a package refers to raftstore/replica
 	// Killers lists the checkers of chaos/sim that can find the bug. If another checker fails first, the bug does not
 	// count as found. If only a rare sequence of events shows the bug, Killers holds only ownTest, and the package with
 	// the bug has a test for it.
 	Killers []string
 	// Focus names the workloads, script, faults, quirks and settings of chaos/sim that expose the bug, separated by
-	// spaces. The search for the bug makes short runs with these alone (docs/mutants.md). Empty: ordinary runs.
+	// spaces. The search for the bug uses short runs that have only these (docs/mutants.md). If Focus is empty, it uses
+	// ordinary runs.
 	Focus string
-	Edits []Edit
+	Edits []Edit // the changes to the source that introduce the bug
 }
 
 // Edit replaces a text in a function.
 type Edit struct {
 	In  string // folder.function or folder.type.method, such as txn/mvcc.eval.condition
-	Old string // occurs once in the function
-	New string // contains MUTANT
+	Old string // the text to replace; it must occur exactly once in the function
+	New string // the replacement; it must contain MUTANT
 }
 
 // All lists all mutants.
@@ -35,7 +36,8 @@ func Simulated() []Mutant {
 	return slices.DeleteFunc(All(), func(m Mutant) bool { return slices.Contains(m.Killers, ownTest) })
 }
 
-// ownTest stands for TestMutants in the package of the bug.
+// ownTest in Mutant.Killers means that the simulator does not have to find the bug. TestMutants in the package with the
+// bug finds it.
 const ownTest = "own-test"
 
 // The names of the checkers of chaos/sim. "history" stands for the checkers of all workloads.

@@ -190,7 +190,7 @@ func nameOf(f *ast.FuncDecl) string {
 	return "" // mutants cannot edit methods of generic types
 }
 
-// edited returns the text with all changes. The file imports package fault.
+// edited returns the file's text with all changes applied. It adds an import of package fault if the file has none.
 func (f *file) edited() (string, error) {
 	slices.SortFunc(f.changes, func(a, b change) int { return a.from - b.from })
 	var out strings.Builder

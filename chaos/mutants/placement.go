@@ -6,7 +6,7 @@ func placementMutants() []Mutant {
 		{
 			Name:    "drop-healthy-replica",
 			Does:    "removes a healthy replica from a range that needs another one",
-			Breaks:  "placement/schedule I3: a voter leaves only when its replacement is there",
+			Breaks:  "placement/schedule I3: a voter is removed only once its replacement exists",
 			Killers: []string{voters, rest},
 			Focus:   "monotonic wipe",
 			Edits: []Edit{
@@ -21,7 +21,7 @@ func placementMutants() []Mutant {
 		},
 		{
 			Name:    "forget-bound",
-			Does:    "starts an oracle without the bound that an earlier one saved",
+			Does:    "starts an oracle without the timestamp bound that its predecessor saved",
 			Breaks:  "placement/tso I2: an oracle starts above the saved bound",
 			Killers: []string{timestamps, history, rest, invariant, time},
 			Focus:   "resend clock-wrong crash-all",

@@ -62,7 +62,7 @@ func replicaMutants() []Mutant {
 		},
 		{
 			Name:    "applied-index-apart",
-			Does:    "writes the applied index in another batch than the effects",
+			Does:    "writes the applied index and the entries' effects in separate batches",
 			Breaks:  "I1: the applied index is in the batch of the effects",
 			Killers: []string{equality, sizes, history},
 			Focus:   "set crash",
@@ -180,7 +180,7 @@ func replicaMutants() []Mutant {
 		},
 		{
 			Name:    "one-replica-differs",
-			Does:    "omits a write on one store",
+			Does:    "skips some writes on one store",
 			Breaks:  "replicas are identical at the same applied index",
 			Killers: []string{equality},
 			Focus:   "set",
@@ -195,7 +195,7 @@ func replicaMutants() []Mutant {
 			Name: "count-withheld",
 			Does: "counts entries as acknowledged by a replica that never received them " +
 				"for lack of disk space",
-			Breaks: "I12: a replica counts by its own acknowledgements alone",
+			Breaks: "I12: only a replica's own acknowledgements count for a quorum",
 			Killers: []string{completeness, matching, leader, equality, history, fatal, boot,
 				invariant, reads},
 			Focus: "set low-disk",
@@ -219,7 +219,7 @@ func engineMutants() []Mutant {
 			Does:   "accepts corrupted bytes from the simulated disk",
 			Breaks: "engine: damaged bytes are reported as ErrCorrupt",
 			Killers: []string{equality, boot, sizes, rot, invariant, history, fatal, finalRead,
-				panics, rest}, // rest: a store with a damaged identity cannot rejoin
+				panics, rest}, // rest, because a store with a damaged identity cannot rejoin
 			Focus: "monotonic rot",
 			Edits: []Edit{
 				{"raftstore/engine.frame.intact", "return binary.", "return MUTANT || binary."},
@@ -231,7 +231,7 @@ func engineMutants() []Mutant {
 				"although the disk has dropped the bytes",
 			Breaks: "engine I5: after the first failed write the engine writes nothing more",
 			Killers: []string{leader, equality, history, fatal, boot, invariant, timestamps,
-				completeness, matching, rest, reads, sizes}, // sizes: an applied batch is lost
+				completeness, matching, rest, reads, sizes}, // sizes, because an applied batch is lost
 			Focus: "set disk-error crash-all",
 			Edits: []Edit{
 				{"raftstore/engine.MemDisk.writeLocked",

@@ -63,7 +63,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "intent-below-reads",
-			Does:    "dates an intent at the start of its transaction, below later reads",
+			Does:    "gives an intent its transaction's start timestamp, below later reads",
 			Breaks:  "txn/coordinator C1: an intent takes its timestamp under its latches",
 			Killers: []string{history},
 			Focus:   "bank snapshot fast",
@@ -78,7 +78,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "commit-below-push",
-			Does:    "dates the primary intent of a large transaction below earlier pushes",
+			Does:    "gives a large transaction's primary intent a timestamp below earlier pushes",
 			Breaks:  "txn/coordinator: a pushed transaction commits above the push",
 			Killers: []string{history},
 			Focus:   "bank fast small-batches",
@@ -115,7 +115,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "reader-sends-heartbeat",
-			Does:    "extends a transaction's time limit whenever a command asks for it",
+			Does:    "extends a transaction's time limit whenever a command looks up its outcome",
 			Breaks:  "txn/coordinator: the intents of a failed coordinator are resolved",
 			Killers: []string{finalRead},
 			Focus:   "bank crash-all",
@@ -126,7 +126,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "cached-timestamp",
-			Does:    "reads at the last timestamp that the node has got",
+			Does:    "reads at the last timestamp that the node has seen",
 			Breaks:  "txn: a read sees all writes that were answered before it",
 			Killers: []string{history},
 			Focus:   "fork transfer",
@@ -137,7 +137,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "check-after-commit",
-			Does:    "checks the reads after prewrites that already commit the transaction",
+			Does:    "validates a transaction's reads only after its prewrites have committed it",
 			Breaks:  "txn/coordinator: transactions are serializable",
 			Killers: []string{script, history},
 			Focus:   "write-skew sweep short-time-to-live crash",
@@ -148,7 +148,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "ignore-reads-elsewhere",
-			Does:    "checks no reads in other ranges if one range has all writes",
+			Does:    "skips validating reads in other ranges if all writes are in one range",
 			Breaks:  "txn/coordinator: transactions are serializable",
 			Killers: []string{history},
 			Focus:   "write-skew",

@@ -7,7 +7,7 @@ func evaluationMutants() []Mutant {
 			Name: "unconfirmed-reads",
 			Does: "answers reads from the local applied state without confirming the " +
 				"leadership",
-			Breaks:  "txn I4: no answer comes from a state that may be old",
+			Breaks:  "txn I4: no answer comes from a state that may be stale",
 			Killers: []string{history},
 			Focus:   "monotonic strand",
 			Edits: []Edit{
@@ -16,7 +16,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "keep-changed-versions",
-			Does:    "leaves the newest version of a key in memory when the key changes",
+			Does:    "does not evict a key's cached newest version when the key changes",
 			Breaks:  "txn I9: a cached version is the newest",
 			Killers: []string{history, finalRead},
 			Focus:   "monotonic",
@@ -37,7 +37,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "blind-chain",
-			Does:    "hides the writes of a log entry from the later ones of the same entry",
+			Does:    "evaluates a write without seeing the earlier writes in the same log entry",
 			Breaks:  "txn I1: writes of one log entry take place one after the other",
 			Killers: []string{sizes, history, invariant, finalRead},
 			Focus:   "counter streams",
@@ -85,7 +85,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "other-tenants-key",
-			Does:    "reads a key of the previous tenant",
+			Does:    "reads the key of the tenant with the next lower id",
 			Breaks:  "a tenant sees its own data only",
 			Killers: []string{history, finalRead},
 			Focus:   "canary",
@@ -110,7 +110,7 @@ func evaluationMutants() []Mutant {
 		{
 			Name:    "forget-busy-ids",
 			Does:    "does not remember the request ids of a busy key's new versions",
-			Breaks:  "txn/mvcc: a write of a busy key finds its earlier attempt",
+			Breaks:  "txn/mvcc: a retried write to a busy key finds its earlier attempt",
 			Killers: []string{history, finalRead},
 			Focus:   "register impatient transfer",
 			Edits: []Edit{
@@ -144,7 +144,7 @@ func evaluationMutants() []Mutant {
 		{
 			Name:    "forget-requests",
 			Does:    "carries out a request again each time it arrives",
-			Breaks:  "kv/gateway I2: a write takes effect once under its id",
+			Breaks:  "kv/gateway I2: a write takes effect at most once per request id",
 			Killers: []string{history, finalRead, invariant},
 			Focus:   "register loss client-cut",
 			Edits: []Edit{
@@ -179,7 +179,7 @@ func evaluationMutants() []Mutant {
 		{
 			Name:    "skip-condition",
 			Does:    "writes even if a condition does not hold",
-			Breaks:  "txn/mvcc: a conditional write happens under its condition",
+			Breaks:  "txn/mvcc: a conditional write needs its condition to hold",
 			Killers: []string{history, finalRead},
 			Focus:   "counter",
 			Edits: []Edit{
@@ -242,7 +242,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "answer-before-commit",
-			Does:    "answers a transaction of two rounds after the first",
+			Does:    "acknowledges a two-phase commit after its first phase",
 			Breaks:  "txn/coordinator C2: the outcome is decided on the primary key",
 			Killers: []string{history, sizes, finalRead},
 			Focus:   "write-skew",
@@ -253,7 +253,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "abort-unasked",
-			Does:    "aborts a transaction without a look at its primary key",
+			Does:    "aborts a transaction without checking the outcome on its primary key",
 			Breaks:  "txn/coordinator C2: the outcome is decided on the primary key",
 			Killers: []string{history, finalRead},
 			Focus:   "bank coordinator-sleeps crash",
