@@ -14,18 +14,18 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// clusterChecker sees all state above the replicas and fails the run unless:
+// clusterChecker checks the layers above the replicas. It fails the run unless:
 //
-//   - a timestamp is above all that were received before it was requested
+//   - each timestamp is greater than all timestamps that any node had received before requesting it
 //   - the oracle's time is near the true time, even if a minority of the clocks is wrong
 //   - no version has a timestamp that the oracle has not handed out
 //   - a range that had three voters never has fewer
-//   - after convergence, the driver's map has every key once and agrees with the leaders
-//   - no disk and no raft message contains a value in clear
+//   - after convergence, the placement driver's map covers every key exactly once and agrees with the leaders
+//   - no disk and no raft message contains an unencrypted value
 type clusterChecker struct {
 	c        *cluster
 	greatest proto.Timestamp // greatest timestamp received by any node
-	marks    [][]byte        // texts that occur in values only
+	marks    [][]byte        // texts that occur only in values; checkEncrypted searches for them
 }
 
 // checkedFetch wraps a node's calls to the timestamp oracle and checks the timestamps that they return.
@@ -41,7 +41,7 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 				first, before)
 		}
 		if off := first.Physical() - t.nowMs(); max(off, -off) > timeErrorMaxMS {
-			t.c.k.failCheck(Time, "the oracle's time is %d s off, but most clocks at most %d s",
+			t.c.k.failCheck(Time, "the oracle's time is %d s off, but most clocks are within %d s",
 				off/1000, clockErrorMaxMS/1000)
 		}
 		t.greatest = max(t.greatest, first+proto.Timestamp(count)-1)
@@ -49,8 +49,9 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 	}
 }
 
-// timeErrorMaxMS is the largest allowed error of the oracle's time: that of a non-faulty clock, plus a minute. The
-// minute covers periods without an oracle, and the time until a new oracle has heard from enough clocks.
+// timeErrorMaxMS is the largest allowed error of the oracle's time: the largest error of a clock that is not faulty,
+// plus a minute. The minute covers periods without an oracle, and the time until a new oracle has heard from enough
+// clocks.
 const timeErrorMaxMS = clockErrorMaxMS + 60*1000
 
 // nowMs is the true time in milliseconds since 1970.
@@ -64,7 +65,7 @@ func (t *clusterChecker) checkVoters(from, to *internalpb.Descriptor) {
 	}
 }
 
-// countNewVoters counts the voters of the new configuration.
+// countNewVoters counts the voters of d. In a joint configuration, it counts only the voters of the new half.
 func countNewVoters(d *internalpb.Descriptor) (n int) {
 	for _, r := range d.Replicas {
 		if r.Role == internalpb.ReplicaRole_VOTER || r.Role == internalpb.ReplicaRole_VOTER_INCOMING {
@@ -74,8 +75,8 @@ func countNewVoters(d *internalpb.Descriptor) (n int) {
 	return n
 }
 
-// whyUnsettled returns how the active placement driver's map disagrees with the leaders, or "".
-func (t *clusterChecker) whyUnsettled() string {
+// whyNotConverged returns how the active placement driver's map disagrees with the leaders, or "".
+func (t *clusterChecker) whyNotConverged() string {
 	leaders := t.c.leaders()
 	i := slices.IndexFunc(leaders, func(l leaderStatus) bool { return l.Range == proto.SystemRange })
 	if i < 0 || !leaders[i].store.front.joined {
@@ -125,7 +126,8 @@ func (t *clusterChecker) checkFinal() {
 		for row, value := range s.rows(keys.DataSpan(nil, nil)) {
 			t.checkEncrypted(value, "the disk", s.id)
 			if key, ts := parseData(row); keys.TimeOf(ts) > t.greatest && string(key) != oracleKey() {
-				t.c.k.fail("store %d: %q has version %d, the oracle is at %d", s.id, key, ts, t.greatest)
+				t.c.k.fail("store %d: %q has version %d, above the greatest timestamp handed out, %d",
+					s.id, key, ts, t.greatest)
 			}
 		}
 	}

@@ -18,18 +18,18 @@ import (
 
 // replicaChecker sees the state of all replicas and fails the run if they contradict each other. It checks:
 //
-//   - a term has one leader, which has every entry that was committed before
-//   - committed entries are the same on all replicas, and a write has the term in which it was evaluated
-//   - while a store has a lease on a range, no other store leads its keys
+//   - a term has at most one leader, and that leader has every entry that was committed before its election
+//   - committed entries are the same on all replicas, and a write's entry has the term in which it was evaluated
+//   - while a store has a lease on a range, no other store leads a range with any of the same keys
 //   - replicas of a range are identical at the same applied index, as read back from their engines
 //   - no entry is truncated before it is applied, and commit and applied indexes never go back while a process lives
 //   - a removed replica does not come back while its store's process lives
-//   - spans on a store do not overlap
+//   - the key spans of the replicas on a store do not overlap
 type replicaChecker struct {
 	c       *cluster
 	leaders map[[2]uint64]proto.StoreID // the leader, by range and term
-	hashes  map[hashKey]hashSeen
-	removed map[replicaOfProcess]bool
+	hashes  map[hashKey]hashSeen        // the first hash seen for each entry and state
+	removed map[replicaOfProcess]bool   // replicas that were removed
 
 	terms         map[proto.RangeID]uint64 // the greatest term with a leader
 	committed     map[proto.RangeID]uint64 // the greatest commit index of any replica
@@ -37,7 +37,8 @@ type replicaChecker struct {
 	probeCommits  []uint64                 // for each call of probeRead, the commit index at that time
 }
 
-// hashKey identifies a log entry (checker LogMatching), or the state after it (ReplicaEquality).
+// hashKey identifies the data that a hash covers. If checker is LogMatching, that is a log entry. If it is
+// ReplicaEquality, that is the replica's state after applying the entry.
 type hashKey struct {
 	checker string
 	id      proto.RangeID
@@ -54,7 +55,8 @@ type hashSeen struct {
 // compareEvery limits the cost of comparing replicas: they are hashed only at applied indexes that are multiples of it.
 const compareEvery = 4
 
-// replicaOfProcess identifies a replica within one process. Removals are not synced, so a crash may undo one.
+// replicaOfProcess identifies a replica within one process. The removal of a replica is not synced, so after a crash
+// the replica may legally be back in the next process.
 type replicaOfProcess struct {
 	process *front
 	id      proto.RangeID
@@ -92,7 +94,7 @@ func (o *replicaChecker) checkStatus(s *store, st *replica.Status) {
 			s.id, st.Range, st.Applied, st.FirstIndex)
 	}
 	if st.Applied < prev.Applied {
-		o.c.k.failCheck(LogPlace, "store %d: range %d went back from %d to %d",
+		o.c.k.failCheck(LogPlace, "store %d: the applied index of range %d went back from %d to %d",
 			s.id, st.Range, prev.Applied, st.Applied)
 	} else if st.Applied > prev.Applied {
 		o.maybeCompare(s, st.Range)
@@ -141,7 +143,8 @@ func (o *replicaChecker) compareState(s *store, state *internalpb.RangeState) (s
 	return size
 }
 
-// compareHash fails the run if hash differs from an earlier one. If there is none, it records hash and returns false.
+// compareHash fails the run if hash differs from the hash recorded for key. If none is recorded yet, it records hash
+// and returns false.
 func (o *replicaChecker) compareHash(s *store, key hashKey, hash uint64) (compared bool) {
 	was, compared := o.hashes[key]
 	if !compared {
@@ -157,7 +160,7 @@ func (o *replicaChecker) compareHash(s *store, key hashKey, hash uint64) (compar
 type checkedSpans struct {
 	*replica.SpanTable
 	s    *store
-	held map[proto.RangeID]*internalpb.Descriptor // only with Start and End
+	held map[proto.RangeID]*internalpb.Descriptor // the span of each range; only Start and End are set
 }
 
 func newCheckedSpans(s *store) *checkedSpans {
@@ -195,13 +198,13 @@ func (t *checkedSpans) hold(id proto.RangeID, start, end []byte) {
 	}
 }
 
-// whyUnsettled returns why the cluster has not converged, or "". Once it has, every range has a leader and all its
-// replicas, each replica has applied the whole log, and stores hold no other replicas.
-func (o *replicaChecker) whyUnsettled() string {
+// whyNotConverged returns why the cluster has not converged, or "". In a converged cluster, every range has a leader
+// and the full number of replicas, each replica has applied the whole log, and stores hold no other replicas.
+func (o *replicaChecker) whyNotConverged() string {
 	var led []*internalpb.Descriptor
 	surplus := 0
 	for _, l := range o.c.leaders() {
-		if why := o.whyRangeUnsettled(l); why != "" {
+		if why := o.whyRangeNotConverged(l); why != "" {
 			return fmt.Sprintf("range %d: %s", l.Range, why)
 		}
 		led, surplus = append(led, l.Descriptor), surplus-len(l.Descriptor.Replicas)
@@ -210,7 +213,7 @@ func (o *replicaChecker) whyUnsettled() string {
 		return bytes.Compare(a.Start, b.Start)
 	})
 	if !coverAll(led) {
-		return fmt.Sprintf("the ranges with a leader do not hold each key once: %v", led)
+		return fmt.Sprintf("the ranges with a leader do not cover each key exactly once: %v", led)
 	}
 	for _, s := range o.c.remaining() {
 		if !s.up {
@@ -240,8 +243,8 @@ func coverAll(ranges []*internalpb.Descriptor) bool {
 	return len(ranges) > 0
 }
 
-// whyRangeUnsettled returns why the range of l has not converged, or "" if it has.
-func (o *replicaChecker) whyRangeUnsettled(l leaderStatus) string {
+// whyRangeNotConverged returns why the range of l has not converged, or "" if it has.
+func (o *replicaChecker) whyRangeNotConverged(l leaderStatus) string {
 	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != min(wantVoters, o.c.o.Stores) {
 		return fmt.Sprintf("has %d replicas", len(l.Descriptor.Replicas))
 	}
@@ -254,8 +257,9 @@ func (o *replicaChecker) whyRangeUnsettled(l leaderStatus) string {
 		case st == nil || uint64(st.Replica) != p.ReplicaId || st.Descriptor == nil:
 			return fmt.Sprintf("replica %d is not on store %d", p.ReplicaId, p.StoreId)
 		case st.Term != l.Term || st.Applied != l.LastIndex || st.Commit != l.LastIndex || st.LastIndex != l.LastIndex:
-			return fmt.Sprintf("replica %d is at %d/%d/%d in term %d, the leader at %d in %d", p.ReplicaId, st.Applied,
-				st.Commit, st.LastIndex, st.Term, l.LastIndex, l.Term)
+			return fmt.Sprintf("replica %d has applied/commit/last index %d/%d/%d in term %d; "+
+				"the leader has last index %d in term %d",
+				p.ReplicaId, st.Applied, st.Commit, st.LastIndex, st.Term, l.LastIndex, l.Term)
 		}
 	}
 	return ""
@@ -282,7 +286,7 @@ func (o *replicaChecker) checkFinal() {
 			held, recorded)
 	}
 	for _, s := range o.c.remaining() {
-		if s.rotten {
+		if s.corrupted {
 			o.c.k.failCheck(Rot, "store %d: a flipped bit was not detected", s.id)
 		}
 		ranges := s.ranges()

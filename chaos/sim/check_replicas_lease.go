@@ -9,7 +9,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// checkOldLeases fails the run if another store still has a lease on keys of a range that got a leader.
+// checkOldLeases is called when s has become the leader of a range, with the status st. It fails the run if another
+// store still has a lease on keys of that range.
 func (o *replicaChecker) checkOldLeases(s *store, st *replica.Status) {
 	for _, other := range o.c.stores {
 		if other == s || !other.up {
@@ -21,7 +22,8 @@ func (o *replicaChecker) checkOldLeases(s *store, st *replica.Status) {
 	}
 }
 
-// checkRenewedLeases fails the run if s, whose leases were just renewed, has one on keys with a newer leader.
+// checkRenewedLeases is called when s has renewed its leases. It fails the run if one of these leases covers keys that
+// have a newer leader on another store.
 func (o *replicaChecker) checkRenewedLeases(s *store) {
 	held := slices.DeleteFunc(s.ranges(), func(id proto.RangeID) bool { return !s.status[id].Leads })
 	for _, other := range o.c.stores {
@@ -38,8 +40,9 @@ func (o *replicaChecker) checkRenewedLeases(s *store) {
 	}
 }
 
-// checkLease fails the run if holder has a lease on range id although st, the status of a leader on another store,
-// supersedes it: st is of the same range in a later term, or of an overlapping range from a later split.
+// checkLease fails the run if holder has a lease on range id although a newer leader exists. st is the status of a
+// leading replica on another store, leader. That replica is newer if it leads the same range in a later term, or an
+// overlapping range that results from a later split.
 func (o *replicaChecker) checkLease(holder, leader *store, id proto.RangeID, st *replica.Status) {
 	term, ok := holder.front.calls.Lease(id)
 	if !ok || st.Descriptor == nil {
@@ -71,22 +74,24 @@ func (o *replicaChecker) checkLeaseIndex(s *store, st *replica.Status) {
 	if answered := o.leaderApplied[st.Range]; st.Applied >= answered {
 		o.leaderApplied[st.Range] = st.Applied
 	} else if _, ok := s.front.calls.Lease(st.Range); ok {
-		o.c.k.failCheck(Reads, "store %d has a lease on range %d at index %d; a leader has applied %d",
+		o.c.k.failCheck(Reads, "store %d has a lease on range %d at index %d, but a leader applied %d",
 			s.id, st.Range, st.Applied, answered)
 	}
 }
 
-// firstProbeReadID is the id of the first read of probeRead. The ids of the product's reads stay below it.
+// firstProbeReadID is the id of the first read of probeRead. The production code uses lower ids for its reads.
 const firstProbeReadID = 1 << 62
 
-// probeRead asks a leader to confirm a read by a quorum round. Because of leases, the reads of clients rarely need one.
+// probeRead asks a leader to confirm a read by a quorum round. Leaders answer most reads of clients under a lease, so
+// quorum rounds would otherwise rarely be tested.
 func (o *replicaChecker) probeRead(s *store, id proto.RangeID) {
 	read := firstProbeReadID + uint64(len(o.probeCommits))
 	o.probeCommits = append(o.probeCommits, o.committed[id])
 	s.withCore(id, func(c *replica.Core) { c.Read(id, read) })
 }
 
-// checkRead fails the run if a probeRead is confirmed before s has applied the entries committed before it began.
+// checkRead fails the run if s confirms a read of probeRead without having applied all entries that were committed when
+// the read began.
 func (o *replicaChecker) checkRead(s *store, r *replica.ReadOutcome) {
 	if st := s.status[r.Range]; r.OK && r.Read >= firstProbeReadID && st != nil {
 		if want := o.probeCommits[r.Read-firstProbeReadID]; st.Applied < want {
@@ -96,11 +101,13 @@ func (o *replicaChecker) checkRead(s *store, r *replica.ReadOutcome) {
 	}
 }
 
-// stepDownTimeouts is the number of election timeouts within which a leader that hears nothing must step down: up to
-// two until a sleeping range wakes, two for raft's check of the quorum, and one each for a transfer and as a margin.
+// stepDownTimeouts is the number of election timeouts within which a leader that hears nothing must step down. An idle
+// range takes up to two timeouts to wake up, raft's check of the quorum takes two, a leadership transfer in progress
+// takes one, and one is a margin.
 const stepDownTimeouts = 6
 
-// checkStepDown is called at each tick of a store.
+// checkStepDown is called at each tick of a store. It fails the run if the store has received no raft message for
+// stepDownTimeouts election timeouts, and still leads a range with other voters.
 func (o *replicaChecker) checkStepDown(s *store) {
 	if s.silentTicks++; s.silentTicks != stepDownTimeouts*o.c.o.Core.ElectionTicks {
 		return

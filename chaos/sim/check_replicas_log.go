@@ -13,7 +13,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// matchEvery is the distance between the checked entries of a follower. On a leader every entry is checked.
+// matchEvery limits the cost of comparing logs: on a follower, only entries whose index is a multiple of it are
+// compared. On a leader, every entry is compared.
 const matchEvery = 3
 
 // checkLog checks the log of a replica whose status has changed from prev to st.
@@ -32,7 +33,8 @@ func (o *replicaChecker) checkLog(s *store, prev, st *replica.Status) {
 			s.id, id, prev.Commit, st.Commit)
 	}
 	o.committed[id] = max(o.committed[id], st.Commit)
-	// Only applied entries are compared: the engine may still hold an older entry at a committed index.
+	// Only applied entries are compared: at an index that is committed but not applied, the engine may still hold a stale
+	// entry that is about to be overwritten.
 	for i := max(prev.Applied+1, st.FirstIndex); i <= st.Applied; i++ {
 		if i%matchEvery == 0 || st.Leads {
 			o.compareEntry(s, st, i)

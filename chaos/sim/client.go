@@ -17,13 +17,13 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// simClient is one client of a workload: a process of its own with the client library of the product. It carries
-// out one operation at a time and records the result.
+// simClient is one client of a workload: a separate process that uses the production client library. It carries out one
+// operation at a time and records the result.
 type simClient struct {
 	c         *cluster
 	workload  workload.Workload
 	index     int // index among the clients of the workload; -1 for a script
-	node      int // node number in the network; at least clientBase
+	node      int // the client's number in the network; at least clientBase
 	id        int // number in the history; replaced after each unknown outcome
 	r         *rand.Rand
 	proc      *process
@@ -33,9 +33,9 @@ type simClient struct {
 }
 
 const (
-	opTimeout    = 3 * sec
-	finalTimeout = 60 * sec
-	// reuseChance is the chance that a client uses the request id of a write for another write, too.
+	opTimeout    = 3 * sec  // timeout of a client's call
+	finalTimeout = 60 * sec // time limit for the setup of the workloads, and for their final reads
+	// reuseChance is the probability that a write of the workload "register" goes through reuseRequestID.
 	reuseChance = 0.1
 )
 
@@ -158,7 +158,7 @@ func (c *cluster) runToSuccess(what string, ops func(workload.Workload) []histor
 	}
 }
 
-// startClients makes the clients of all workloads, lets the workloads prepare, and lets the clients work.
+// startClients creates the clients of all workloads, runs each workload's setup, and then starts the clients.
 func (c *cluster) startClients() {
 	for _, name := range c.o.Upper.Workloads {
 		o := workload.Options{Clients: c.o.Upper.Clients, KeyOps: c.o.Upper.KeyOps}
@@ -167,7 +167,7 @@ func (c *cluster) startClients() {
 			c.clients = append(c.clients, newClient(c, w, index))
 		}
 	}
-	c.runToSuccess("preparations", workload.Workload.Setup)
+	c.runToSuccess("the setup", workload.Workload.Setup)
 	for _, cl := range c.clients {
 		cl.proc.Go(cl.work)
 	}

@@ -8,15 +8,15 @@ import (
 // epochMS is the true time, in milliseconds since 1970, at which a run begins: 2026-01-01.
 const epochMS = int64(1_767_225_600_000)
 
-// clock is the wall clock of a machine. It runs at its own rate, and jumps change its offset from the true time.
-// The rate also drives the machine's ticks; a jump does not, since ticks come from a monotonic clock.
+// clock is the wall clock of a machine. It runs at its own rate, and jumps change its offset from the true time. The
+// rate also sets the speed of the machine's ticks. Jumps do not affect ticks, since ticks come from a monotonic clock.
 type clock struct {
 	k           *kernel
 	rate        float64 // seconds counted per true second
 	rateSince   int64   // virtual time of the last change of rate
 	offset      int64   // difference from the true time at rateSince, in ns
-	stoppedAtMs int64   // ms since 1970 at which the wall clock of a store stopped; 0: it runs
-	faulty      bool    // may show any time; true for a minority of the stores
+	stoppedAtMs int64   // the time that a store's stopped clock shows, in ms since 1970; 0: it runs
+	faulty      bool    // the clock may show any time; true for a minority of the stores
 }
 
 // newClock returns a clock that shows the true time.
@@ -52,8 +52,8 @@ func (c *clock) setRate(rate float64) {
 	c.rateSince, c.rate = c.k.now, rate
 }
 
-// randomize gives the clock another error: it jumps to the true time, or up to 50 years away from it, and then runs
-// at a new rate or stands still. Clients have such clocks: the product must not rely on them.
+// randomize sets the clock to the true time or up to 50 years away from it, and gives it a new rate, which may be 0. It
+// is used for the clocks of clients, on which the production code must not rely.
 func (c *clock) randomize(r *rand.Rand) {
 	limit := []int64{0, 2 * 60 * sec, 3600 * sec, 50 * 365 * 24 * 3600 * sec}[r.IntN(4)]
 	c.setRate([]float64{0, 0.5, 0.99, 1, 1, 2}[r.IntN(6)])
@@ -63,18 +63,19 @@ func (c *clock) randomize(r *rand.Rand) {
 // jump moves the clock by d ns at once, as an administrator or a bad time service does.
 func (c *clock) jump(d int64) { c.offset += d }
 
-// leaseClock returns the monotonic clock of a new process. It begins at 0, and is up to a tenth slower or faster than
-// the true time, which is nearly as much as leases allow.
+// leaseClock returns the monotonic clock of a new process. The clock begins at 0 and runs up to 10% slower or faster
+// than the true time. That is close to the largest drift that leases tolerate.
 func (s *store) leaseClock() func() time.Duration {
 	began, percent := s.c.k.now, []int64{90, 100, 110}[s.r.IntN(3)]
 	return func() time.Duration { return time.Duration((s.c.k.now - began) * percent / 100) }
 }
 
-// tickRateMax limits how much a fast clock speeds up ticks, as a factor.
+// tickRateMax is the largest factor by which a fast clock speeds up ticks.
 const tickRateMax = 1.5
 
-// tickRateMin is the lowest rate at which a store ticks. Overlapping faults multiply their factors, and a tick that is
-// scheduled at such a rate could come hours after the faults have ended.
+// tickRateMin is the lowest rate at which a store ticks. Overlapping faults that slow a clock multiply their factors,
+// so the rate can be close to 0. Without this limit, the next tick could be scheduled for hours after the faults have
+// ended.
 const tickRateMin = 0.02
 
 // trueInterval converts a duration on this clock to true time.

@@ -15,10 +15,11 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// simTenant is the tenant with which a client is opened. Its workload's tenants count up from simTenant+1.
+// simTenant is the tenant with which a client is opened. The tenants of a workload get the ids simTenant+1,
+// simTenant+2, and so on.
 const simTenant proto.TenantID = 7
 
-// clientBase is the node number of the first client.
+// clientBase is the number of the first client in the network. Stores have lower numbers.
 const clientBase = 100
 
 // cluster is the state of one run.
@@ -40,7 +41,7 @@ type cluster struct {
 	inFlight       int           // operations and scripts in progress
 	formed         bool          // all initial stores have joined
 	stopped        bool          // clients begin no new operations
-	toReplace      int           // replacements for lost stores that have not started yet
+	toReplace      int           // number of lost stores whose replacement has not started yet
 }
 
 func newCluster(o *Options, log func(string, ...any)) *cluster {
@@ -78,7 +79,7 @@ func (c *cluster) close() {
 
 func (c *cluster) store(id proto.StoreID) *store { return c.stores[id-1] }
 
-// bootstrap makes a new cluster of the first store, as a node does, and starts all stores.
+// bootstrap creates a cluster on the first store, as a real node does, and starts all stores.
 func (c *cluster) bootstrap() {
 	c.codec = must(encryption.NewCodec())
 	e := must(engine.OpenMem(c.stores[0].disk, engine.Options{}))
@@ -120,6 +121,7 @@ func (c *cluster) leaders() []leaderStatus {
 	return slices.SortedFunc(maps.Values(best), byRange)
 }
 
+// leaderStatus is the status of a range's leader, with the leader's store.
 type leaderStatus struct {
 	*replica.Status
 	store *store

@@ -35,9 +35,9 @@ func (s *store) latency(sync bool, stallEnd int64) int64 {
 	return drawDelay(s.r, lo, hi) + max(0, stallEnd-s.c.k.now)
 }
 
-// write starts the next write of q: a group of jobs, or the installation of a snapshot. The batch reaches the engine
-// either when the write begins or when it ends. If a job of the group asks for a sync, the batch is durable when the
-// write ends.
+// write starts the next write of q: a group of jobs, or the installation of a snapshot. The batch becomes visible in
+// the engine either when the write begins or when it ends, chosen at random. If a job of the group asks for a sync, the
+// batch is durable when the write ends.
 func (s *store) write(q *writeQueue) {
 	if q.busy || len(q.jobs) == 0 {
 		return
@@ -81,7 +81,7 @@ func (s *store) install(in *replica.Install) error {
 	got := s.inbound[in.Snapshot]
 	delete(s.inbound, in.Snapshot) // the engine removes the files
 	if got == nil || !got.received {
-		return fmt.Errorf("install of range %d: its tables are gone", in.Range)
+		return fmt.Errorf("install of range %d: the snapshot's tables are missing", in.Range)
 	}
 	if err := s.engine.IngestAndExcise(context.Background(), engine.Ingest{
 		Tables: got.tables, Local: &in.Local,
@@ -95,7 +95,8 @@ func (s *store) install(in *replica.Install) error {
 	return nil
 }
 
-// rows yields the keys and values of the store's engine in [lower, upper). They are valid for one iteration.
+// rows yields the keys and values of the store's engine in [lower, upper). A key and its value are valid only until the
+// next iteration.
 func (s *store) rows(lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		it := must(s.engine.NewIter(storage.IterOptions{Lower: lower, Upper: upper}))

@@ -34,8 +34,8 @@ func (n *injection) applyStall() {
 	}
 }
 
-// diskFull leaves a store little or no free space for a while. The process exits at the first write that does not
-// fit, and restarts until its disk has room.
+// diskFull leaves a store little or no free space for a while. The process exits at the first write that does not fit,
+// and keeps trying to restart until its disk has room again.
 func (n *injection) diskFull() {
 	s := n.pickStore()
 	if !n.require(s.front != nil && s.front.joined, "the store has not joined yet") {
@@ -77,15 +77,15 @@ func (n *injection) diskError() {
 	s.disk.FailAfter(1+n.r.IntN(30), errDisk)
 }
 
-// rot flips a bit in the durable data of a store. The next start of the store must detect it; nemesis.stop restarts
-// the store if nothing else did. The store is then lost.
+// rot flips a bit in the durable data of a store. The store must detect the damage at its next start, and is then lost
+// for good. If no other fault restarts the store, nemesis.stop does.
 func (n *injection) rot() {
 	s := n.pickStore()
-	n.skipReason = n.c.whyNotLose(s)
+	n.skipReason = n.c.whyCannotLose(s)
 	if n.skipReason != "" || !n.require(s.disk.Rot(n.r.IntN), "the disk has no durable data") {
 		return
 	}
-	s.rotten = true
+	s.corrupted = true
 	n.c.k.logf("store %d: a bit flips", s.id)
 	if n.r.IntN(2) == 0 {
 		n.after(between(n.r, 0, 5*sec), "crash", func() { n.crash(s) })

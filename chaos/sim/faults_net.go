@@ -42,9 +42,9 @@ func (n *injection) cut() {
 	}
 }
 
-// cutPair cuts the links between two stores, in one or both directions; all others reach both. If possible, the
-// first store leads a range and the second one usually leads the system range, so that the first cannot reach the
-// timestamp oracle. Half of the time no other fault begins meanwhile.
+// cutPair cuts the links between two stores, in one or both directions; all others reach both. The aim is to cut a
+// leader off from the timestamp oracle: a is the leader of a range if possible, and b is usually the leader of the
+// system range, which runs the oracle. Half of the time, other faults are skipped while the cut lasts.
 func (n *injection) cutPair() {
 	a, b := n.pickStore(), n.pickStore()
 	leaders := n.c.leaders()
@@ -67,7 +67,7 @@ func (n *injection) cutPair() {
 	n.blockFor(d, links)
 }
 
-// pickVictim picks a store. Half of the time it leads a range.
+// pickVictim picks a store: half of the time the leader of a random range, and otherwise any store.
 func (n *injection) pickVictim() *store {
 	s := n.pickStore()
 	if l, ok := n.pickLeader(); ok && n.r.IntN(2) == 0 {
@@ -83,12 +83,13 @@ func (n *injection) isolate() {
 	n.block(n.links(func(from, to *store) bool { return to == s && in || from == s && (out || !in) }))
 }
 
-// strand cuts a leader off from its followers in both directions, long enough for them to elect another one;
-// clients still reach it. Half of the time the victim is the store that leads most ranges, and it loses the links
-// to all stores. Otherwise it keeps its links to stores without a replica of the range.
+// strand cuts a leader off from its followers in both directions, long enough for them to elect another one; clients
+// still reach it. Half of the time, strand ignores l and cuts the store that leads the most ranges off from all other
+// stores. Otherwise it cuts only the links between l and the other replicas of l's range.
 //
-// The leader's clock usually runs so slowly that its followers elect a new leader before it steps down: its
-// answers must be correct even then. Half of the time no other fault begins meanwhile.
+// In most cases strand also slows the leader's clock, so that the followers elect a new leader before the old one steps
+// down. The old leader's answers must be correct even then. Half of the time, other faults are skipped while the cut
+// lasts.
 func (n *injection) strand(l leaderStatus) {
 	s := l.store
 	links := n.links(func(from, to *store) bool {
@@ -109,7 +110,7 @@ func (n *injection) strand(l leaderStatus) {
 	}
 }
 
-// storeLeadingMost returns the store that leads most ranges. At least one range must have a leader.
+// storeLeadingMost returns the store that leads the most ranges. At least one range must have a leader.
 func (n *injection) storeLeadingMost() (most *store) {
 	leads := map[*store]int{}
 	for _, l := range n.c.leaders() {
@@ -147,8 +148,7 @@ func (n *injection) clog() {
 	}
 }
 
-// swizzle stops the links of some stores one store after the other, and restores them in another order
-// (FoundationDB's swizzle-clog).
+// swizzle cuts some stores off, one after the other, and reconnects them in random order (FoundationDB's swizzle-clog).
 func (n *injection) swizzle() {
 	some, wait := n.someStores(), int64(0)
 	n.require(len(some) > 0, "no store was chosen")
@@ -194,6 +194,7 @@ func (n *injection) clientCut() {
 	n.block(links)
 }
 
+// loss makes all links drop an additional 10 to 50% of their messages for a while.
 func (n *injection) loss() {
 	p := 0.1 + 0.4*n.r.Float64()
 	net := n.c.net

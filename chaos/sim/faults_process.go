@@ -20,8 +20,9 @@ func processFaults() []faultClass {
 	}
 }
 
-// crash cuts the power of a store. Its disk keeps a random part of the unsynced writes, at times with the last
-// write torn.
+// crash cuts the power of a store. Its disk keeps a random part of the unsynced writes, sometimes with the last write
+// torn. The store restarts within 3 s or, one time in six, only after deadAfter, when the placement driver begins to
+// replace its replicas.
 func (n *injection) crash(s *store) {
 	if !s.up {
 		return
@@ -83,7 +84,7 @@ func (n *injection) pause() {
 // wipe destroys a store's disk. A new store with a new id replaces it.
 func (n *injection) wipe() {
 	s := n.pickStore()
-	if n.skipReason = n.c.whyNotLose(s); n.skipReason == "" {
+	if n.skipReason = n.c.whyCannotLose(s); n.skipReason == "" {
 		n.c.lose(s, "its disk is gone")
 	}
 }

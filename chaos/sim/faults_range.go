@@ -21,8 +21,8 @@ func rangeFaults() []faultClass {
 	}
 }
 
-// lag cuts a follower off from its leader and stalls its applies. A range snapshot for the follower must then wait for
-// the stalled applies too.
+// lag cuts a follower off from its leader and stalls its applies. If the follower falls so far behind that it needs a
+// range snapshot, the installation of the snapshot has to wait for the stalled applies.
 func (n *injection) lag(l leaderStatus) {
 	s := n.c.store(n.pickFollower(l))
 	d := between(n.r, 300*ms, 2*sec)
@@ -41,8 +41,8 @@ func (n *injection) transferTo(l leaderStatus, target proto.StoreID) {
 	l.store.withCore(l.Range, func(c *replica.Core) { c.TransferLeader(l.Range, id) })
 }
 
-// pingPong transfers leadership away and soon back. A command that was evaluated before the transfers is then proposed
-// to the same leader in a later term.
+// pingPong transfers leadership away and soon back, and delays the leader's proposals meanwhile. A command that the
+// leader evaluated before the transfers is then proposed on the same replica, but in a later term.
 func (n *injection) pingPong(l leaderStatus) {
 	home, id := l.store.id, l.Range
 	stall := between(n.r, 50*ms, 300*ms)
@@ -74,20 +74,20 @@ func (n *injection) move(l leaderStatus) {
 	n.c.operator.move(l, proto.StoreID(oneOf(n.r, l.Descriptor.Replicas...).StoreId))
 }
 
-// splitBehind splits a range while one replica applies late, and moves one of the halves off that replica's store
-// before the replica applies the split.
+// splitBehind stalls the applies of a follower and splits its range. Before the follower has applied the split,
+// splitBehind moves one of the two halves off the follower's store.
 func (n *injection) splitBehind(l leaderStatus) {
 	s := n.c.store(n.pickFollower(l))
 	stall := between(n.r, 4*sec, 12*sec)
 	s.applyStallEnd = n.c.k.now + stall
-	key := l.Descriptor.End
+	end := l.Descriptor.End
 	if !n.require(n.c.operator.split(l), "the range can't be split") {
 		return
 	}
 	left := n.r.IntN(3) == 0
 	n.c.k.after(between(n.r, 300*ms, 2*sec), 0, "move", func() {
 		for _, cur := range n.c.leaders() { // the right half ends where the whole range did
-			right := cur.Range != l.Range && string(cur.Descriptor.End) == string(key)
+			right := cur.Range != l.Range && string(cur.Descriptor.End) == string(end)
 			if (right && !left || cur.Range == l.Range && left) && replicaOn(cur.Descriptor, s.id) != nil {
 				n.c.operator.move(cur, s.id)
 			}

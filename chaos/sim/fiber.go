@@ -9,26 +9,27 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// wallTime converts virtual time to the time.Time that the product's code sees.
+// wallTime converts virtual time to the time.Time that the production code sees.
 func wallTime(at int64) time.Time { return time.Unix(0, epochMS*ms+at).UTC() }
 
-// process is a simulated process, from its start to its end. It runs the product's sequential code in coroutines
-// (fibers) and implements how that code waits: each wait is ended by an event of the kernel, so only one fiber runs at
-// a time. kill ends the process, wherever its fibers are waiting.
+// process is a simulated process, from its start to its end. It implements wait.Scheduler: each goroutine of the
+// production code runs as a coroutine, called a fiber. A waiting fiber is resumed only by an event of the kernel, so
+// only one fiber runs at a time. kill ends the process, wherever its fibers are waiting.
 type process struct {
 	k     *kernel
 	r     *rand.Rand
-	after func(d int64, kind string, run func()) // schedules an event of the process; see I2
-	dead  bool
+	after func(d int64, kind string, run func()) // schedules an event of the process (I2)
+	dead  bool                                   // kill was called
 
-	fibers []*fiber // in the order of their creation
-	idle   []*fiber // those without work; reusing them saves growing new stacks
-	waits  []*waiter
+	fibers []*fiber  // in the order of their creation
+	idle   []*fiber  // fibers without work; reusing them avoids growing new stacks
+	waits  []*waiter // fibers that are blocked in Await
 }
 
 var _ wait.Scheduler = (*process)(nil)
 
-// fiber is one thread of sequential code.
+// fiber is a coroutine that stands in for a goroutine. resume and stop come from iter.Pull, and yield suspends the
+// fiber.
 type fiber struct {
 	p      *process
 	work   func()
@@ -200,12 +201,12 @@ func (p *process) WithTimeout(
 	return c, func() { c.cancelled = true }
 }
 
-// virtualContext is a context with a deadline in virtual time. It has no Done channel: code that may run in a
-// simulation waits through its wait.Scheduler.
+// virtualContext is a context with a deadline in virtual time. It needs no Done channel, because code that may run in a
+// simulation blocks only through its wait.Scheduler, which checks the deadline.
 type virtualContext struct {
 	context.Context
 	k         *kernel
-	at        int64
+	at        int64 // the deadline, in virtual time
 	cancelled bool
 }
 

@@ -29,7 +29,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// front is the part of a store's process above its replicas: the same code as on a node, in fibers.
+// front is the part of a store's process above its replicas: transactions, placement and gateway. It runs the same code
+// as a real node, in fibers. Each boot creates a new front.
 type front struct {
 	s        *store
 	proc     *process
@@ -37,7 +38,7 @@ type front struct {
 	member   *member.Member
 	services services
 	joined   bool            // the store is a member, and its services run
-	answered map[uint64]bool // ids of the proposals and reads that have their answer
+	answered map[uint64]bool // ids of the proposals and reads that were answered
 	sealers  map[proto.TenantID]mvcc.Sealer
 	log      *slog.Logger
 }
@@ -159,8 +160,8 @@ func (f *front) offer(id proto.RangeID, event func(*replica.Core)) bool {
 	return true
 }
 
-// sealer implements SealerFor of txn. All processes derive the same keys for a tenant, but each has an
-// encryption.Domain of its own.
+// sealer implements member.Config.SealerFor. All processes derive the same encryption keys for a tenant, but each
+// process has an encryption.Domain of its own.
 func (f *front) sealer(_ context.Context, t proto.TenantID) (mvcc.Sealer, error) {
 	if f.sealers[t] == nil {
 		f.sealers[t] = f.s.c.domain(t)
@@ -168,7 +169,7 @@ func (f *front) sealer(_ context.Context, t proto.TenantID) (mvcc.Sealer, error)
 	return f.sealers[t], nil
 }
 
-// domain derives a tenant's keys from the seed of the run.
+// domain derives a tenant's encryption keys from the seed of the run.
 func (c *cluster) domain(t proto.TenantID) *encryption.Domain {
 	key := make([]byte, encryption.KeyLength)
 	binary.BigEndian.PutUint64(key, c.k.seed)
@@ -185,8 +186,7 @@ func (f *front) checkAnswer(id uint64) {
 	f.answered[id] = true
 }
 
-// authenticator authenticates callers by the credentials that credential(t) returns. It implements
-// admission.Authenticator.
+// authenticator accepts the credentials that the function credential makes. It implements admission.Authenticator.
 type authenticator struct{}
 
 func credential(t proto.TenantID) string { return fmt.Sprintf("tenant-%d", t) }

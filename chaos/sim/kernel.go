@@ -16,10 +16,10 @@ const (
 // event is a function that runs at a moment of virtual time. Events of the same moment run in the order in which
 // they were scheduled.
 type event struct {
-	at   int64
-	seq  uint64
-	node int
-	kind string
+	at   int64  // virtual time
+	seq  uint64 // orders the events of the same moment
+	node int    // the store or client that the event belongs to; 0: the simulation itself
+	kind string // a label, which goes into kernel.trace
 	run  func()
 }
 
@@ -33,7 +33,7 @@ func (h *eventHeap) push(e event) {
 	h.siftUp(len(*h)-1, e)
 }
 
-// siftUp stores e in the empty slot i, and sifts it up.
+// siftUp inserts e at the free slot i, or above it if the heap order requires that.
 func (h eventHeap) siftUp(i int, e event) {
 	for ; i > 0 && e.before(&h[(i-1)/2]); i = (i - 1) / 2 {
 		h[i] = h[(i-1)/2]
@@ -55,15 +55,15 @@ func (h *eventHeap) pop() event {
 	return first
 }
 
-// kernel executes events in virtual time: one goroutine, one heap.
+// kernel executes events in the order of their virtual times, in one goroutine.
 type kernel struct {
 	seed     uint64
 	now      int64
 	seq      uint64 // number of events scheduled
 	events   eventHeap
-	executed uint64 // number of events executed
-	trace    uint64 // hash over all events so far, in order
-	failure  error
+	executed uint64                           // number of events executed
+	trace    uint64                           // hash over all events so far, in order
+	failure  error                            // the first failure; it ends the run
 	current  *fiber                           // the running fiber; nil in events outside of fibers
 	checker  string                           // name of the checker that reported failure
 	log      func(format string, args ...any) // nil: quiet
@@ -71,7 +71,7 @@ type kernel struct {
 
 const fnvPrime = 1099511628211
 
-// mix adds to the hash of the trace.
+// mix adds v to the hash k.trace.
 func (k *kernel) mix(v uint64) { k.trace = (k.trace ^ v) * fnvPrime }
 
 func (k *kernel) mixString(s string) {
@@ -82,9 +82,9 @@ func (k *kernel) mixString(s string) {
 
 // rng returns the random source for one purpose, such as the network or client n. Draws from one source do not change
 // the numbers of another.
-func (k *kernel) rng(concern string, n int) *rand.Rand {
+func (k *kernel) rng(purpose string, n int) *rand.Rand {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%s/%d", concern, n)
+	fmt.Fprintf(h, "%s/%d", purpose, n)
 	return rand.New(rand.NewPCG(k.seed, h.Sum64()))
 }
 
@@ -114,7 +114,7 @@ func (k *kernel) runUntil(end int64, done func() bool) {
 	}
 }
 
-// fail ends the run because an invariant without a checker of its own is violated.
+// fail ends the run with a failure that belongs to no specific checker. It is reported under Invariant.
 func (k *kernel) fail(format string, args ...any) { k.failCheck(Invariant, format, args...) }
 
 // failCheck ends the run because a checker found a violation. The first failure is kept.
@@ -149,7 +149,7 @@ func (k *kernel) logf(format string, args ...any) {
 	}
 }
 
-// between draws from [lo, hi).
+// between returns a random number in [lo, hi), or lo if the interval is empty.
 func between(r *rand.Rand, lo, hi int64) int64 {
 	if hi <= lo {
 		return lo
@@ -157,7 +157,7 @@ func between(r *rand.Rand, lo, hi int64) int64 {
 	return lo + r.Int64N(hi-lo)
 }
 
-// drawDelay draws a delay: mostly between lo and hi, one in a hundred up to ten times as long.
+// drawDelay draws a delay between lo and hi. One delay in a hundred is longer by up to 10*hi.
 func drawDelay(r *rand.Rand, lo, hi int64) int64 {
 	d := between(r, lo, hi)
 	if r.IntN(100) == 0 {

@@ -11,33 +11,35 @@ import (
 // lostMax is the number of stores that a run may lose for good.
 const lostMax = 2
 
-// whyNotLose returns why store s must not lose its data now, or "" if it may. In every configuration that a replica
-// knows, the range must keep a majority of its voters on stores with intact disks; in a joint configuration, of both
-// the old and the new voters. Then at least one copy of each committed entry remains, and the range can go on.
-func (c *cluster) whyNotLose(s *store) (why string) {
+// whyCannotLose returns why store s must not lose its data now, or "" if it may. The rule is that every range must keep
+// a majority of its voters on stores with intact disks. That must hold for every descriptor that any replica has, and
+// in a joint configuration for both the old and the new voters. Then at least one copy of each committed entry remains,
+// and the range stays available.
+func (c *cluster) whyCannotLose(s *store) (why string) {
 	for _, o := range c.remaining() {
 		switch {
-		case o.rotten: // the driver may still move any replica there
+		case o.corrupted: // o will be lost too, and the driver may still move any replica to it
 			return fmt.Sprintf("store %d has damage that is not detected yet", o.id)
-		case !o.up || o.paused || !o.front.joined: // the configurations that it knows can't be seen
+		case !o.up || o.paused || !o.front.joined: // o's descriptors cannot be inspected
 			return fmt.Sprintf("store %d is not running", o.id)
 		}
 	}
 	if len(c.stores)-len(c.remaining()) >= lostMax {
-		return "enough stores were lost"
+		return "the limit of lost stores is reached"
 	}
 	for _, o := range c.remaining() {
 		for _, id := range o.ranges() {
 			if d := o.status[id].Descriptor; d != nil && !c.survives(d, s) {
-				return fmt.Sprintf("range %d would not survive it", id)
+				return fmt.Sprintf("range %d would lose too many replicas", id)
 			}
 		}
 	}
 	return ""
 }
 
-// survives tells whether the old and the new voters of d each keep a majority without s and the stores lost before.
-// Learners count too: the driver may promote one before it notices the loss, so d may lose only one replica.
+// survives tells whether the old and the new voters of d each keep a majority without s and the stores lost before. It
+// also requires that d loses at most one replica, learners included, because the driver may promote a learner before it
+// notices that the learner is lost.
 func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 	var all, left [2]int
 	lost := 0
@@ -87,7 +89,8 @@ func (c *cluster) maybeAddStore() {
 }
 
 // renumber gives a store the id that the cluster has assigned to it. If the response to an earlier join was lost, that
-// join has used up the expected id, and the store gets a higher one. It returns true if the id is unchanged.
+// join has used up the expected id, and the store gets a higher one. Each skipped id gets a placeholder in c.stores.
+// renumber returns true if the id is unchanged.
 func (c *cluster) renumber(s *store, id proto.StoreID) (same bool) {
 	if id == s.id {
 		return true

@@ -13,14 +13,15 @@ import (
 // nemesis injects the faults of the plan. Each fault is undone after a while.
 type nemesis struct {
 	c           *cluster
-	stopped     bool
-	quietUntil  int64          // no other fault of the plan begins before this time
-	undo        []func()       // undoes each fault; a second call does nothing
+	stopped     bool           // the phase with faults is over
+	quietUntil  int64          // faults of the plan that are due before this time are skipped
+	undo        []func()       // one idempotent function for each fault, which undoes it
 	plan        []Entry        // faults injected so far
 	crashPoints map[string]int // number of calls of crashPoint, by event and store
 }
 
-// injection is one fault of the plan. All its random draws, also later ones, come from its own stream.
+// injection is one fault of the plan. All its random draws, including those of its later steps, come from its own
+// random source r.
 type injection struct {
 	*nemesis
 	r          *rand.Rand
@@ -53,7 +54,7 @@ func newNemesis(c *cluster) *nemesis {
 	for _, i := range r.Perm(len(c.stores))[:(len(c.stores)-1)/2] {
 		c.stores[i].clock.faulty = true
 	}
-	for _, s := range c.stores { // clocks differ
+	for _, s := range c.stores { // each clock gets its own rate and offset
 		s.clock.setRate(0.95 + 0.1*r.Float64())
 		s.clock.jump(between(r, -c.o.ClockSpread, c.o.ClockSpread))
 	}
@@ -114,7 +115,7 @@ func (n *nemesis) after(d int64, kind string, step func()) {
 	})
 }
 
-// undoAfter schedules the end of a fault in d ns. It runs earlier if the nemesis stops before.
+// undoAfter schedules undo, which ends a fault, in d ns. If the nemesis stops earlier, nemesis.stop calls undo.
 func (n *nemesis) undoAfter(d int64, undo func()) {
 	undo = sync.OnceFunc(undo)
 	n.undo = append(n.undo, undo)
@@ -129,7 +130,7 @@ func (n *nemesis) stop() {
 	}
 	for _, s := range slices.Clone(n.c.stores) {
 		s.disk.FailAfter(0, nil)
-		if s.rotten && !s.lost {
+		if s.corrupted && !s.lost {
 			if s.up {
 				s.crash(0, false)
 			}
@@ -156,7 +157,7 @@ func (n *injection) pickLeader() (leaderStatus, bool) {
 	return oneOf(n.r, all...), true
 }
 
-// atLeader applies a fault to a random range that has a leader.
+// atLeader returns a fault that calls run on a random range that has a leader.
 func atLeader(run func(*injection, leaderStatus)) func(*injection) {
 	return func(n *injection) {
 		if l, ok := n.pickLeader(); n.require(ok, "no range has a leader") {
@@ -165,9 +166,10 @@ func atLeader(run func(*injection, leaderStatus)) func(*injection) {
 	}
 }
 
-// crashPoint is called when a rare event begins or ends on a store. In runs with crashes, a crash follows
-// one in 25 of these calls within 3 ms, so that a disk is sometimes left with the event half done. The choice depends
-// only on the seed, the event, the store and the number of the call.
+// crashPoint is called when a rare event, such as the installation of a snapshot, begins or ends on a store. If the run
+// has the fault class "crash", one call in 25 crashes the store within 3 ms, so that a disk is sometimes left with the
+// event half done. Whether a call crashes the store depends only on the seed, the event, the store and the number of
+// the call.
 func (n *nemesis) crashPoint(s *store, eventName string) {
 	if n.stopped {
 		return
@@ -194,7 +196,7 @@ func (n *nemesis) crashPoint(s *store, eventName string) {
 
 // shouldCrash tells whether a crash follows the call of crashPoint that point identifies (see Entry.Point).
 func (n *injection) shouldCrash(point string) bool {
-	drawn := n.r.IntN(25) == 0 // drawn also when the plan decides, so that later draws stay the same
+	drawn := n.r.IntN(25) == 0 // drawn even with a fixed plan, so that later draws stay the same
 	if n.c.o.Planned {
 		return slices.ContainsFunc(n.c.o.Plan, func(e Entry) bool { return e.Point == point })
 	}

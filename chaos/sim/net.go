@@ -2,8 +2,8 @@ package sim
 
 import "math/rand/v2"
 
-// network carries messages between nodes: stores have the numbers from 1, clients those from clientBase. Each
-// direction between two nodes is a link with its own faults.
+// network carries messages between nodes: stores are numbered from 1, and clients from clientBase. Each direction
+// between two nodes is a link with its own faults.
 type network struct {
 	k     *kernel
 	o     *Options
@@ -11,9 +11,9 @@ type network struct {
 	links map[[2]int]*link
 	// burstLoss is the chance of loss on all links, in addition to Options.Loss.
 	burstLoss  float64
-	perByte    int64     // ns per byte, in addition to the usual 10
+	perByte    int64     // extra delay in ns per byte, on top of the usual 10 ns
 	replayable []message // recent raft messages, for replays
-	sent       uint64
+	sent       uint64    // number of calls of send
 }
 
 // message is a raft message that was sent earlier.
@@ -26,10 +26,11 @@ type message struct {
 // replayableMax bounds the number of messages kept for replays.
 const replayableMax = 256
 
+// link is one direction of the connection between two nodes.
 type link struct {
 	cuts         int   // number of faults that cut it
 	cloggedUntil int64 // messages sent before this time arrive after it
-	lastArrival  int64 // latest arrival of a message that was sent in order
+	lastArrival  int64 // latest arrival time of the messages that are delivered in order
 }
 
 func newNetwork(k *kernel, o *Options) *network {

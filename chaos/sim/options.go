@@ -15,43 +15,46 @@ type Options struct {
 
 	Stores    int
 	TickNS    int64 // tick interval of the replica cores
-	SlowDisks bool  // ten times the usual latency
+	SlowDisks bool  // the upper bound of the disks' latency is ten times as high
 	// ClockSpread is the largest error of a store's clock at the start, in ns, in either direction.
 	ClockSpread int64
 
-	// The network: latency in ns one way, and chances for each message.
+	// The network: the bounds of the one-way latency in ns, and the probabilities that a message is lost, duplicated, or
+	// delivered out of order.
 	LatencyLo, LatencyHi int64
 	Loss, Duplicate      float64
 	Reorder              float64
 
 	// Clients.
-	Think            int64   // mean pause between a client's operations, in ns
+	Think            int64   // think time: mean pause between a client's operations, in ns
 	DelayedProposals float64 // chance that a proposal is delayed by up to 3 s
 	// WrongClocks is the chance, before each operation, that the client's clock jumps. 0: clients' clocks are right.
 	WrongClocks float64
-	// ProbeReads makes each leader confirm a read whenever it has committed entries (replicaChecker.probeRead).
+	// ProbeReads makes each leader confirm an extra read by a quorum round whenever its commit index advances
+	// (replicaChecker.probeRead).
 	ProbeReads bool
 
 	// RangesMax is the number of ranges, besides the system range, at which the nemesis stops splitting.
 	RangesMax int
 	Faults    []string // enabled fault classes
-	FaultGap  int64    // mean time between two faults
+	FaultGap  int64    // approximate mean time between two faults, in ns
 
 	Core replica.Config // the timeouts and limits of the replica cores
 
-	Quirks []fault.Quirk // active quirks; none without the tag chaos
+	Quirks []fault.Quirk // active quirks (see proto/fault); none without the tag chaos
 
 	Upper UpperOptions
 
-	// Plan has the faults of the run if Planned is true. Otherwise they are drawn.
+	// Plan has the faults of the run if Planned is true. Otherwise Plan is ignored, and the faults are drawn from the
+	// seed.
 	Plan    []Entry
 	Planned bool
 }
 
 func (o *Options) String() string { return fmt.Sprintf("%+v", *o) }
 
-// DrawOptions draws the options of a seed. Some runs have few fault classes, others all, and tuning constants are
-// at their extremes.
+// DrawOptions draws the options of a seed. Each run gets a random subset of the fault classes, and limits are often set
+// to extreme values.
 func DrawOptions(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 0x0907))
 	o := Options{

@@ -51,8 +51,9 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 	return nil
 }
 
-// writesVersion tells whether b writes the given version. A slow write may be applied after the safe point has passed
-// its timestamp. That is not a violation: reads at the safe point wait for it.
+// writesVersion tells whether b writes the given version. Such a version may legally change the data at the safe point:
+// a slow write can be applied after the safe point has passed its timestamp, and reads at the safe point wait for that
+// write.
 func writesVersion(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	version := keys.Version([]byte(key), ts)
 	for op := range b.Ops {
@@ -63,7 +64,8 @@ func writesVersion(b *storage.Batch, key string, ts proto.Timestamp) bool {
 	return false
 }
 
-// writesDeletion is like writesVersion, for a tombstone or an expired value with a timestamp in (after, safe].
+// writesDeletion tells whether b deletes key: whether it writes a tombstone or an expired value with a timestamp in
+// (after, safe]. Such a change is legal for the same reason as in writesVersion.
 func writesDeletion(b *storage.Batch, key string, after, safe proto.Timestamp) bool {
 	for op := range b.Ops {
 		k, ts, err := keys.ParseData(op.Key)
@@ -114,7 +116,7 @@ func isPlainKey(key []byte) bool {
 }
 
 // visibleVersions returns the plain keys that exist at the range's safe point, with their versions. It omits the
-// timestamp oracle's record, whose versions may have timestamps below the safe point.
+// timestamp oracle's record, because even a new version of that record may have a timestamp below the safe point.
 func (s *store) visibleVersions(state *internalpb.RangeState) map[string]proto.Timestamp {
 	found := map[string]proto.Timestamp{}
 	safe, last := proto.Timestamp(state.Past.GetSafePoint()), ""

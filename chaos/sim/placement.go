@@ -17,10 +17,11 @@ import (
 // wantVoters is the number of voters that a range should have.
 const wantVoters = 3
 
-// deadAfter is the time after which the driver replaces the replicas of a silent store.
+// deadAfter is the time after which the placement driver replaces the replicas of a store that sends no heartbeats.
 const deadAfter = 6 * sec
 
-// operator splits and moves ranges when the nemesis asks, through the same calls as the placement driver.
+// operator simulates an administrator. It splits and moves ranges when the nemesis asks, through the same calls as the
+// placement driver.
 type operator struct {
 	c      *cluster
 	r      *rand.Rand
@@ -28,10 +29,11 @@ type operator struct {
 }
 
 func newOperator(c *cluster) *operator {
-	// Another name for the random stream would change the runs of all seeds and plans.
+	// The name "hand" seeds the random source. Changing it would change the run of every seed and saved plan.
 	return &operator{c: c, r: c.k.rng("hand", 0), latest: map[proto.RangeID]*internalpb.Descriptor{}}
 }
 
+// newer tells whether epoch a is later than epoch b of the same range.
 func newer(a, b *internalpb.Epoch) bool { return a.Version+a.Conf > b.Version+b.Conf }
 
 // observe receives every descriptor that a store has applied.
@@ -57,7 +59,7 @@ func (h *operator) observe(d *internalpb.Descriptor) {
 	h.c.k.logf("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)
 }
 
-// reconfigure has the leader's node carry out one step, as an administrator would. It returns the new descriptor, or
+// reconfigure asks the leader's node to carry out one step of a membership change. It returns the new descriptor, or
 // nil if the step failed.
 func (h *operator) reconfigure(
 	l leaderStatus, d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep,
@@ -88,7 +90,8 @@ func (h *operator) split(l leaderStatus) bool {
 // streamSplitRangesMax is the number of ranges above which splitWorkloadKeys no longer splits between streams.
 const streamSplitRangesMax = 6
 
-// splitWorkloadKeys splits a range at one of workload.SplitKeys or, if all are split, between two streams.
+// splitWorkloadKeys splits a range at one of workload.SplitKeys or, if all of these keys are range boundaries already,
+// between two streams.
 func (h *operator) splitWorkloadKeys() {
 	leaders := slices.DeleteFunc(h.c.leaders(),
 		func(l leaderStatus) bool { return !l.store.front.joined })
@@ -127,8 +130,9 @@ func (h *operator) splitAt(l leaderStatus, key []byte) {
 // splitCandidatesMax is the number of keys among which pickSplitKey chooses.
 const splitCandidatesMax = 3000
 
-// pickSplitKey draws a split key among the range's first splitCandidatesMax keys whose routing form begins with prefix.
-// It never returns the first of these keys, and returns nil if there is no other.
+// pickSplitKey draws a split key among the range's first splitCandidatesMax keys that begin with prefix after the
+// tenant's id (keys.Routing). It never returns the first of these keys, so that the left half is not empty. It returns
+// nil if there is no other key.
 func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 	n, first := 0, []byte(nil)
 	for row := range l.store.rows(keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)) {
@@ -147,8 +151,8 @@ func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 	return key
 }
 
-// move replaces the replica on the source store, which may be the leader, in the same steps as the driver. If a step
-// fails, it gives up, and the driver repairs the range.
+// move moves the replica on the source store, which may be the leader, to another store. It takes the same steps as the
+// placement driver. If a step fails, move gives up, and the driver repairs the range.
 func (h *operator) move(l leaderStatus, source proto.StoreID) {
 	free := slices.DeleteFunc(h.c.remaining(), func(s *store) bool {
 		return !s.up || !s.front.joined || replicaOn(l.Descriptor, s.id) != nil
@@ -187,6 +191,8 @@ func replicaOn(d *internalpb.Descriptor, id proto.StoreID) *internalpb.Replica {
 	return nil
 }
 
+// caughtUp tells whether the replica with this id is active, and at most 20 entries behind the commit index of the
+// leader l.
 func (h *operator) caughtUp(l leaderStatus, id uint64) bool {
 	st := l.store.status[l.Range]
 	if st == nil {

@@ -11,11 +11,11 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 )
 
-// Entry is one fault of a plan. It draws from a random stream of its own, so removing it from a plan does not
-// change the draws of the others.
+// Entry is one fault of a plan. Each entry has its own seed, so removing an entry from a plan does not change the
+// random draws of the other entries.
 type Entry struct {
-	At    int64 // ns since the start
-	Class string
+	At    int64  // ns since the start
+	Class string // name of a faultClass, or crashPointClass
 	Seed  uint64
 	// Point identifies the call of nemesis.crashPoint after which a store crashes: event, store, and the number of the
 	// call. It is empty for other faults.
@@ -90,7 +90,7 @@ func (o *Options) parsePlanLine(line string) error {
 		*o = DrawOptions(o.Seed)
 		o.Planned, o.Quirks, o.Upper.Workloads = true, nil, nil
 	case !o.Planned:
-		return errors.New("the seed comes first")
+		return errors.New("the line with the seed must come first")
 	case scan("duration %d", &o.Duration), scan("clients %d", &o.Upper.Clients):
 	case scan("quirk %s", &name):
 		o.Quirks = append(o.Quirks, fault.Quirk(name))

@@ -10,18 +10,19 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 )
 
-// Counts holds numbers by column and row. They show whether runs have exercised anything.
+// Counts holds the counters of a report, by column and then by row. They show which events, faults and code paths the
+// runs have exercised.
 type Counts map[string]map[string]int
 
 // The columns of Counts. Each history.Type is a column too, with a row for each workload.
 const (
-	happened = "happened"  // by the description of an event
-	verdicts = "verdicts"  // "pass", or the outcome with its workload and checker
+	happened = "happened"  // events, by description
+	verdicts = "verdicts"  // verdicts, by "pass" or by outcome, workload and checker
 	injected = "injected"  // faults by class
 	noEffect = "no effect" // faults that found nothing to break or were not allowed, by class
-	reached  = "reached"   // by probe; 0 without the tag chaos
-	inSeeds  = "in seeds"  // runs that reached a probe
-	fired    = "fired"     // by quirk
+	reached  = "reached"   // times that each probe (see proto/fault) was reached; needs the tag chaos
+	inSeeds  = "in seeds"  // runs that reached each probe
+	fired    = "fired"     // times that each quirk (see proto/fault) fired
 )
 
 func (c Counts) add(column, row string, n int) {
@@ -42,7 +43,7 @@ func (c Counts) addProbesAndQuirks(probes map[fault.Probe]int, quirks map[fault.
 	}
 }
 
-// table formats some columns, with the rows of the first one.
+// table formats the given columns as a table. It shows the rows that the first column has.
 func (c Counts) table(title string, columns ...string) string {
 	text := fmt.Sprintf("%-46s", title)
 	for _, column := range columns {
@@ -61,7 +62,7 @@ func (c Counts) table(title string, columns ...string) string {
 type Report struct {
 	// Seeds is the number of runs. Replayed counts those that ran twice, to check for determinism.
 	Seeds, Replayed int
-	Simulated       int64 // ns
+	Simulated       int64 // total virtual time, in ns
 	Events          uint64
 	Failed          []string // seed, checker and error of each failed run
 	Counts          Counts
@@ -115,20 +116,20 @@ func unreachableProbes() map[fault.Probe]string {
 		"change-of-other-epoch": "a leader proposes a change only after applying all earlier terms",
 		"foreign-proposal-id":   "a leader evaluates only after applying all earlier terms",
 		"committed-after-all":   "routers repeat a commit until they hear the answer",
-		"oracle-save-late":      "clients here take too few timestamps to use a window up",
+		"oracle-save-late":      "simulated clients take too few timestamps to reach the saved bound",
 	}
 }
 
-// rareSeeds is the minimum number of runs for requiring the rare probes too. Only one run in several hundred
-// reaches such a probe.
+// rareSeeds is the minimum number of runs after which the probes in rareProbes must have been reached too. Only one run
+// in several hundred reaches such a probe.
 const rareSeeds = 1000
 
 func rareProbes() []fault.Probe {
 	return []fault.Probe{"split-of-doomed", "split-skips-right", "boot-of-removed", "snapshot-ignored"}
 }
 
-// NeverReached lists the probes that no run reached, except for the unreachable ones, and for rare ones if there
-// were few runs.
+// NeverReached lists the probes that no run reached. It omits unreachableProbes. If there were fewer than rareSeeds
+// runs, it also omits rareProbes.
 func (r *Report) NeverReached() (names []string) {
 	for _, p := range fault.Probes() {
 		_, excused := unreachableProbes()[p.Name]

@@ -21,7 +21,7 @@ import (
 // services are the RPC handlers of a process, by method name.
 type services map[string]func(ctx context.Context, decode func(any) error) (any, error)
 
-// registrar registers services with an interceptor, or with none.
+// registrar adds the methods of gRPC services to services. interceptor may be nil.
 type registrar struct {
 	services    services
 	interceptor grpc.UnaryServerInterceptor
@@ -40,7 +40,7 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, server any) {
 // call runs the handler of one RPC in a fiber of the serving process.
 func (s services) call(ctx context.Context, method string, data []byte) (resp any, err error) {
 	if s[method] == nil {
-		return nil, grpcstatus.Error(codes.Unavailable, "the process does not serve yet")
+		return nil, grpcstatus.Error(codes.Unavailable, "the process is not serving yet")
 	}
 	return s[method](ctx, func(req any) error { return gproto.Unmarshal(data, req.(gproto.Message)) })
 }
@@ -62,10 +62,10 @@ type conn struct {
 func (n *conn) NewStream(
 	context.Context, *grpc.StreamDesc, string, ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return nil, errors.New("there are no streams in a simulation")
+	return nil, errors.New("the simulation does not support gRPC streams")
 }
 
-// reply is the response to one RPC, once done is closed.
+// reply holds the response to one RPC. data and failed are valid once done is closed.
 type reply struct {
 	done   chan struct{}
 	data   []byte // the encoded response or, if failed is true, the encoded status
@@ -118,9 +118,9 @@ func (n *conn) send(ctx context.Context, method string, data []byte, r *reply) {
 			f := n.to.front
 			f.proc.Go(func() {
 				ctx := metadata.NewIncomingContext(context.Background(), md)
-				if n.from <= len(n.c.stores) { // the caller is a node; its certificate would say which
-					who := peering.Peer{Member: authority.Member{Node: proto.NodeID(n.from)}}
-					ctx = peer.NewContext(ctx, &peer.Peer{AuthInfo: who})
+				if n.from <= len(n.c.stores) { // the caller is a node: identify it, as its certificate would
+					caller := peering.Peer{Member: authority.Member{Node: proto.NodeID(n.from)}}
+					ctx = peer.NewContext(ctx, &peer.Peer{AuthInfo: caller})
 				}
 				if hasDeadline {
 					ctx = &virtualContext{Context: ctx, k: n.c.k, at: at}
@@ -160,7 +160,7 @@ func (n *conn) transmit(from, to int, kind string, data []byte, deliver func([]b
 	n.c.k.after(between(n.p.r, n.c.o.LatencyLo, n.c.o.LatencyHi), to, kind, func() { deliver(data) })
 }
 
-// addressBase plus store.port is the port in a store's address.
+// addressBase is added to store.port to give the TCP port in the store's address.
 const addressBase = 7000
 
 func address(port int) string { return fmt.Sprintf("127.0.0.1:%d", addressBase+port) }

@@ -13,9 +13,9 @@ type Result struct {
 	Options Options
 	Err     error  // nil: no checker has failed
 	Checker string // the checker that found the failure; see checkers.go
-	Trace   uint64 // hash of all events; a replay must give the same
+	Trace   uint64 // hash of all events; a replay must give the same hash
 	Events  uint64 // number of events executed
-	Time    int64  // virtual, ns
+	Time    int64  // virtual time at the end of the run, in ns
 	History []history.Op
 	Plan    []Entry // the faults that were injected
 	Counts  Counts
@@ -87,16 +87,17 @@ func (c *cluster) logReplicas() {
 // awaitConvergence is the liveness phase: it fails the run unless the cluster converges within healMax.
 func (c *cluster) awaitConvergence() {
 	for deadline := c.k.now + healMax; c.k.failure == nil; c.k.runUntil(c.k.now+100*ms, nil) {
-		why := c.replicaChecker.whyUnsettled()
+		why := c.replicaChecker.whyNotConverged()
 		if why == "" {
-			why = c.clusterChecker.whyUnsettled()
+			why = c.clusterChecker.whyNotConverged()
 		}
 		if why == "" && c.inFlight == 0 {
 			return
 		}
 		if c.k.now >= deadline {
 			c.logReplicas()
-			c.k.failCheck(Rest, "not at rest %d s after the last fault: %s", healMax/sec, why)
+			c.k.failCheck(Rest, "the cluster has not converged %d s after the last fault: %s",
+				healMax/sec, why)
 		}
 	}
 }

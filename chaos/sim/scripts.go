@@ -13,16 +13,18 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// script is a client that checks its own answers. Scripts use the commands that remove data or update values blindly,
-// which the checkers of histories do not model. The first letters of their keys lie on different sides of
-// workload.SplitKeys.
+// script is a client that repeats a fixed sequence of calls, called a round, and checks the results itself. Scripts
+// cover the commands that the history checkers do not model: those that remove data, and those that update a value
+// without reading it. The keys of a script lie on different sides of workload.SplitKeys, so that they can be in
+// different ranges.
 type script struct {
 	*client.Client
 	c    *cluster
 	proc *process
 
 	rounds int64 // rounds begun by all fibers of the script
-	// For the ledger: how many entries were acknowledged, how many were not refused, and the greatest acknowledged.
+	// For the script "ledger": acked counts the acknowledged entries, possible counts the entries that were sent and not
+	// refused, and greatest is the greatest number of an acknowledged entry.
 	acked, possible, greatest int64
 
 	writes []ackedWrite // recorded by script.overwrite
@@ -31,7 +33,8 @@ type script struct {
 // scriptNames lists the values of UpperOptions.Script.
 func scriptNames() []string { return []string{"ledger", "resend", "sweep", "followers", "barrier"} }
 
-// startScript starts the fibers of the run's script. A round that ends with an error has proved nothing.
+// startScript starts the fibers of the run's script. A round that returns an error is not counted as completed, but
+// does not fail the run. Violations are reported through script.expect.
 func (c *cluster) startScript() {
 	cl := newClient(c, nil, -1)
 	c.clients = append(c.clients, cl)
@@ -61,7 +64,8 @@ func (s *script) expect(ok bool, format string, args ...any) {
 	}
 }
 
-// resend appends a record, truncates the stream after it, and sends the record again. The stream must recognise it.
+// resend appends a record, truncates the stream after it, and sends the record again. The stream must recognise the
+// second append as a duplicate.
 func (s *script) resend(ctx context.Context, n int64) error {
 	const stream = "resend"
 	records := []client.Record{{ClientID: fmt.Sprint(n), Body: []byte(workload.BodyMark)}}
@@ -74,7 +78,8 @@ func (s *script) resend(ctx context.Context, n int64) error {
 	}
 	again, err := s.Append(ctx, stream, records, client.AppendOptions{})
 	s.expect(err != nil || again.Duplicate && again.FirstSeq == first.FirstSeq,
-		"record %d was truncated and sent again: %+v", first.FirstSeq, again)
+		"record %d was truncated and resent, but not recognised as a duplicate: %+v",
+		first.FirstSeq, again)
 	page, readErr := s.Read(ctx, stream, client.ReadOptions{Reverse: true})
 	for _, r := range page.Records {
 		s.expect(r.Seq > first.LastSeq && r.ClientID != records[0].ClientID,
@@ -83,11 +88,11 @@ func (s *script) resend(ctx context.Context, n int64) error {
 	return errors.Join(err, readErr)
 }
 
-// sweep writes two keys and deletes them with DeleteRange, which must spare a key that was written after its timestamp.
-// Before the deletion, a transaction is refused because a key exists. It must not take effect afterwards, even if its
-// condition then holds.
+// sweep writes two keys and then a third, and calls DeleteRange at the timestamp of the first write. Only the third key
+// must remain. Before the deletion, sweep also sends a transaction that requires one of the keys to be absent. The
+// store must refuse that transaction, and must not commit it later, when the deletion has made the condition true.
 func (s *script) sweep(ctx context.Context, n int64) error {
-	// The span contains a border, and no keys of workloads.
+	// The span contains one of workload.SplitKeys, and no keys of workloads.
 	start, end := []byte("e~"), []byte("f!")
 	keys := [][]byte{fmt.Appendf(nil, "e~%d", n), fmt.Appendf(nil, "f %d", n),
 		fmt.Appendf(nil, "f %d+", n)}
@@ -100,9 +105,10 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	if err != nil {
 		return err
 	}
-	t.Conditions = []client.Condition{{Key: keys[n%2*2]}} // a key that it writes, or only reads
+	t.Conditions = []client.Condition{{Key: keys[n%2*2]}} // a key that t writes, or only reads
 	_, err = s.Commit(ctx, t)
-	s.expect(err != nil, "%q exists, but a condition says otherwise", t.Conditions[0].Key)
+	s.expect(err != nil, "%q exists, but a commit that requires its absence succeeded",
+		t.Conditions[0].Key)
 	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown && n%2 == 0 {
 		return err // a correct store may still commit it after the deletion
 	}
@@ -112,7 +118,7 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	}
 	left, _, err := s.BatchGet(ctx, keys, 0)
 	s.expect(err != nil || len(left) == 1 && left[0].Version == spared.Version,
-		"a DeleteRange must leave only %q, and has left %+v", keys[2], left)
+		"a DeleteRange must leave only %q, but has left %+v", keys[2], left)
 	return err
 }
 
@@ -121,10 +127,10 @@ const (
 	ledgerTotal   = "a/ledger/total" // number of entries ever made
 	ledgerEntries = "m/ledger/"      // prefix of the entries
 	ledgerOpen    = "z/ledger/open"  // number of entries that exist
-	ledgerMax     = "z/ledger/max"   // greatest entry ever made
+	ledgerMax     = "z/ledger/max"   // greatest number of any entry ever made
 )
 
-// addEntry makes an entry in the ledger, and updates the ledger's numbers without reading them.
+// addEntry adds entry number n to the ledger, and updates the ledger's three counters without reading them.
 func (s *script) addEntry(ctx context.Context, n int64) error {
 	s.possible++
 	_, err := s.Commit(ctx, client.Transaction{
@@ -141,8 +147,9 @@ func (s *script) addEntry(ctx context.Context, n int64) error {
 	return err
 }
 
-// audit compares the ledger's numbers with its entries and with the results of addEntry. Then it deletes all entries in
-// a transaction that reads no number, so only the check of the scanned span keeps ledgerOpen right.
+// audit compares the ledger's counters with its entries and with the results of addEntry. Then it deletes all entries
+// and sets ledgerOpen to 0, in one transaction. That transaction reads no counter, so it conflicts with a concurrent
+// addEntry only through the span that it scanned. If the store misses that conflict, ledgerOpen becomes wrong.
 func (s *script) audit(ctx context.Context, _ int64) error {
 	acked, greatest := s.acked, s.greatest
 	start, end := []byte(ledgerEntries), client.PrefixEnd([]byte(ledgerEntries))
@@ -169,7 +176,7 @@ func (s *script) audit(ctx context.Context, _ int64) error {
 	attempts := 0
 	_, err = s.Txn(ctx, func(tx *client.Tx) error {
 		if attempts++; attempts > 2 {
-			return errors.New("the ledger is busy")
+			return errors.New("other transactions changed the ledger during each attempt")
 		}
 		tx.Put([]byte(ledgerOpen), []byte("0"))
 		return tx.DeleteRange(ctx, start, end)

@@ -14,7 +14,7 @@ import (
 // ackedWrite is an acknowledged write of the scripts "followers" and "barrier".
 type ackedWrite struct {
 	version uint64
-	time    int64 // virtual, ns
+	time    int64 // virtual time of the acknowledgement, in ns
 }
 
 func pastKeys() [][]byte { return [][]byte{[]byte("a/past"), []byte("m/past"), []byte("z/past")} }
@@ -42,13 +42,14 @@ func (s *script) newestAckedBy(time int64) (version uint64) {
 	return version
 }
 
-// reader has the methods that leaders and followers share.
+// reader is a client that reads either from leaders or from followers.
 type reader interface {
 	BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]client.Item, uint64, error)
 	ScanPage(ctx context.Context, o client.ScanOptions) (client.ScanPage, error)
 }
 
-// readText reads pastKeys, or in some rounds a page with keys of the workloads. It also returns the timestamp.
+// readText reads pastKeys or, depending on the round n, a page of the tenant's first or last keys. It returns the items
+// as text, and the timestamp of the read.
 func readText(ctx context.Context, r reader, n int64, at uint64) (out string, _ uint64, err error) {
 	var page client.ScanPage
 	if n%5 < 3 {
@@ -62,8 +63,9 @@ func readText(ctx context.Context, r reader, n int64, at uint64) (out string, _ 
 	return out, page.At, err
 }
 
-// readFollower reads from a follower: with MaxStaleness alone, with the newest write as MinAt, or at that write. The
-// timestamp must be as new as promised, and the leaders must show the same data at it.
+// readFollower reads from a follower. Depending on the round n, it sets only MaxStaleness, or also sets MinAt to the
+// newest write, or reads at exactly that write's version. The timestamp of the read must satisfy these options, and the
+// leaders must return the same data at that timestamp.
 func (s *script) readFollower(ctx context.Context, n int64) error {
 	staleness, newest := []int64{0, 100 * ms, sec, 60 * sec}[n%4], s.newestAckedBy(s.c.k.now)
 	o := client.FollowerOptions{MaxStaleness: time.Duration(staleness)}
@@ -89,8 +91,10 @@ func (s *script) writeAndReadFollower(ctx context.Context, n int64) error {
 	return errors.Join(s.overwrite(ctx, n), s.readFollower(ctx, n))
 }
 
-// holdBarrier sets a barrier at the first write or, if that is too old, at the newest one. Leaders and followers must
-// then show the same data at it for 8 s, which exceeds the smallest UpperOptions.HistoryNS.
+// holdBarrier sets a barrier, which holds back garbage collection, at the version of the first write. If that fails, as
+// it does once the version is below the safe point, it uses the newest write. Leaders and followers must then return
+// the same data at the barrier for 8 s. That is longer than the smallest UpperOptions.HistoryNS, so without the barrier
+// the data could be collected.
 func (s *script) holdBarrier(ctx context.Context, n int64) error {
 	if len(s.writes) == 0 {
 		return errors.New("nothing is written yet")

@@ -11,9 +11,9 @@ type shrinker struct {
 	run      func(Options) Result
 	log      func(string, ...any)
 	checker  string
-	runsLeft int // runs that it may still make
-	best     Options
-	failed   Result
+	runsLeft int     // number of runs that the shrinker may still make
+	best     Options // the smallest failing options so far
+	failed   Result  // the result of best
 }
 
 // Shrink looks for a smaller run that fails with the same checker as res: fewer faults (ddmin: Zeller and
@@ -27,7 +27,7 @@ func Shrink(
 	}
 	s.best.Planned, s.best.Plan = true, res.Plan
 	if !s.fails(s.best) {
-		log("the plan alone does not fail: nothing is shrunk")
+		log("the run does not fail when its plan is replayed, so it cannot be shrunk")
 		return s.best, s.failed
 	}
 	s.cutEnd()

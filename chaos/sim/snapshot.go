@@ -18,14 +18,15 @@ import (
 type inbound struct {
 	message  *internalpb.RaftMessage
 	tables   []string
-	answer   func(replica.Reservation)
-	received bool
+	answer   func(replica.Reservation) // sends the core's answer to the offer back to the sender
+	received bool                      // all tables have arrived
 }
 
 // snapshotTimeout is the time after which either side gives up a snapshot.
 const snapshotTimeout = 4 * sec
 
-// tableBytes is the size of a table. It is small, so that a range snapshot has several tables.
+// tableBytes is the target size of one table (a file of sorted keys) in a range snapshot. It is small, so that a range
+// snapshot has several tables.
 const tableBytes = 4 << 10
 
 // sendSnapshot makes a range snapshot and offers it to the receiver. It makes the tables at once, and sends them when
@@ -81,7 +82,7 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 
 // receiveOffer asks the core for a reservation for an offered snapshot.
 func (s *store) receiveOffer(header []byte, answer func(replica.Reservation)) {
-	if !s.front.joined { // store.receive drops raft messages for the same reason
+	if !s.front.joined { // as in store.receive, a store accepts nothing before it has joined
 		answer(replica.Reservation{Reason: "the store is not open"})
 		return
 	}
@@ -94,8 +95,8 @@ func (s *store) receiveOffer(header []byte, answer func(replica.Reservation)) {
 	s.withCore(id, func(c *replica.Core) { c.ReserveSnapshot(s.lastOffer, h.Message, h.State) })
 }
 
-// answerOffer passes the core's answer to an offer on to the sender. It aborts an accepted snapshot if its tables do
-// not arrive within snapshotTimeout.
+// answerOffer tells the sender whether the core has accepted its offer of a snapshot. It aborts an accepted snapshot if
+// its tables do not arrive within snapshotTimeout.
 func (s *store) answerOffer(r replica.Reservation) {
 	in := s.inbound[r.Snapshot]
 	id := proto.RangeID(in.message.RangeId)

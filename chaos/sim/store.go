@@ -18,7 +18,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// coresPerStore is the number of replica cores of a store. With two, some handoffs go from one core to another.
+// coresPerStore is the number of replica cores of a store. Two are enough to exercise the messages between cores
+// (replica.Handoff).
 const coresPerStore = 2
 
 // store is one process and its disk. A boot replaces everything but the disk.
@@ -28,16 +29,16 @@ type store struct {
 	// port is added to addressBase in the store's address. It is the id that the store had before it joined.
 	port int
 	disk *engine.MemDisk
-	r    *rand.Rand // draws delays of its disk and processor
+	r    *rand.Rand // draws the delays of the store's disk and processor
 
-	up          bool
-	boots       int    // number of boots; events of an earlier boot never happen
+	up          bool   // the process is running, or paused
+	boots       int    // number of boots; events scheduled in an earlier boot are dropped
 	exits       uint64 // number of crashes and failed boots
 	paused      bool
 	lost        bool     // its disk is gone for good
-	neverJoined bool     // the cluster assigned the id, but no store has it
-	rotten      bool     // a bit on its disk was flipped
-	lowDisk     bool     // less than the reserve is free
+	neverJoined bool     // a placeholder for an id that no store got; see cluster.renumber
+	corrupted   bool     // a bit on its disk was flipped
+	lowDisk     bool     // the free disk space is below the reserve
 	failing     bool     // its engine has failed, and its process is about to exit
 	deferred    []func() // events that came while the process was paused
 	clock       clock
@@ -45,7 +46,7 @@ type store struct {
 
 	// Writes to the log, and applies, do not complete before these times.
 	logStallEnd, applyStallEnd int64
-	proposalStallEnd           int64 // until then most proposals are delayed
+	proposalStallEnd           int64 // most proposals are delayed until after this time
 
 	engine    engine.Engine
 	fs        engine.FS
@@ -72,8 +73,8 @@ func newStore(c *cluster, id int) *store {
 	}
 }
 
-// after schedules an event of the store's process. It does not happen if the process has ended, and waits while the
-// process is paused.
+// after schedules an event of the store's process. The event is dropped if the process has ended by then, and is
+// deferred while the process is paused.
 func (s *store) after(d int64, kind string, run func()) {
 	boot := s.boots
 	s.c.k.after(d, int(s.id), kind, func() { s.runIfAlive(boot, run) })
@@ -136,10 +137,11 @@ func (s *store) boot() {
 	s.after(between(s.r, 0, s.c.o.TickNS), "tick", s.tick)
 }
 
-// crash stops the process. Its disk keeps all synced data and a prefix of the rest (see MemDisk.CrashTorn).
-func (s *store) crash(keep int, stray bool) {
+// crash stops the process. Its disk keeps all synced data and the first keep bytes of the unsynced data. If reordered
+// is true, the writes after the torn one are kept too (see MemDisk.CrashTorn).
+func (s *store) crash(keep int, reordered bool) {
 	s.c.k.logf("crash store %d, keep %d of %d bytes", s.id, keep, s.disk.UnsyncedBytes())
-	s.disk.CrashTorn(keep, stray)
+	s.disk.CrashTorn(keep, reordered)
 	s.up, s.deferred = false, nil
 	s.front.proc.kill()
 	s.exits++
@@ -163,7 +165,8 @@ func (s *store) exit(err error) {
 	s.scheduleBoot()
 }
 
-// exitingEngine is an engine that ends the process when a commit fails, including commits from above the replicas.
+// exitingEngine is an engine that ends the process when a commit fails, including a commit by the layers above the
+// replicas, which bypass store.commit.
 type exitingEngine struct {
 	engine.Engine
 	s *store
@@ -189,15 +192,15 @@ func (s *store) scheduleBoot() {
 	})
 }
 
-// openFailed handles a failed boot. It retries a full disk, gives up a disk that this run corrupted, and otherwise
-// fails the run.
+// openFailed handles a failed boot. If the disk is full, it tries again later. If the fault "rot" has corrupted the
+// disk, the store is lost. Any other error fails the run.
 func (s *store) openFailed(err error) {
 	s.up = false
 	s.exits++
 	switch {
 	case errors.Is(err, engine.ErrDiskFull):
 		s.scheduleBoot()
-	case errors.Is(err, engine.ErrCorrupt) && s.rotten:
+	case errors.Is(err, engine.ErrCorrupt) && s.corrupted:
 		s.c.count("flipped bits found at boot")
 		s.c.lose(s, err.Error())
 	default:
@@ -236,7 +239,8 @@ func (s *store) withCore(id proto.RangeID, f func(*replica.Core)) {
 	s.coreOf(id).post(f)
 }
 
-// scheduleReady schedules a call of Ready, unless one is pending. That call collects all effects up to then.
+// scheduleReady schedules a call of Ready, unless one is pending. One call collects all effects that the core has
+// produced by the time it runs.
 func (s *store) scheduleReady(c *core) {
 	if c.readyPending {
 		return

@@ -9,11 +9,11 @@ import (
 	"github.com/vipkv/vipkv/placement/tso"
 )
 
-// UpperOptions are the options of a run for the code above the replicas.
+// UpperOptions are the options of a run for the layers above the replicas: clients, transactions and placement.
 type UpperOptions struct {
 	Workloads   []string
 	Script      string // one of scriptNames, or empty
-	Clients     int    // of each workload
+	Clients     int    // number of clients of each workload
 	KeyOps      int    // see workload.Options
 	HeartbeatNS int64  // interval of a node's heartbeats to the driver
 	WindowMs    int64  // see tso.Config
@@ -22,11 +22,13 @@ type UpperOptions struct {
 	SplitBytes  uint64 // see raftstore.CallsConfig
 	AttemptNS   int64  // how long clients and routers wait for one node
 	HistoryNS   int64  // see txn.Config.History
-	// SplitEarly splits ranges early between keys that transactions change together (operator.splitWorkloadKeys).
+	// SplitEarly splits ranges soon after the start, so that the workloads' transactions span several ranges
+	// (operator.splitWorkloadKeys).
 	SplitEarly bool
 }
 
-// drawUpper draws from a random stream of its own, so that DrawOptions can change without changing these options.
+// drawUpper draws the UpperOptions of a seed. It has its own random source, so that DrawOptions can change without
+// changing these options.
 func drawUpper(seed uint64) UpperOptions {
 	r := rand.New(rand.NewPCG(seed, 0x0908))
 	names := workload.Names()
