@@ -10,7 +10,7 @@
 //     (Principal.Owns). The range's leader trusts the gateway and does not repeat the check.
 //
 // Invariants.
-//   - I1. A method is denied unless Rules lists it under its full name, including the leading slash.
+//   - I1. A call is denied unless Rules lists its method under its full name, including the leading slash.
 //   - I2. A principal owns only keys with its tenant's prefix.
 //   - I3. The zero Principal and the zero Rule permit nothing.
 //   - I4. A principal with RoleTenant belongs to a tenant other than 0. A principal with RoleAdmin belongs to tenant 0,

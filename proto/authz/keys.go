@@ -15,7 +15,8 @@ func (p Principal) Owns(start, end []byte) bool {
 		bytes.Compare(first, start) <= 0 && bytes.Compare(end, last) <= 0
 }
 
-// Clip is keys.Clip for the principal's tenant: the part of a span of replicated keys that the principal may see.
+// Clip returns the part of a span of replicated keys that belongs to the principal's tenant, in the form that keys.Clip
+// describes. ok is false if there is no such part, or if the principal does not have RoleTenant.
 func (p Principal) Clip(start, end []byte) (from, to []byte, ok bool) {
 	if p.role != RoleTenant {
 		return nil, nil, false

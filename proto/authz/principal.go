@@ -37,7 +37,7 @@ func ParseRole(s string) (Role, error) {
 	case "admin":
 		return RoleAdmin, nil
 	}
-	return 0, fmt.Errorf("unknown role %q of a credential", s)
+	return 0, fmt.Errorf("the credential has the unknown role %q", s)
 }
 
 // Principal is an authenticated caller. The zero value is not authenticated.
