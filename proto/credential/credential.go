@@ -33,7 +33,7 @@ const (
 	scheme         = "vipkv1"
 	length         = len(scheme) + KeyIDLength + SecretLength + FingerprintLength + checksumLength + 4
 
-	// Alphabet has the characters of key ids and secrets.
+	// Alphabet lists the characters that may occur in key ids and secrets.
 	Alphabet  = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 	hexDigits = "0123456789abcdef"
 )
@@ -89,7 +89,7 @@ func KeyIDOf(text string) (id string, ok bool) {
 
 // Hide makes text safe to log, in case a user has passed a credential by mistake, for example as a tenant name. It
 // splits text at underscores, and replaces each part that looks like a secret: longer than a key id, and with capital
-// letters. Tenant names are not affected, because they have no capital letters.
+// letters. Valid tenant names are not affected, because they have no capital letters.
 func Hide(text string) string {
 	parts := strings.Split(text, "_")
 	for i, p := range parts {
