@@ -5,7 +5,7 @@
 //   - A mutant is a deliberate bug that the simulator and the checkers must detect. Package chaos/mutants patches
 //     mutants into a test build; this package only switches them on.
 //
-// Package point adds places at which a test can kill the process.
+// The subpackage point adds places at which a test can kill the process.
 //
 // Without the build tag `chaos`, all hooks are no-ops that the compiler removes. A test asserts that the release binary
 // contains no symbol of this package.

@@ -2,5 +2,5 @@
 
 package fault
 
-// Built says whether this build has probes, quirks and fault points.
+// Built is false: this build has no probes, quirks or fault points (package point).
 const Built = false

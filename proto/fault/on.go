@@ -8,13 +8,14 @@ import (
 	"sync/atomic"
 )
 
-// Built says whether this build has probes, quirks and fault points.
+// Built is true: this build has probes, quirks and fault points (package point).
 const Built = true
 
+// enabled holds the name of the mutant that is on, as a string.
 var enabled atomic.Value
 
-// Enable turns one mutant on and the others off, or all off if name is empty. It returns an error if this build does
-// not have the mutant.
+// Enable turns the named mutant on and all others off. An empty name turns all mutants off. It returns an error if this
+// build does not have the mutant.
 func Enable(name string) error {
 	if name != "" && !slices.Contains(mutants(), name) {
 		return fmt.Errorf("this build has no mutant %q: see go doc ./chaos/mutants", name)

@@ -13,12 +13,12 @@ import (
 // are taken from FoundationDB.
 const activeChance = 0.25
 
-// run counts the probes and quirks of this process since Begin.
+// run is the state of the current run. Its maps are nil before Begin and after End.
 var run struct {
 	sync.Mutex
-	probes map[Probe]int
-	active map[Quirk]*activeQuirk
-	fired  map[Quirk]int
+	probes map[Probe]int          // how often each probe was reached
+	active map[Quirk]*activeQuirk // the quirks that may fire
+	fired  map[Quirk]int          // how often each quirk has fired
 }
 
 // activeQuirk is the state of a quirk during a run. Each quirk has its own random source, so that it fires
@@ -39,6 +39,7 @@ func Draw(seed uint64) (active []Quirk) {
 	return active
 }
 
+// source returns a random source that depends only on seed and purpose.
 func source(seed uint64, purpose string) *rand.Rand {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(purpose)) // never fails
@@ -82,7 +83,8 @@ func Sometimes(p Probe, holds bool) {
 	}
 }
 
-// Buggify reports whether the quirk fires this time, in which case the caller takes its unusual path.
+// Buggify reports whether the quirk fires this time, in which case the caller takes its unusual path. The name comes
+// from FoundationDB's BUGGIFY macro.
 func Buggify(b Quirk) bool {
 	run.Lock()
 	defer run.Unlock()

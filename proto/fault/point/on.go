@@ -10,10 +10,11 @@ import (
 // trap is a request to kill the process at a point.
 type trap struct {
 	name   Name
-	hits   int // counts down; the process is killed at 0
-	active func() bool
+	hits   int         // counts down; the process is killed at 0
+	active func() bool // see KillAt
 }
 
+// traps holds the trap of the latest call of KillAt, if any.
 var traps struct {
 	sync.Mutex
 	set *trap

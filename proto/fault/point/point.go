@@ -5,7 +5,7 @@ package point
 // Name is the name of a place.
 type Name string
 
-// The places. Both are reached after a command was carried out and before its answer is sent.
+// The places. Each is reached after a Put or an Append was carried out, and before its answer is sent.
 const (
 	AnswerPut    Name = "answer-put"
 	AnswerAppend Name = "answer-append"
