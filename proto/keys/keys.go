@@ -1,17 +1,17 @@
 // Package keys defines the layout and the order of keys in a store's engine. It is PURE: it uses no I/O, clocks or
 // goroutines. Packages engine, replica and mvcc must agree on this layout without importing each other, so it lives in
-// the lowest layer. docs/formats.md has the byte tables, and TestFormat pins them.
+// the lowest layer. docs/formats.md describes the formats byte by byte, and TestFormat fails if they change.
 //
-// A user's key is wrapped in three steps:
-//  1. The routing form starts with a byte for the key's Space, such as plain keys or streams. Clients see range bounds
-//     in this form.
+// A user's key becomes an engine key in three steps:
+//  1. The routing form is the user's key preceded by a byte for its Space: the kind of data, such as plain keys or
+//     streams. Clients see range bounds in this form.
 //  2. The replicated key puts the tenant's id before the routing form. A range is a span of replicated keys.
 //  3. The engine key adds a leading byte that separates replicated data from the store's local records.
 //
 // An engine key consists of a prefix and an optional suffix. The prefix ends with a zero byte, the sentinel. The suffix
 // has 9 bytes: a big-endian timestamp, with its bits inverted so that newer versions sort first, and then the byte 9.
-// The last byte of a key, 0 or 9, is thus the length of its suffix. User keys need no escaping, because appending a
-// zero byte does not change the order of byte strings.
+// The last byte of a key, 0 or 9, is thus the length of its suffix (0: none). User keys need no escaping, because
+// appending a zero byte does not change the order of byte strings.
 package keys
 
 import (
@@ -54,7 +54,7 @@ func Compare(a, b []byte) int {
 	return bytes.Compare(a[ap:], b[bp:])
 }
 
-// Within reports whether key lies in [start, end). An empty end is the end of all keys.
+// Within reports whether key lies in [start, end). An empty end means that there is no upper bound.
 func Within(key, start, end []byte) bool {
 	return bytes.Compare(start, key) <= 0 && (len(end) == 0 || bytes.Compare(key, end) < 0)
 }
@@ -71,7 +71,7 @@ func Split(k []byte) int {
 	return len(k) - n
 }
 
-// Store returns the key of a store's own record.
+// Store returns the engine key of a record that belongs to the store itself, not to a range.
 func Store(name string) []byte {
 	return append(append([]byte{storeByte}, name...), Sentinel)
 }
@@ -142,11 +142,13 @@ func Version(key []byte, ts proto.Timestamp) []byte {
 // transaction outcomes (see Mark).
 const NewestVersion proto.Timestamp = markBit - 1
 
-// markBit is set in the timestamp of a mark. So the marks of a key come after its intent and before its versions.
+// markBit is set in the timestamp of a mark (see Mark). Greater timestamps sort first, so the marks of a key sort after
+// its intent and before its versions.
 const markBit = 1 << 63
 
-// Mark returns the engine key of a mark. A mark records whether a transaction has committed or aborted, and is stored
-// next to the versions of the transaction's primary key. start is the transaction's start timestamp.
+// Mark returns the engine key of a mark at the replicated key. A mark records whether a transaction has committed or
+// aborted, and is stored next to the versions of the transaction's primary key. start is the transaction's start
+// timestamp.
 func Mark(key []byte, start proto.Timestamp) []byte { return Version(key, start|markBit) }
 
 // TimeOf clears markBit in a timestamp from ParseData. For a mark, the result is the transaction's start timestamp. A

@@ -25,17 +25,17 @@ const (
 // TenantLength is the length of a tenant's id in a replicated key.
 const TenantLength = 4
 
-// MaxTenant is the largest id of a tenant. The number after it is never an id, so that each tenant's span has an end
-// key.
+// MaxTenant is the largest id of a tenant. MaxTenant+1 is never used as an id, so that it can serve as the end key of
+// the last tenant's span.
 const MaxTenant proto.TenantID = math.MaxUint32 - 1
 
-// The byte after the stream's name in a key says which part of the stream the key belongs to.
+// In the key of a stream, the byte after the stream's name says which part of the stream the key belongs to.
 const (
 	PartRecords = 'm' // a record; its sequence number follows, 8 bytes big endian
 	PartTail    = 'z' // the tail block: metadata keys, which sort after the records
 )
 
-// TenantPrefix is the beginning of all replicated keys of a tenant.
+// TenantPrefix returns the common prefix of all replicated keys of a tenant.
 func TenantPrefix(tenant proto.TenantID) []byte {
 	return binary.BigEndian.AppendUint32(make([]byte, 0, TenantLength), uint32(tenant))
 }
@@ -48,7 +48,7 @@ func TenantOf(key []byte) proto.TenantID {
 	return proto.TenantID(binary.BigEndian.Uint32(id[:]))
 }
 
-// TenantSpan bounds all replicated keys of a tenant.
+// TenantSpan returns the bounds [start, end) of all replicated keys of a tenant.
 func TenantSpan(tenant proto.TenantID) (start, end []byte) {
 	if tenant > MaxTenant {
 		return TenantPrefix(tenant), nil
@@ -56,14 +56,14 @@ func TenantSpan(tenant proto.TenantID) (start, end []byte) {
 	return TenantPrefix(tenant), TenantPrefix(tenant + 1)
 }
 
-// Replicated is the replicated key of a user's key in a space.
+// Replicated returns the replicated key of a user's key in a space.
 func Replicated(tenant proto.TenantID, space Space, userKey []byte) []byte {
 	k := make([]byte, 0, TenantLength+1+len(userKey)+1)
 	k = binary.BigEndian.AppendUint32(k, uint32(tenant))
 	return append(append(k, byte(space)), userKey...)
 }
 
-// Plain is the replicated key of a plain key.
+// Plain returns the replicated key of a key of the KV service.
 func Plain(tenant proto.TenantID, key []byte) []byte { return Replicated(tenant, SpacePlain, key) }
 
 // ParseReplicated is the inverse of Replicated. userKey aliases key.
@@ -90,19 +90,21 @@ func AppendStream[S string | []byte](k []byte, name S) []byte {
 	return append(k, 0x00, 0x01)
 }
 
-// StreamPrefix is the beginning of all replicated keys of a stream.
+// StreamPrefix returns the common prefix of all replicated keys of a stream.
 func StreamPrefix(tenant proto.TenantID, name []byte) []byte {
 	k := make([]byte, 0, TenantLength+1+len(name)+16)
 	k = binary.BigEndian.AppendUint32(k, uint32(tenant))
 	return AppendStream(append(k, byte(SpaceStreams)), name)
 }
 
-// StreamRecord is the replicated key of a record. The records of a stream sort by sequence number, before its tail.
+// StreamRecord returns the replicated key of a record. The records of a stream sort by sequence number, before its
+// tail.
 func StreamRecord(tenant proto.TenantID, name []byte, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(StreamPrefix(tenant, name), PartRecords), seq)
 }
 
-// StreamTail is the first key of a stream's tail block. Append and Head are sent to the range that holds it.
+// StreamTail returns the first key of a stream's tail block (see PartTail). Append and Head requests are sent to the
+// range that holds this key.
 func StreamTail(tenant proto.TenantID, name []byte) []byte {
 	return append(StreamPrefix(tenant, name), PartTail)
 }
@@ -110,13 +112,14 @@ func StreamTail(tenant proto.TenantID, name []byte) []byte {
 // RowHead follows PartTail in the key of a stream's head.
 const RowHead = 'h'
 
-// StreamHead is the key of a stream's head: its current state, such as the last sequence number. The key is in the tail
-// block, next to the recent record ids. Commands latch it, and transactions lock it.
+// StreamHead returns the key of a stream's head. The head holds the stream's current state, such as the last sequence
+// number. The key is in the tail block, next to the recent record ids. Commands take a latch on this key, and
+// transactions lock it.
 func StreamHead(tenant proto.TenantID, name []byte) []byte {
 	return append(StreamPrefix(tenant, name), PartTail, RowHead)
 }
 
-// StreamEnd is the first possible key after all keys of a stream.
+// StreamEnd returns the first possible key after all keys of a stream.
 func StreamEnd(tenant proto.TenantID, name []byte) []byte {
 	end := StreamPrefix(tenant, name)
 	end[len(end)-1]++
@@ -134,8 +137,8 @@ func FromRouting(tenant proto.TenantID, routing []byte) []byte {
 // Clip intersects the span [start, end) of replicated keys with the tenant's keys. An empty end means that the span is
 // unbounded. ok is false if the intersection is empty.
 //
-// The result [from, to) is in routing form. A bound of the result is empty if the span covers all of the tenant's keys
-// on that side.
+// The result [from, to) is in routing form. from is empty if the span starts at or before the tenant's first key. to is
+// empty if the span extends past the tenant's last key.
 func Clip(tenant proto.TenantID, start, end []byte) (from, to []byte, ok bool) {
 	first, last := TenantSpan(tenant)
 	if len(last) > 0 && bytes.Compare(start, last) >= 0 ||
