@@ -19,14 +19,15 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// callsMax bounds the calls in progress on one pipe. The server ends a pipe with more of them.
+// callsMax bounds the calls in progress on one pipe. The server ends a pipe that exceeds this limit.
 const callsMax = 1024
 
 // callBatchBytes is the size at which the client stops adding calls to a message. Large messages help on links with
 // high latency, because the server enlarges its flow control window to fit a whole message.
 const callBatchBytes = 256 << 10
 
-// responseBytesMax is the size of the largest response to a client. A page of 4 MiB and its framing fit.
+// responseBytesMax is the size of the largest response to a client. It leaves room for a 4 MiB page of results and its
+// encoding overhead.
 const responseBytesMax = 16 << 20
 
 // clientPipe is the client's end of a pipe. A pipe that has ended is never reopened; Conn replaces it with a new one.
@@ -39,12 +40,13 @@ type clientPipe struct {
 		state    state
 		reopenAt time.Time        // earliest time to open a new pipe, once this one has ended
 		peer     peer.Peer        // the server
-		calls    map[uint64]*call // in progress; the value is nil if the caller has given up
+		calls    map[uint64]*call // in progress, by id; nil if the caller no longer waits
 		lastID   uint64           // id of the newest call
-		queue    []*vipkvpb.Call  // not written yet
+		queue    []*vipkvpb.Call  // calls and cancellations that are not sent yet
 	}
 }
 
+// state is the state of a clientPipe.
 type state int
 
 const (
@@ -66,89 +68,92 @@ type call struct {
 var errNotSent = errors.New("not sent")
 
 func newClientPipe() *clientPipe {
-	l := &clientPipe{wake: make(chan struct{}, 1), responseMax: responseBytesMax}
-	l.mu.calls = map[uint64]*call{}
-	return l
+	p := &clientPipe{wake: make(chan struct{}, 1), responseMax: responseBytesMax}
+	p.mu.calls = map[uint64]*call{}
+	return p
 }
 
 // needsReplacement reports whether another pipe should be opened in place of this one.
-func (l *clientPipe) needsReplacement() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.state == closing || l.mu.state == ended && !time.Now().Before(l.mu.reopenAt)
+func (p *clientPipe) needsReplacement() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.state == closing || p.mu.state == ended && !time.Now().Before(p.mu.reopenAt)
 }
 
 // run opens the pipe and reads it until it ends.
-func (l *clientPipe) run(cc grpc.ClientConnInterface, credential string) {
+func (p *clientPipe) run(cc grpc.ClientConnInterface, credential string) {
 	ctx := metadata.AppendToOutgoingContext(context.Background(), credentialHeader, credential)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := vipkvpb.NewPipeClient(cc).Connect(ctx)
 	if err != nil {
-		l.end(err)
+		p.end(err)
 		return
 	}
 	if headers, err := stream.Header(); headers == nil || err != nil {
 		_, err = stream.Recv() // returns the stream's error
-		l.end(err)
+		p.end(err)
 		return
 	}
-	l.opened(stream.Context())
+	p.opened(stream.Context())
 	var writer sync.WaitGroup
-	writer.Go(func() { l.write(ctx, stream) })
+	writer.Go(func() { p.write(ctx, stream) })
 	for err == nil {
 		var in *vipkvpb.Answers
 		if in, err = stream.Recv(); err == nil {
-			err = l.receive(in)
+			err = p.receive(in)
 		}
 	}
-	l.end(err)
+	p.end(err)
 	cancel()
 	writer.Wait()
 }
 
-func (l *clientPipe) opened(ctx context.Context) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.state = open
-	if p, ok := peer.FromContext(ctx); ok {
-		l.mu.peer = *p
+// opened lets the pipe accept calls. ctx is the context of the stream.
+func (p *clientPipe) opened(ctx context.Context) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.state = open
+	if server, ok := peer.FromContext(ctx); ok {
+		p.mu.peer = *server
 	}
 }
 
-// end fails all calls in progress. Calls that are still queued get errNotSent. Sent calls usually get the
-// code Unavailable, because the server may have executed them. If the server has rejected the pipe's credential, they
-// get that error instead: the server first answers every call that it has started, so the rest were not executed.
-func (l *clientPipe) end(err error) {
+// end marks the pipe as ended by err, and fails all calls in progress:
+//   - Calls that are still queued get errNotSent.
+//   - Calls that were sent get the code Unavailable, because the server may have executed them.
+//   - If err says that the server has rejected the pipe's credential, calls that were sent get err instead. Before such
+//     a rejection the server answers every call that it has started, so an unanswered call was not executed.
+func (p *clientPipe) end(err error) {
 	lost := status.Errorf(codes.Unavailable, "the connection ended before the answer: %v", err)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
 		lost = err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.state, l.mu.reopenAt = ended, time.Now().Add(reopenAfter)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.state, p.mu.reopenAt = ended, time.Now().Add(reopenAfter)
 	if status.Code(err) == codes.ResourceExhausted {
-		l.mu.reopenAt = time.Now().Add(reopenAtLimit)
+		p.mu.reopenAt = time.Now().Add(reopenAtLimit)
 	}
-	for _, out := range l.mu.queue {
-		if c := l.mu.calls[out.Id]; c != nil {
+	for _, out := range p.mu.queue {
+		if c := p.mu.calls[out.Id]; c != nil {
 			c.err = errNotSent
 			close(c.done)
-			delete(l.mu.calls, out.Id)
+			delete(p.mu.calls, out.Id)
 		}
 	}
-	for _, c := range l.mu.calls {
+	for _, c := range p.mu.calls {
 		if c != nil {
 			c.err = lost
 			close(c.done)
 		}
 	}
-	l.mu.calls, l.mu.queue = nil, nil
+	p.mu.calls, p.mu.queue = nil, nil
 }
 
 // invoke makes a call, and stores the server's address in *to. sent is false if the pipe did not take the call, and the
 // caller must then make an ordinary gRPC call.
-func (l *clientPipe) invoke(
+func (p *clientPipe) invoke(
 	ctx context.Context, method string, request, response proto.Message, to *peer.Peer,
 ) (sent bool, err error) {
 	encoded, err := proto.Marshal(request)
@@ -157,13 +162,13 @@ func (l *clientPipe) invoke(
 	}
 	out, c := &vipkvpb.Call{Method: method, Request: encoded}, &call{done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
-	if !l.begin(out, c, to) {
+	if !p.begin(out, c, to) {
 		return false, nil
 	}
 	select {
 	case <-c.done:
 	case <-ctx.Done():
-		l.abandon(out.Id, errors.Is(ctx.Err(), context.Canceled))
+		p.abandon(out.Id, errors.Is(ctx.Err(), context.Canceled))
 		return true, status.FromContextError(ctx.Err()).Err()
 	}
 	if errors.Is(c.err, errNotSent) {
@@ -179,20 +184,21 @@ func (l *clientPipe) invoke(
 	return true, nil
 }
 
-// begin queues a call, and returns false if the pipe takes no more.
-func (l *clientPipe) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
-	l.mu.Lock()
-	if l.mu.state != open || len(l.mu.calls) >= callsMax {
-		l.mu.Unlock()
+// begin assigns the call an id, queues it, and stores the server's address in *to. It returns false if the pipe is not
+// open or is full.
+func (p *clientPipe) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
+	p.mu.Lock()
+	if p.mu.state != open || len(p.mu.calls) >= callsMax {
+		p.mu.Unlock()
 		return false
 	}
-	l.mu.lastID++
-	out.Id = l.mu.lastID
-	l.mu.calls[out.Id] = c
-	l.mu.queue = append(l.mu.queue, out)
-	*to = l.mu.peer
-	l.mu.Unlock()
-	wait.Signal(l.wake)
+	p.mu.lastID++
+	out.Id = p.mu.lastID
+	p.mu.calls[out.Id] = c
+	p.mu.queue = append(p.mu.queue, out)
+	*to = p.mu.peer
+	p.mu.Unlock()
+	wait.Signal(p.wake)
 	return true
 }
 
@@ -201,33 +207,33 @@ func cancellation(id uint64) *vipkvpb.Call { return &vipkvpb.Call{Id: id} }
 
 func isCancellation(c *vipkvpb.Call) bool { return c.Method == "" }
 
-// abandon gives up a call. If sendCancel is true, it asks the server to cancel the call. A call that was sent stays in
-// progress until the server has answered it (I3).
-func (l *clientPipe) abandon(id uint64, sendCancel bool) {
-	l.mu.Lock()
-	_, running := l.mu.calls[id]
+// abandon records that the caller no longer waits for a call. If sendCancel is true, it asks the server to cancel the
+// call. A call that was sent still counts as in progress until the server has answered it (I3).
+func (p *clientPipe) abandon(id uint64, sendCancel bool) {
+	p.mu.Lock()
+	_, running := p.mu.calls[id]
 	if running {
-		l.mu.calls[id] = nil
+		p.mu.calls[id] = nil
 		if sendCancel {
-			l.mu.queue = append(l.mu.queue, cancellation(id))
+			p.mu.queue = append(p.mu.queue, cancellation(id))
 		}
 	}
-	l.mu.Unlock()
+	p.mu.Unlock()
 	if running && sendCancel {
-		wait.Signal(l.wake)
+		wait.Signal(p.wake)
 	}
 }
 
 // write sends the queued calls, many in one message, until the pipe ends.
-func (l *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
+func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.wake:
+		case <-p.wake:
 		}
 		runtime.Gosched() // let runnable callers add their calls to this batch
-		batch, last := l.take()
+		batch, last := p.take()
 		for len(batch) > 0 {
 			n, size := 0, 0
 			for n < len(batch) && size < callBatchBytes {
@@ -248,58 +254,58 @@ func (l *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 
 // take empties the queue and returns the calls to send, leaving out abandoned calls. last is true if the pipe is
 // closing and all its calls are answered, so that neither calls nor cancellations will follow.
-func (l *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	batch, l.mu.queue = l.mu.queue, nil
+func (p *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	batch, p.mu.queue = p.mu.queue, nil
 	now := time.Now()
 	batch = slices.DeleteFunc(batch, func(out *vipkvpb.Call) bool {
-		c, running := l.mu.calls[out.Id]
+		c, running := p.mu.calls[out.Id]
 		if isCancellation(out) {
 			return !running
 		}
 		if c == nil {
-			delete(l.mu.calls, out.Id) // never sent, so no answer will come
+			delete(p.mu.calls, out.Id) // never sent, so no answer will come
 		} else if !c.deadline.IsZero() {
 			out.TimeoutMs = uint32(max(1, min(c.deadline.Sub(now).Milliseconds()+1, 1<<31)))
 		}
 		return c == nil
 	})
-	return batch, l.mu.state == closing && len(l.mu.calls) == 0
+	return batch, p.mu.state == closing && len(p.mu.calls) == 0
 }
 
 // receive passes answers to their callers.
-func (l *clientPipe) receive(in *vipkvpb.Answers) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (p *clientPipe) receive(in *vipkvpb.Answers) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, a := range in.Answers {
-		c, ok := l.mu.calls[a.Id]
+		c, ok := p.mu.calls[a.Id]
 		if !ok {
 			return errors.New("the server answered an unknown call id")
 		}
 		if c != nil {
-			if err := c.addPart(a, l.responseMax); err != nil {
+			if err := c.addPart(a, p.responseMax); err != nil {
 				return err
 			}
 			if !a.More || c.err != nil {
 				close(c.done)
-				l.mu.calls[a.Id] = nil // further parts are dropped
+				p.mu.calls[a.Id] = nil // further parts are dropped
 			}
 		}
 		if !a.More {
-			delete(l.mu.calls, a.Id)
+			delete(p.mu.calls, a.Id)
 		}
 	}
-	if in.Closing && l.mu.state == open {
-		l.mu.state = closing
+	if in.Closing && p.mu.state == open {
+		p.mu.state = closing
 	}
-	if l.mu.state == closing {
-		wait.Signal(l.wake)
+	if p.mu.state == closing {
+		wait.Signal(p.wake)
 	}
 	return nil
 }
 
-// addPart adds a part of the answer. An error means that the server has sent a malformed status.
+// addPart adds one part of the server's answer to the call. An error means that the server has sent a malformed status.
 func (c *call) addPart(a *vipkvpb.Answer, responseMax int) error {
 	if len(c.response)+len(a.Response) > responseMax {
 		c.err = status.Errorf(codes.ResourceExhausted, // the code that gRPC uses for a unary call

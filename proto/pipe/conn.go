@@ -17,9 +17,9 @@ const (
 	requestBytesMax = 32 << 10
 	// pipesMax bounds the pipes of one connection: one for each credential.
 	pipesMax = 16
-	// reopenAfter is the pause after a server has refused a pipe.
+	// reopenAfter is how long the client waits before it replaces a pipe that was refused or has ended.
 	reopenAfter = time.Second
-	// reopenAtLimit is the pause after a server has refused a pipe because it has too many.
+	// reopenAtLimit replaces reopenAfter if the server has refused the pipe because too many pipes are open.
 	reopenAtLimit = 30 * time.Second
 	// credentialHeader is the only header that calls on a pipe may have.
 	credentialHeader = "authorization"
@@ -45,15 +45,15 @@ type Conn struct {
 	}
 }
 
-// New returns a Conn on an existing connection, which Conn.Close closes.
+// New returns a Conn that wraps cc. Conn.Close also closes cc.
 func New(cc *grpc.ClientConn) *Conn {
 	c := &Conn{ClientConn: cc, responseMax: responseBytesMax}
 	c.mu.pipes = map[string]*clientPipe{}
 	return c
 }
 
-// NewPeer is New for a connection between nodes, which needs no credential. Calls of the given methods travel on one
-// pipe, unless they have headers. Their responses may have up to responseMax bytes.
+// NewPeer is like New, for a connection between nodes, which needs no credential. Calls of the given methods travel on
+// one pipe, unless they have headers. Their responses may have up to responseMax bytes.
 func NewPeer(cc *grpc.ClientConn, responseMax int, methods ...string) *Conn {
 	c := New(cc)
 	c.peerMethods, c.responseMax = methods, responseMax
@@ -88,8 +88,8 @@ func (c *Conn) Invoke(
 		}
 	}
 	if credential, ok := c.credential(ctx, method); ok && fits {
-		if l := c.pipeFor(credential); l != nil {
-			if sent, err := l.invoke(ctx, method, in, out, to); sent {
+		if p := c.pipeFor(credential); p != nil {
+			if sent, err := p.invoke(ctx, method, in, out, to); sent {
 				return err
 			}
 		}
@@ -110,28 +110,29 @@ func (c *Conn) credential(ctx context.Context, method string) (credential string
 	return "", false
 }
 
-// pipeFor returns the pipe of a credential. If there is none, it starts to open one for later calls, and returns nil.
+// pipeFor returns the pipe for a credential. If there is none, or if it needs replacement, pipeFor returns nil. It then
+// starts to open a pipe for later calls, unless c is closed or has no room for another pipe (pipesMax).
 func (c *Conn) pipeFor(credential string) *clientPipe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.mu.pipes[credential]
-	if l != nil && !l.needsReplacement() {
-		return l
+	p := c.mu.pipes[credential]
+	if p != nil && !p.needsReplacement() {
+		return p
 	}
-	if l == nil && len(c.mu.pipes) >= pipesMax && !c.evictLocked() || c.mu.closed {
+	if p == nil && len(c.mu.pipes) >= pipesMax && !c.evictLocked() || c.mu.closed {
 		return nil
 	}
-	l = newClientPipe()
-	l.responseMax = c.responseMax
-	c.mu.pipes[credential] = l
-	c.running.Go(func() { l.run(c.ClientConn, credential) })
+	p = newClientPipe()
+	p.responseMax = c.responseMax
+	c.mu.pipes[credential] = p
+	c.running.Go(func() { p.run(c.ClientConn, credential) })
 	return nil
 }
 
-// evictLocked removes a pipe that has ended, and returns false if there is none.
+// evictLocked removes from the map one pipe that needs replacement, and returns false if there is none.
 func (c *Conn) evictLocked() bool {
-	for credential, l := range c.mu.pipes {
-		if l.needsReplacement() {
+	for credential, p := range c.mu.pipes {
+		if p.needsReplacement() {
 			delete(c.mu.pipes, credential)
 			return true
 		}

@@ -1,7 +1,7 @@
 // Package pipe carries many unary calls on one gRPC stream, called a pipe. All calls that are waiting to be sent share
-// one message. This is much cheaper for both sides than opening a stream for each call. Conn is the client's side and
-// Server is the server's side. Internally, the client's end of one pipe is a clientPipe, and the server's is a
-// serverPipe. Nodes also use pipes to send each other commands and timestamp requests (NewPeer).
+// one message. This is much cheaper for both sides than opening a stream for each call. Clients use a Conn, and servers
+// use a Server. Inside the package, a clientPipe and a serverPipe are the two ends of one pipe. Nodes also use pipes to
+// send each other commands and timestamp requests (NewPeer).
 //
 // Connections, TLS, keepalive and flow control are left to gRPC. The messages are defined in proto/vipkv/v1/pipe.proto.
 // The package does not retry, authorise or admit calls. The server passes each call to a Handler, which applies the
@@ -10,9 +10,9 @@
 //
 // The life of a call:
 //
-//  1. Conn.Invoke passes the call to the pipe of its credential. While no pipe is open, the call is sent as an ordinary
-//     unary call, and a goroutine opens a pipe for later calls. If the server does not support pipes, all calls stay
-//     unary.
+//  1. Conn.Invoke passes the call to the pipe for the call's credential. While no pipe is open, the call is sent as an
+//     ordinary unary call, and a goroutine opens a pipe for later calls. If the server does not support pipes, all
+//     calls stay unary.
 //  2. clientPipe.write sends all queued calls in one message.
 //  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets share a goroutine (see getCall).
 //     Before it starts more calls, it waits briefly for the handlers to charge their requests.
@@ -20,26 +20,27 @@
 //     interleaved with other answers.
 //  5. clientPipe.receive wakes the callers.
 //
-// A call carries the time until its deadline. If its caller cancels it, the client tells the server. The server asks
-// clients to end their pipes when it stops (Drain), and when a pipe has been idle for a minute. Calls in progress still
-// get their answers.
+// A call carries the time that remains until its deadline. If the caller cancels a call, the client tells the server.
+// The server asks clients to end their pipes when it stops (Drain), and when a pipe has been idle for a minute. Calls
+// in progress still get their answers.
 //
 // Invariants:
 //   - I1. The client never resends a call that may have reached the server. When the pipe breaks, the outcome of such a
 //     call is unknown, and its error has the code Unavailable.
 //   - I2. Each call that the server has begun gets exactly one complete answer, unless the pipe breaks.
 //   - I3. A client counts a call as in progress at least as long as the server does. So if the client's count stays
-//     within callsMax, the server's count does too.
+//     within callsMax, the server's count does too. callsMax is the limit of calls in progress on one pipe.
 //   - I4. All calls on a pipe have the same credential.
 //   - I5. The server reads no further calls while backlogMax answers wait to be sent. So a client that reads no answers
-//     cannot make the server queue refusals without bound. The Handler limits the calls that it admits.
-//     Between nodes, only callsMax bounds the waiting answers (NewPeerServer).
+//     cannot make the server's queue of answers grow without bound. The Handler's limits alone would not ensure this,
+//     because a call that the Handler refuses also gets an answer. Between nodes, only callsMax bounds the waiting
+//     answers (NewPeerServer).
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged. A Get also
 //     waits for the earlier Gets of the same message, but only as long as they are answered from memory.
 //
 // Goroutines and locks. Each pipe has two goroutines on each side. The client's goroutines exit by the time Conn.Close
-// returns, and the server's exit when the stream ends. Idle workers end with Drain. No lock is held across I/O or a
-// handler.
+// returns, and the server's goroutines exit when the stream ends. Handlers run on reused worker goroutines; the idle
+// ones exit when Drain is called. No lock is held across I/O or a handler.
 //
 // How to test it: go test ./proto/pipe. ADR 0026 compares pipes with other protocols.
 package pipe

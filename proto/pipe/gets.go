@@ -10,10 +10,10 @@ import (
 
 // getCall is one call of KV.Get. It implements context.Context and is passed to the call's handler.
 //
-// Most Gets are answered from memory, which is faster than starting a timer and switching goroutines. So the Gets of
+// Most Gets are answered from memory, in less time than it takes to start a timer and switch goroutines. So the Gets of
 // one message run one after the other on one goroutine. A handler that is about to block calls the context's Done
-// method. The first such call starts the deadline timer and moves the remaining Gets to another goroutine, so that they
-// are not delayed (I6).
+// method. The first call of Done starts the deadline timer and moves the remaining Gets to another goroutine, so that
+// they are not delayed (I6).
 type getCall struct {
 	pipe     *serverPipe
 	parent   context.Context // the context of the pipe
@@ -21,10 +21,10 @@ type getCall struct {
 	deadline time.Time
 
 	mu        sync.Mutex
-	rest      []*getCall // the Gets queued behind this one; set while it runs, until Done is called
-	cancelled bool
-	timed     context.Context // the context with the timer; nil before the first call of Done
-	stop      context.CancelFunc
+	rest      []*getCall         // the Gets waiting behind this one; Done moves them elsewhere
+	cancelled bool               // cancel was called
+	timed     context.Context    // the context with the timer; nil before the first call of Done
+	stop      context.CancelFunc // cancels timed
 }
 
 // runGets carries out Gets one after the other on a worker. Their answers are sent together.
@@ -41,6 +41,7 @@ func (p *serverPipe) runGets(gets []*getCall) {
 	})
 }
 
+// swapRest sets g.rest and returns its previous value.
 func (g *getCall) swapRest(rest []*getCall) (old []*getCall) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

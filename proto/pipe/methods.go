@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Methods holds the unary methods of services, for a Handler. It implements grpc.ServiceRegistrar. All services must be
-// registered before the first call.
+// Methods is a registry of unary gRPC methods, in which a Handler looks up the method of a call. It implements
+// grpc.ServiceRegistrar. All services must be registered before the first call.
 type Methods struct{ byName map[string]Method }
 
 // Method is a unary method of a service.
@@ -29,7 +29,7 @@ func (m *Methods) RegisterService(s *grpc.ServiceDesc, service any) {
 	}
 }
 
-// Find returns the method with this full name, or an error for the caller.
+// Find returns the method with this full name, or a gRPC status error with the code Unimplemented.
 func (m *Methods) Find(name string) (Method, error) {
 	found, ok := m.byName[name]
 	if !ok {
@@ -38,7 +38,8 @@ func (m *Methods) Find(name string) (Method, error) {
 	return found, nil
 }
 
-// Handler returns a Handler that calls the methods through the interceptor i. It does no accounting of memory.
+// Handler returns a Handler that calls the methods through the interceptor i. The Handler does not count requests or
+// answers against any memory limit.
 func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 	return func(ctx context.Context, r *Request) (Response, error) {
 		method, err := m.Find(r.Method)

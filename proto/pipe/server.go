@@ -26,16 +26,16 @@ const (
 	// their requests to be charged. It also begins no calls while this many answers wait to be sent (I5).
 	backlogMax = 64
 	// chargeTimeout is how long the server waits for handlers to charge their requests (Request.MarkCharged). A handler
-	// may need longer when it has to look up the caller's rights. The server then begins further calls anyway, unless
-	// the uncharged requests add up to more than unchargedBytesMax bytes.
+	// may need longer when it has to look up the caller's permissions. After the timeout, the server begins further calls
+	// anyway, unless the uncharged requests add up to more than unchargedBytesMax bytes.
 	chargeTimeout     = 20 * time.Millisecond
 	unchargedBytesMax = 64 << 10
-	// idleTimeout is the time without calls after which the server ends a pipe. An open pipe would keep gRPC from
-	// closing the idle connection.
+	// idleTimeout is the time without calls after which the server ends a pipe. Otherwise the open pipe would keep gRPC
+	// from closing the idle connection.
 	idleTimeout = time.Minute
 )
 
-// Request is a call that came on a pipe.
+// Request is a call that has arrived on a pipe.
 type Request struct {
 	*vipkvpb.Call
 	pipe *serverPipe // nil after MarkCharged
@@ -68,7 +68,7 @@ func (r *Request) MarkCharged() {
 // Response is an encoded response.
 type Response struct {
 	Bytes  []byte
-	Charge Charge // nil: none
+	Charge Charge // nil if the response's memory is not accounted for
 }
 
 // Charge accounts for the memory of a response until it is sent.
@@ -88,20 +88,20 @@ type Server struct {
 	handle  Handler
 	workers *workers
 	drain   chan struct{} // closed by Drain
-	once    sync.Once
-	peers   bool // see NewPeerServer
+	once    sync.Once     // closes drain
+	peers   bool          // see NewPeerServer
 }
 
-// NewServer returns a server that passes each call to handle. Its idle goroutines end with Drain.
+// NewServer returns a server that passes each call to handle. Its idle goroutines exit when Drain is called.
 func NewServer(handle Handler) *Server {
 	drain := make(chan struct{})
 	return &Server{handle: handle, drain: drain,
 		workers: &workers{work: make(chan func()), end: drain}}
 }
 
-// NewPeerServer is NewServer for the pipes of other nodes. Unsent answers do not stop it from starting calls. Only
-// callsMax does. All tenants share such a pipe, so the large answers of one tenant must not keep other calls from
-// beginning.
+// NewPeerServer is like NewServer, for pipes that other nodes open. This server keeps starting calls no matter how many
+// answers wait to be sent; its only limit is callsMax. The reason is that all tenants share such a pipe, and the large
+// answers of one tenant must not delay the calls of other tenants.
 func NewPeerServer(handle Handler) *Server {
 	s := NewServer(handle)
 	s.peers = true
@@ -143,17 +143,17 @@ type serverPipe struct {
 	server *Server
 	stream vipkvpb.Pipe_ConnectServer
 	wake   chan struct{}  // capacity 1: an answer was queued, or mu.finished was set
-	room   chan struct{}  // capacity 1: the queue has become shorter, or requests were charged
+	room   chan struct{}  // capacity 1: the result of hasRoom may have changed
 	calls  sync.WaitGroup // in progress
 
 	mu struct { // never held across I/O
 		sync.Mutex
 		cancels        map[uint64]context.CancelFunc // by call id, until the answer's last part is sent
-		queue          []*outgoing                   // not completely sent
+		queue          []*outgoing                   // answers that are not completely sent
 		unchargedBytes int                           // bytes of the requests that are not charged yet
 		used           bool                          // a call has begun since the last idle check
 		finished       bool                          // no call is in progress, and none will begin
-		broken         bool                          // nothing can be sent
+		broken         bool                          // write has returned; answers are dropped
 	}
 }
 
@@ -161,10 +161,10 @@ type serverPipe struct {
 type outgoing struct {
 	id uint64
 	Response
-	status []byte
+	status []byte // the encoded gRPC status of an error; nil on success
 }
 
-// updateCharge tells the charge that a part was sent. If no further part follows, it releases the charge instead.
+// updateCharge calls Release on the answer's Charge if finished is true, and PartSent otherwise.
 func (o *outgoing) updateCharge(finished bool) {
 	switch {
 	case o.Charge == nil:
@@ -177,7 +177,8 @@ func (o *outgoing) updateCharge(finished bool) {
 }
 
 // read begins the calls that arrive, until the client closes its side or Recv fails, for example because the credential
-// was revoked. The client still gets the answers to the calls in progress, except when it has broken the protocol.
+// was revoked. The calls in progress then continue, and the client gets their answers. But if the client has violated
+// the protocol, read cancels those calls.
 func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 	for {
 		in, err := p.stream.Recv()
@@ -285,7 +286,7 @@ func (p *serverPipe) cancel(id uint64) {
 	}
 }
 
-// call carries out a call and queues its answer. The caller then wakes the writer.
+// call carries out a call and queues its answer. The caller must then signal p.wake, so that the answer is sent.
 func (p *serverPipe) call(ctx context.Context, r *Request) {
 	defer p.calls.Done()
 	defer r.MarkCharged() // runs after the answer is queued, so that hasRoom counts the answer
@@ -297,14 +298,14 @@ func (p *serverPipe) call(ctx context.Context, r *Request) {
 			converted = status.FromContextError(err) // as gRPC does for a unary call
 		}
 		s := converted.Proto()
-		if o.status, err = proto.Marshal(s); err != nil { // a text that is not UTF-8
+		if o.status, err = proto.Marshal(s); err != nil { // the error text is not valid UTF-8
 			s.Message, s.Details = "the error has no readable text", nil
 			o.status, _ = proto.Marshal(s)
 		}
 	}
 	p.mu.Lock()
 	p.mu.cancels[r.Id]()
-	p.mu.cancels[r.Id] = func() {} // frees the context
+	p.mu.cancels[r.Id] = func() {} // frees the context, but keeps the id in use
 	broken := p.mu.broken
 	if !broken {
 		p.mu.queue = append(p.mu.queue, o)
@@ -368,8 +369,8 @@ func (p *serverPipe) idle() bool {
 	return !used
 }
 
-// take returns the next message, and the answers that have a part in it. The queued answers contribute one part each,
-// round robin. last is true if no further answer will be queued.
+// take returns the next message, and the answers that have a part in it. It takes one part from each queued answer in
+// turn, until the message is full. last is true if no further answer will be queued.
 func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
 	batch = &vipkvpb.Answers{}
 	p.mu.Lock()

@@ -2,17 +2,17 @@ package pipe
 
 import "sync/atomic"
 
-// idleMax bounds the goroutines that wait for calls.
+// idleMax is the maximum number of idle worker goroutines.
 const idleMax = 256
 
 // workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack.
 type workers struct {
-	work chan func() // unbuffered
-	idle atomic.Int32
+	work chan func()     // unbuffered
+	idle atomic.Int32    // number of goroutines that wait for work
 	end  <-chan struct{} // idle goroutines end when it is closed
 }
 
-// do runs f concurrently.
+// do runs f on an idle goroutine, or on a new one if none is idle. It does not wait for f.
 func (w *workers) do(f func()) {
 	select {
 	case w.work <- f:
