@@ -11,8 +11,8 @@ import (
 // as a free port, but a server can listen on it explicitly. While no server listens, connections are refused.
 func Reserve(tb testing.TB) string {
 	tb.Helper()
-	// A socket that is bound and does not listen keeps its port. SO_REUSEADDR, which net.Listen also sets, lets a
-	// server listen there all the same.
+	// The reservation is a socket that is bound to the port but does not listen. A server can still listen on that port,
+	// because both this socket and net.Listen set SO_REUSEADDR.
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		tb.Fatal(err)
