@@ -19,21 +19,23 @@ import (
 // Length of a request id in bytes.
 const Length = 16
 
-// A request id is accepted while its time lies between now - WindowMillis and now + AheadMillis by the cluster's time.
-// A request's outcome is recorded in the version that it wrote, and must be kept for as long as its id is accepted.
-// HistoryMillis is the default time for which old versions are kept.
+// A request id is accepted if it was issued between now - WindowMillis and now + AheadMillis, where now is the
+// cluster's time. The outcome of a write is recorded in the MVCC version that the write created. So old versions must
+// be kept for as long as a retry with the same id can be accepted. HistoryMillis is the default time for which they are
+// kept.
 const (
 	WindowMillis  = 10 * 60 * 1000
 	AheadMillis   = 1000
 	HistoryMillis = 15 * 60 * 1000
 )
 
-// Window is the time in which ids are accepted, in milliseconds before and after the present.
+// Window bounds the issue times of accepted ids. An id may be at most AgeMillis old, and may lie at most AheadMillis in
+// the future.
 type Window struct{ AgeMillis, AheadMillis int64 }
 
 // WindowWithin returns the window for a cluster that keeps versions for historyMillis. The maximum age of an id is two
 // thirds of the history, capped at WindowMillis. An id may lie in the future by a fifteenth of the history, capped at
-// AheadMillis. The remaining history is a margin for commands in flight.
+// AheadMillis. The rest of historyMillis is a margin for commands in flight.
 func WindowWithin(historyMillis int64) Window {
 	return Window{min(WindowMillis, historyMillis*2/3), min(AheadMillis, historyMillis/15)}
 }
@@ -44,6 +46,7 @@ type ID [Length]byte
 const (
 	maxMillis = 1<<48 - 1
 
+	// The UUID's version and variant fields: the byte's offset, the field's bits in that byte, and the required value.
 	versionAt, versionMask, version7 = 6, 0xF0, 0x70
 	variantAt, variantMask, variant  = 8, 0xC0, 0x80
 )
@@ -66,7 +69,7 @@ func Parse(b []byte) (ID, error) {
 		return ID{}, malformed(fmt.Sprintf("has %d bytes", len(b)))
 	}
 	if b[versionAt]&versionMask != version7 || b[variantAt]&variantMask != variant {
-		return ID{}, malformed(fmt.Sprintf("%x is of another version or variant", b))
+		return ID{}, malformed(fmt.Sprintf("%x has the wrong UUID version or variant", b))
 	}
 	return ID(b), nil
 }
@@ -85,8 +88,8 @@ func (id ID) Check(nowMs int64) error {
 	return WindowWithin(HistoryMillis).Check(id.Millis(), nowMs)
 }
 
-// CheckClientID is like ID.Check for a client id, which an application attaches to a stream record to prevent
-// duplicates. madeMs is the time at which that id was made. The error has ClientId set.
+// CheckClientID is like ID.Check, but checks a client id: the id that an application attaches to a stream record to
+// prevent duplicates. madeMs is the time at which the client id was created. The error has ClientId set.
 func CheckClientID(madeMs, nowMs int64) error {
 	err := WindowWithin(HistoryMillis).Check(madeMs, nowMs)
 	var outside *rpcerr.RequestOutsideWindowError
@@ -104,8 +107,8 @@ func (w Window) Check(issuedMs, nowMs int64) error {
 	return w.refuse(issuedMs, nowMs)
 }
 
-// OutsideWindow builds the error for an id that is too old. issued is the id's time, and ageMax is the maximum age. All
-// arguments are in milliseconds.
+// OutsideWindow builds the error for an id that is too old. issued is the id's time, nowMs is the cluster's time, and
+// ageMax is the maximum age. All arguments are in milliseconds.
 func OutsideWindow(issued, nowMs, ageMax int64) error {
 	return Window{ageMax, AheadMillis}.refuse(issued, nowMs)
 }
