@@ -17,7 +17,7 @@ const (
 	Final     Retry = iota // another attempt gets the same error
 	Elsewhere              // send the request to another node, without a pause
 	Later                  // send the request to the same node after a pause: see PauseOf
-	Unknown                // the attempt may take effect; a retry with its request id shows the outcome
+	Unknown                // the outcome is unknown; a retry with the same request id reveals it
 )
 
 // RetryOf classifies an error. It is the single place that decides how to retry after an Error of this package, a

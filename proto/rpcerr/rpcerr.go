@@ -39,7 +39,8 @@ type (
 	// AmbiguousError: it is unknown whether the write takes effect. A retry with the same request id reveals the
 	// outcome.
 	AmbiguousError struct{ *vipkvpb.Ambiguous }
-	// NotNumberError: an Add or SetMax cannot be carried out on the key's value. Nothing was written.
+	// NotNumberError: an Add or SetMax cannot be applied to the key's current value, for example because that is not a
+	// number. Nothing was written.
 	NotNumberError struct{ *vipkvpb.NotNumber }
 	// DeadlockError: transactions wait for each other's advisory locks. The caller must release its locks.
 	DeadlockError struct{ *vipkvpb.Deadlock }
@@ -58,14 +59,15 @@ type (
 	RequestReusedError struct{ *vipkvpb.RequestReused }
 	// KeyUnavailableError: the tenant's data key is unavailable. If Revoked is set, a retry does not help.
 	KeyUnavailableError struct{ *vipkvpb.KeyUnavailable }
-	// BelowFloorError: the records were truncated.
+	// BelowFloorError: the requested records of a stream were truncated. The floor is the first sequence number that can
+	// still be read.
 	BelowFloorError struct{ *vipkvpb.BelowFloor }
 	// BelowSafePointError: versions that the read needs may have been removed. Read at a newer timestamp.
 	BelowSafePointError struct{ *vipkvpb.BelowSafePoint }
-	// TailFullError: the stream has no room left for the recent record ids by which it detects duplicates. Nothing was
-	// written.
+	// TailFullError: a stream detects duplicates by keeping the ids of its recent records, and the space for these ids is
+	// full. Nothing was written.
 	TailFullError struct{ *vipkvpb.TailFull }
-	// TenantStateError: the tenant is not active.
+	// TenantStateError: the tenant is not active; for example, it is suspended or being deleted.
 	TenantStateError struct{ *vipkvpb.TenantState }
 	// DiskFullError: too few replicas of the range have disk space for new data. Nothing was written. Reads and
 	// deletions still work.

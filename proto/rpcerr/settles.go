@@ -9,11 +9,11 @@ import (
 )
 
 // Settles reports whether err proves that no attempt of a request has taken effect or ever will. err is the answer to
-// the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent. It must
-// be a write. A new kind of write needs no case here: by default, its outcome stays unknown.
+// the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent. The
+// request must be a write. A new kind of write needs no case here: by default, its outcome stays unknown.
 //
-// An earlier attempt may still be in flight and be carried out after err was returned. So err settles the request only
-// if the reason for the refusal is permanent:
+// An earlier attempt may still be in flight and be carried out after err was returned. So Settles returns true only if
+// the reason for the refusal is permanent:
 //   - "The key is not at version 7" is permanent, because a key never returns to an old version.
 //   - "The key exists already" is not permanent, because the key may be deleted.
 func Settles(err error, request any) bool {
@@ -33,6 +33,7 @@ func Settles(err error, request any) bool {
 			return false // the spans may have too many keys now, and fewer later
 		}
 		return settlesWrite(err, func(index uint32) bool {
+			// The index counts r.Conditions first, then r.Unchanged.
 			i := int(index)
 			if i < len(r.Conditions) {
 				return r.Conditions[i].Version != 0
@@ -46,14 +47,15 @@ func Settles(err error, request any) bool {
 			return r.ExpectLastSeq == nil || *r.ExpectLastSeq < conflict.LastSeq
 		}
 	}
-	// For other writes, a failed condition settles nothing. For example, an earlier attempt may have replaced a record,
-	// and a later request may have replaced it again, which removes the trace of that attempt.
+	// For other writes, a failed condition does not prove that earlier attempts had no effect. For example, an earlier
+	// attempt may have replaced a record. If a later request has replaced the record again, no trace of that attempt is
+	// left.
 	return settlesWrite(err, nil)
 }
 
 // settlesWrite implements the part of Settles that all writes share. If a condition has failed, permanent is called
-// with the condition's index, and reports whether the condition can never hold again. If permanent is nil, a failed
-// condition settles nothing.
+// with the condition's index, and reports whether the condition can never hold again. If permanent is nil, no failed
+// condition counts as permanent.
 func settlesWrite(err error, permanent func(index uint32) bool) bool {
 	var e Error
 	if !errors.As(err, &e) {
