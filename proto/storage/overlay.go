@@ -10,8 +10,8 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// Overlay is a Reader that shows another Reader as if some batches had been applied to it. With it, a command sees
-// the writes of the earlier commands in the same log entry. It is not safe for concurrent use.
+// Overlay is a Reader that shows another Reader as if some batches had been applied to it. It lets a command see the
+// writes of the earlier commands in the same log entry. It is not safe for concurrent use.
 type Overlay struct {
 	base    Reader
 	changes *btree.BTreeG[overlayChange]
@@ -33,9 +33,9 @@ func NewOverlay(base Reader) *Overlay {
 // ErrRangeDelete is returned by Apply for a batch with a range delete.
 var ErrRangeDelete = errors.New("an overlay does not support range deletes")
 
-// Apply adds the writes of b to the overlay, which keeps references to b's memory. b must not set a
-// key that exists in the base, unless the overlay has deleted it. The overlay relies on this: if a
-// new key is set and later deleted, the overlay drops both writes.
+// Apply adds the writes of b to the overlay, which keeps references to b's memory. b must not set a key that exists in
+// the base, unless the overlay has deleted it. The reason is that the overlay assumes such a key to be new: if the key
+// is later deleted, the overlay drops both writes, and the value in the base would reappear.
 func (o *Overlay) Apply(b *Batch) error {
 	for op := range b.Ops {
 		before, changed := o.changes.Get(overlayChange{key: op.Key})
@@ -86,7 +86,7 @@ func (o *Overlay) Get(key []byte) ([]byte, error) {
 func (o *Overlay) NewIter(opts IterOptions) (Iter, error) {
 	it, err := o.base.NewIter(opts)
 	if err != nil {
-		return nil, fmt.Errorf("read under an overlay: %w", err)
+		return nil, fmt.Errorf("open an iterator on an overlay's base: %w", err)
 	}
 	return &overlayIter{changes: o.changes, base: it, lower: opts.Lower, upper: opts.Upper}, nil
 }
@@ -98,10 +98,10 @@ type overlayIter struct {
 	base         Iter
 	lower, upper []byte
 
-	reverse  bool
+	reverse  bool // the iterator is moving backward
 	baseOK   bool // base is at an item
 	change   overlayChange
-	changeOK bool
+	changeOK bool // change is valid
 	atChange bool // the current item comes from change rather than from base
 }
 
@@ -197,9 +197,10 @@ func (i *overlayIter) stepChange() {
 	})
 }
 
-// exhausted reports whether the iterator is at no item. Only a seek moves it then.
+// exhausted reports whether the iterator is not positioned at an item. In that state, only a seek can move it.
 func (i *overlayIter) exhausted() bool { return !i.atChange && !i.baseOK }
 
+// step moves by one item. If the direction changes, it first repositions both cursors with a seek.
 func (i *overlayIter) step(reverse bool) bool {
 	if i.exhausted() {
 		return false

@@ -1,8 +1,8 @@
 // Package storage defines how packages pass a store's data to each other: a Batch of writes, and a Reader of one
 // consistent state. It is PURE: it uses no I/O, clocks or goroutines.
 //
-// Package mvcc evaluates commands into a Batch, the Raft log carries it, the replica adds its local records, and the
-// engine commits it.
+// Package mvcc evaluates commands into a Batch, the Raft log carries the batch, the replica adds its local records, and
+// the engine commits the result.
 package storage
 
 import (
@@ -23,7 +23,7 @@ type Reader interface {
 	NewIter(o IterOptions) (Iter, error)
 }
 
-// View is a Reader pinned to one moment. It must be closed.
+// View is a Reader that keeps showing the state at the time when it was created. It must be closed.
 type View interface {
 	Reader
 	Close() error
@@ -43,7 +43,8 @@ type Iter interface {
 	SeekLT(key []byte) bool
 	Next() bool
 	Prev() bool
-	// NextPrefix moves to the first key with another prefix (keys.Split): past the other versions of this key.
+	// NextPrefix skips the remaining versions of the current key: it moves to the next key with a different prefix (see
+	// keys.Split).
 	NextPrefix() bool
 	// Item returns the current key and value. Both are valid until the next move only.
 	Item() (key, value []byte)
@@ -67,8 +68,8 @@ type Op struct {
 	Key, Value []byte
 }
 
-// Meta identifies a stored value. Encryption authenticates Meta together with the value, so a value that is copied to
-// another key or version fails to decrypt.
+// Meta identifies a stored value by its key and version. Encryption authenticates Meta together with the value, so a
+// value that is copied to another key or version fails to decrypt.
 type Meta struct {
 	// Key is the key without its leading tenant id (keys.Routing). The id is left out so that a tenant can be restored
 	// under another id.
@@ -106,7 +107,7 @@ func (b *Batch) add(kind OpKind, key, value []byte) {
 }
 
 // grow makes room for n more bytes, and at least doubles the capacity if it has to allocate. Go's append grows a large
-// slice by only a quarter, which leaves four times the batch's size as garbage.
+// slice by only a quarter at a time, so the discarded copies would add up to four times the batch's size.
 func (b *Batch) grow(n int) {
 	if len(b.data)+n > cap(b.data) {
 		b.data = slices.Grow(b.data, max(n, 2*cap(b.data)-len(b.data)))
@@ -153,7 +154,7 @@ func (b *Batch) Ops(yield func(Op) bool) {
 func cutOp(data []byte) (op Op, rest []byte, err error) {
 	op.Kind, rest = OpKind(data[0]), data[1:]
 	if op.Kind < OpSet || op.Kind > OpDeleteRange {
-		return Op{}, nil, fmt.Errorf("batch: unknown kind %d", op.Kind)
+		return Op{}, nil, fmt.Errorf("batch: unknown kind of write %d", op.Kind)
 	}
 	for _, field := range [...]*[]byte{&op.Key, &op.Value} {
 		n, w := binary.Uvarint(rest)
