@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// Attempts tracks the calls in progress on other machines, so that they can be cancelled when their destination turns
-// out to be the wrong one, for example after a change of leader. The type parameter To identifies a destination. The
-// zero value is ready to use.
+// Attempts tracks remote calls in flight, so that a call can be cancelled when its destination turns out to be the
+// wrong one, for example after a change of leader. The type parameter To identifies a destination. The zero value is
+// ready to use.
 type Attempts[To any] struct {
 	mu   sync.Mutex
-	open map[*To]context.CancelFunc
+	open map[*To]context.CancelFunc // keyed by pointer, so that each call has its own entry
 }
 
 // Begin registers a call with its destination and the function that cancels it. The caller must call done when the call

@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// Keys counts the tasks that wait for each key. The zero value is ready, and is safe for concurrent use.
+// Keys counts the tasks that wait for each key. It only counts, and never blocks a task. The zero value is ready to
+// use, and is safe for concurrent use.
 type Keys struct {
 	mu    sync.Mutex
 	byKey map[string]int // a key is removed when its count reaches 0

@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// Turns is a set of counting semaphores, one for each user, such as a tenant. A task holds a turn while it runs.
-// Waiting tasks get their turns in order of arrival. Users do not wait for each other.
+// Turns is a set of counting semaphores, one for each user, such as a tenant. A turn is one permit of a user's
+// semaphore; a task holds a turn while it runs. Waiting tasks get their turns in order of arrival. Users do not wait
+// for each other.
 type Turns[User comparable] struct {
 	wait Scheduler
 
@@ -16,8 +17,9 @@ type Turns[User comparable] struct {
 	queues map[User]*queue // users with running tasks
 }
 
+// queue is the semaphore of one user.
 type queue struct {
-	running int
+	running int             // tasks that hold a turn
 	waiting []chan struct{} // one channel for each waiting task, closed when its turn comes
 }
 
@@ -26,8 +28,8 @@ func NewTurns[User comparable](max int, w Scheduler) *Turns[User] {
 	return &Turns[User]{max: max, wait: Or(w), queues: make(map[User]*queue)}
 }
 
-// Acquire waits for a turn. The caller ends the turn with Release. If the context ends first, Acquire returns its
-// error.
+// Acquire waits for a turn. The caller ends the turn with Release. If ctx ends first, Acquire returns the context's
+// error, and the caller holds no turn.
 func (t *Turns[User]) Acquire(ctx context.Context, u User) error {
 	t.mu.Lock()
 	q := t.queues[u]
@@ -50,7 +52,7 @@ func (t *Turns[User]) Acquire(ctx context.Context, u User) error {
 	return err
 }
 
-// leave removes a waiting task from the queue. It returns false if the turn has come already.
+// leave removes a waiting task from the queue. It returns false if the task has already been granted its turn.
 func (t *Turns[User]) leave(q *queue, turn chan struct{}) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

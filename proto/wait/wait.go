@@ -11,8 +11,8 @@ import (
 type Scheduler interface {
 	// Sleep blocks for d and returns nil. If ctx ends first, Sleep returns the context's error.
 	Sleep(ctx context.Context, d time.Duration) error
-	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error.
-	// If both have happened, it returns nil.
+	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error. If
+	// ready can be received from and ctx has also ended, it returns nil.
 	Await(ctx context.Context, ready <-chan struct{}) error
 	// WithTimeout is context.WithTimeout on the scheduler's clock.
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
@@ -89,8 +89,9 @@ func Or(s Scheduler) Scheduler {
 	return s
 }
 
-// Limit is a cheaper form of s.WithTimeout. If the deadline of ctx is at most d away, Limit may return ctx itself and a
-// CancelFunc that does nothing. So the caller must not rely on the CancelFunc to stop work in progress.
+// Limit returns a context that ends after at most d. It is a cheaper form of s.WithTimeout. If the deadline of ctx is
+// at most d away, Limit may return ctx itself and a CancelFunc that does nothing. So the caller must not rely on the
+// CancelFunc to stop work in progress.
 func Limit(
 	ctx context.Context, s Scheduler, d time.Duration,
 ) (context.Context, context.CancelFunc) {
