@@ -14,7 +14,8 @@
 //   - vipkv/node/v1: messages between nodes, and stored records
 //   - wait: pauses and timeouts that the simulator can control
 //
-// Package proto itself does no I/O and starts no goroutine. No package in its folder imports a higher layer.
+// Package proto itself does no I/O and starts no goroutine. Neither it nor any of its subpackages imports a higher
+// layer.
 //
 // The placement driver allocates range, node and store ids. Replica ids come from a counter in the range's descriptor,
 // and timestamps come from the timestamp oracle. No id or timestamp is ever reused.
@@ -26,7 +27,7 @@
 //
 // Goroutines and locks: none.
 //
-// How to test it: `go test ./proto/...`; the formats are pinned by tests beside each package.
+// How to test it: `go test ./proto/...`; a package that defines a format has a test that fails if the format changes.
 //
 // Decided in ADR 0003 (messages between nodes).
 package proto

@@ -9,7 +9,7 @@ type RangeID uint64
 // same store gets a new id. Each new replica of a range has a greater id than the earlier ones.
 type ReplicaID uint64
 
-// StoreID identifies the data of one disk. It is written into the store when the store joins.
+// StoreID identifies the data of one disk. It is written to that disk when the node joins the cluster.
 type StoreID uint64
 
 // NodeID identifies a process. In this version a node has one store and their ids are equal.
@@ -22,13 +22,13 @@ type TenantID uint32
 // and the tenants' wrapped encryption keys.
 const SystemTenant TenantID = 0
 
-// SystemRange is the range with the span of tenant 0. It is made at bootstrap and never split.
+// SystemRange is the range that holds the keys of SystemTenant. It is created at bootstrap and never split.
 const SystemRange RangeID = 1
 
 // FirstUserRange is the second range of a new cluster. Until it splits, it holds all keys outside SystemRange.
 const FirstUserRange RangeID = 2
 
-// Timestamp is a moment handed out by the timestamp oracle: milliseconds since 1970 shifted left by
+// Timestamp is a point in time, handed out by the timestamp oracle: milliseconds since 1970 shifted left by
 // TimestampLogicalBits, plus a counter. Zero means "no timestamp".
 type Timestamp uint64
 
@@ -48,9 +48,10 @@ func (t Timestamp) Logical() int64 { return int64(t & (1<<TimestampLogicalBits -
 
 func (t Timestamp) String() string { return fmt.Sprintf("%d.%d", t.Physical(), t.Logical()) }
 
-// Epoch is the version of a range's descriptor. Version grows by one with each split and merge, Conf with each change
-// of membership. A command carries the Version under which it was evaluated, and has no effect if the range's Version
-// has changed when it is applied. A command that changes the descriptor must match both Version and Conf.
+// Epoch is the version of a range's descriptor. Version grows by one with each split and merge. Conf grows with each
+// change of membership. A command carries the Version under which it was evaluated. If the range has another Version by
+// the time the command is applied, the command has no effect. A command that changes the descriptor must match both
+// Version and Conf.
 type Epoch struct {
 	Version uint64
 	Conf    uint64
