@@ -14,7 +14,7 @@ type Trial struct {
 	Target   string `json:"target"`   // the nodes that the fault hit
 	Evidence string `json:"evidence"` // observation that proves the fault's effect
 	Gap      int64  `json:"gap_ms"`   // longest wait for an acknowledgement during the fault
-	// Open is true if the gap had not ended when the fault was ended, so that Gap is only a lower bound.
+	// Open is true if writes had not resumed by the end of the fault. Gap is then only a lower bound.
 	Open   bool  `json:"open,omitempty"`
 	Quiet  int64 `json:"quiet_ms"` // gap in the seconds before the fault
 	After  int64 `json:"after_ms"` // gap after the end of the fault
@@ -24,7 +24,7 @@ type Trial struct {
 	Errors map[string]int `json:"errors,omitempty"`
 }
 
-// Row holds all trials of one mode.
+// Row holds all trials of one kind of failure. Mode and Text are the Name and Text of its Mode.
 type Row struct {
 	Mode   string  `json:"mode"`
 	Text   string  `json:"text"`
@@ -66,9 +66,9 @@ func seconds(ms int64) string {
 // Markdown returns the table in Markdown.
 func (t *Table) Markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s, build %s; %d ranges, held up to %s.\n\n", t.When, t.Host, t.Build,
+	fmt.Fprintf(&b, "%s, %s, build %s; %d ranges, faults last up to %s.\n\n", t.When, t.Host, t.Build,
 		t.Ranges, seconds(t.Hold))
-	b.WriteString("| fault | trials | gap, p50 | gap, max | no fault, max | after mending, max " +
+	b.WriteString("| fault | trials | gap, p50 | gap, max | no fault, max | after the fault, max " +
 		"| writes failed |\n|---|---|---|---|---|---|---|\n")
 	for _, r := range t.Rows {
 		if len(r.Trials) == 0 {

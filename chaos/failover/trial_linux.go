@@ -16,9 +16,9 @@ import (
 
 const (
 	tenant      = "failover"
-	ranges      = 6
+	ranges      = 6               // number of ranges under load
 	warmUp      = 2 * time.Second // duration of the load before the fault
-	holdAtLeast = 6 * time.Second // minimum duration of a fault; a second gap may follow the first
+	holdAtLeast = 6 * time.Second // minimum duration of a fault, so that a second gap is seen too
 	// Writes count as steady when, during the last steadyFor, no key waited longer than steadyGap for an
 	// acknowledgement.
 	steadyFor, steadyGap = 3 * time.Second, 500 * time.Millisecond
@@ -29,9 +29,10 @@ const (
 // Mode is one kind of failure.
 type Mode struct {
 	Name, Text string // short name, and description for the table
-	// Duration is a fixed duration of the fault. Such a mode gets only one trial. 0: until writes resume.
+	// Duration, if not 0, is the fixed duration of the fault, and the mode gets only one trial. If it is 0, the fault
+	// lasts until writes resume.
 	Duration time.Duration
-	fault    string // name in package machine
+	fault    string // name of the fault in package machine
 	aim      aim
 }
 
@@ -44,7 +45,7 @@ const (
 	atOracle           // the oracle, which may also lead ranges under load
 	leaderToOther      // the leader and any other node
 	otherToLeader      // any other node and the leader
-	leaderToOracle     // the leader among the nodes other than the oracle, and the oracle
+	leaderToOracle     // the leader (chosen among the nodes other than the oracle) and the oracle
 )
 
 // Modes returns all modes.
@@ -60,24 +61,24 @@ func Modes() []Mode {
 		{Name: "receive-only", fault: "cut-send",
 			Text: "the leader hears other nodes, and its messages to them are lost"},
 		{Name: "pair", fault: "cut-pair", aim: leaderToOther,
-			Text: "the leader and another node lose each other"},
+			Text: "the link between the leader and another node is cut"},
 		{Name: "pair-send", fault: "cut", aim: leaderToOther,
 			Text: "messages from the leader to another node are lost"},
 		{Name: "pair-receive", fault: "cut", aim: otherToLeader,
 			Text: "messages from another node to the leader are lost"},
 		{Name: "no-oracle", fault: "cut-pair", aim: leaderToOracle,
-			Text: "the leader and the node where timestamps come from lose each other"},
+			Text: "the link between the leader and the timestamp oracle is cut"},
 		{Name: "no-oracle-long", fault: "cut-pair", aim: leaderToOracle, Duration: 90 * time.Second,
-			Text: "the leader and the node where timestamps come from lose each other for 90 s"},
+			Text: "the link between the leader and the timestamp oracle is cut for 90 s"},
 		{Name: "client-cut", fault: "cut-client",
-			Text: "the leader is well, but clients do not reach it"},
+			Text: "the leader is healthy, but clients cannot reach it"},
 		{Name: "disk-stall", Text: "the leader's disk takes no writes", fault: "disk-stall"},
 		{Name: "disk-slow", Text: "the leader's disk takes 5 writes a second", fault: "disk-slow"},
 		{Name: "stop", Text: "the leader's process is stopped by SIGTERM", fault: "stop"},
 	}
 }
 
-// Bench is a cluster with a tenant that has several ranges.
+// Bench runs trials on a cluster. It writes to one tenant that has several ranges.
 type Bench struct {
 	Cluster *machine.Cluster
 	// Hold is the maximum duration of a fault.
@@ -145,7 +146,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	}
 	probe := load.StartProbe(b.client, b.keys)
 	defer probe.Stop()
-	time.Sleep(warmUp + rand.N(time.Second)) // a random phase of ticks and heartbeats
+	time.Sleep(warmUp + rand.N(time.Second)) // vary the fault's timing relative to heartbeats
 	nodes, err := b.victims(ctx, m)
 	if err != nil {
 		return t, err
@@ -174,6 +175,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 		}
 	}
 	gap := check.LongestGap(gaps, from, end)
+	// The gap is open if a key was still waiting when the fault ended, and that wait is the longest one.
 	t.Gap, t.Open = gap.Milliseconds(), silence > steadyGap && silence >= gap-pollEvery
 	t.Quiet = check.LongestGap(gaps, from-int64(warmUp), from).Milliseconds()
 	t.After = check.LongestGap(gaps, end, stop).Milliseconds()
