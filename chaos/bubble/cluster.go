@@ -34,7 +34,7 @@ type Options struct {
 	Neighbor *Cluster
 	// Seed determines the network's delays. Nothing else is reproducible.
 	Seed uint64
-	// Tune changes the tunables of each node before it starts.
+	// Tune changes the tunables (configuration settings) of each node before it starts.
 	Tune func(*node.Tunables)
 	// EndpointCount is the minimum number of node addresses that a client gets. By default, a client
 	// knows only the nodes that exist when it is opened. Set it if nodes will be added later.
@@ -58,7 +58,7 @@ type Cluster struct {
 	// identityCount numbers the identity directories, so that each gets a new name.
 	identityCount int
 	members       []*member
-	unpowered     []*process // nodes that lost power; Close waits for them
+	unpowered     []*process // runs that a power loss has ended; Close waits for their goroutines
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
@@ -146,17 +146,17 @@ func (c *Cluster) Start(n int) error {
 	if err := c.invite(n); err != nil {
 		return fmt.Errorf("invite node %d: %w", n, err)
 	}
-	l := c.launch(n, n == 1)
+	p := c.launch(n, n == 1)
 	select {
-	case <-l.ready:
-		c.members[n-1].running = l
+	case <-p.ready:
+		c.members[n-1].running = p
 		return nil
-	case err := <-l.done:
-		l.cancel()
+	case err := <-p.done:
+		p.cancel()
 		return fmt.Errorf("node %d: %w", n, err)
 	case <-time.After(waitTimeout):
-		l.cancel()
-		return fmt.Errorf("node %d does not serve after %v: %w", n, waitTimeout, <-l.done)
+		p.cancel()
+		return fmt.Errorf("node %d does not serve after %v: %w", n, waitTimeout, <-p.done)
 	}
 }
 
@@ -167,16 +167,16 @@ func (c *Cluster) launch(n int, bootstrap bool) *process {
 		m.host = c.Net.AddHost(m.addr)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &process{cancel: cancel, done: make(chan error, 1), ready: make(chan node.Addresses, 1)}
+	p := &process{cancel: cancel, done: make(chan error, 1), ready: make(chan node.Addresses, 1)}
 	cfg := c.config(n)
-	cfg.Ready = func(a node.Addresses) { l.ready <- a }
+	cfg.Ready = func(a node.Addresses) { p.ready <- a }
 	cfg.Init = bootstrap
 	// Ask for the admin credential only if no earlier start has written it.
 	if _, err := os.Stat(c.AdminFile); bootstrap && errors.Is(err, os.ErrNotExist) {
 		cfg.AdminCredentialOut = c.AdminFile
 	}
-	go func() { l.done <- node.Run(ctx, cfg) }() // cancel ends it; Stop or Close waits for it
-	return l
+	go func() { p.done <- node.Run(ctx, cfg) }() // cancel ends it; Stop or Close waits for it
+	return p
 }
 
 func (c *Cluster) config(n int) node.Config {
@@ -202,7 +202,8 @@ func (c *Cluster) config(n int) node.Config {
 // SetClock makes the wall clock of node n wrong by d: fast if d is positive, slow if negative.
 func (c *Cluster) SetClock(n int, d time.Duration) { c.members[n-1].skewMs.Store(d.Milliseconds()) }
 
-// invite lets node n join the cluster, if it belongs to none yet.
+// invite prepares node n's identity directory, so that the node joins the cluster when it starts. It does nothing if
+// the node already belongs to a cluster.
 func (c *Cluster) invite(n int) error {
 	if n == 1 {
 		return nil
@@ -219,10 +220,10 @@ func (c *Cluster) invite(n int) error {
 // Stop shuts a node down gracefully, as an operator does, and waits for its end.
 func (c *Cluster) Stop(n int) error {
 	m := c.members[n-1]
-	l := m.running
+	p := m.running
 	m.running = nil
-	l.cancel()
-	if err := <-l.done; err != nil {
+	p.cancel()
+	if err := <-p.done; err != nil {
 		return fmt.Errorf("node %d ended with: %w", n, err)
 	}
 	return nil
@@ -254,7 +255,7 @@ func (c *Cluster) Disk(n int) engine.FS { return c.members[n-1].dirs.Disk }
 // Running reports whether a node runs.
 func (c *Cluster) Running(n int) bool { return c.members[n-1].running != nil }
 
-// Isolate cuts all links of a node in both directions. With spareClients the links to clients stay.
+// Isolate cuts all links of a node in both directions. If spareClients is true, the links to the clients keep working.
 func (c *Cluster) Isolate(n int, spareClients bool) {
 	for _, other := range c.members {
 		if other != c.members[n-1] {
@@ -276,8 +277,8 @@ func (c *Cluster) Close() error {
 			errs = append(errs, c.Stop(n+1))
 		}
 	}
-	for _, g := range c.unpowered {
-		<-g.done // the error does not matter: the node had lost its power
+	for _, p := range c.unpowered {
+		<-p.done // the error does not matter: the node had lost its power
 	}
 	return errors.Join(errs...)
 }
@@ -291,7 +292,7 @@ func (c *Cluster) ClientOptions() client.Options {
 	return o
 }
 
-// WaitHealthy waits for exactly this number of live nodes, and for each range to have a leader and all replicas.
+// WaitHealthy waits until exactly the given number of nodes are live, and each range has a leader and all its replicas.
 func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
 	return c.WaitStatus(ctx, waitTimeout, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
 		if observe.UnhealthyReason(s, live) != "" || len(observe.LiveNodes(s)) > live {
@@ -301,8 +302,9 @@ func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
 	})
 }
 
-// Leader waits until the last range, which holds tenants' data, has a running leader, and returns that node.
-func (c *Cluster) Leader(ctx context.Context) (n int, err error) {
+// LastRangeLeader waits until the last range in key order has a leader on a running node, and returns that node. The
+// last range holds tenants' data.
+func (c *Cluster) LastRangeLeader(ctx context.Context) (n int, err error) {
 	err = c.WaitRanges(ctx, waitTimeout, "a leader", func(ranges observe.Ranges) string {
 		if n = int(ranges[len(ranges)-1].LeaderStore); n == 0 || !c.Running(n) {
 			return fmt.Sprintf("no running leader; the reported store is %d", n)

@@ -13,7 +13,7 @@ import (
 type conn struct {
 	host          *Host
 	peer          *conn // the other end
-	in, out       *pipe
+	in, out       *pipe // data to this end, and data from it
 	local, remote *net.TCPAddr
 
 	err           error     // why this end no longer works; nil: it works
@@ -22,7 +22,7 @@ type conn struct {
 	writeDeadline time.Time
 }
 
-// pipe is one direction of a connection. Reader and writer wait on the same condition.
+// pipe is one direction of a connection. Its reader and its writer both wait on cond.
 type pipe struct {
 	cond        *sync.Cond
 	segments    []segment
@@ -98,7 +98,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// arrivedLocked reports whether data can be read. Data that would arrive during a cut arrives when the cut ends.
+// arrivedLocked reports whether data can be read. Data that is due while the link is cut is held back until the link is
+// restored.
 func (c *conn) arrivedLocked() bool {
 	if len(c.in.segments) == 0 || time.Now().Before(c.in.segments[0].at) {
 		return false
@@ -155,7 +156,8 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 	}
 }
 
-// startAckTimerLocked starts the timeout for unacknowledged data, unless it runs already.
+// startAckTimerLocked starts the timeout for unacknowledged data, unless that timeout is already running. If it
+// expires, this end breaks.
 func (c *conn) startAckTimerLocked() {
 	if !c.pendingSince.IsZero() {
 		return
@@ -171,8 +173,8 @@ func (c *conn) startAckTimerLocked() {
 	})
 }
 
-// scheduleResetLocked resets this end after one round trip: the far host answers a segment for a closed connection with
-// a reset.
+// scheduleResetLocked resets this end after one round trip. This imitates TCP, where a host that receives data for a
+// closed connection answers with a reset.
 func (c *conn) scheduleResetLocked() {
 	n, there, here := c.host.net, c.peer.host.addr, c.host.addr
 	at := n.arrivalLocked(here, there).Add(n.linkLocked(there, here).delay)

@@ -57,7 +57,8 @@ func (c *Cluster) Copy(n int) (Dirs, error) {
 	return to, proc.CopyDir(string(from.Identity), string(to.Identity))
 }
 
-// CountVersions counts the versions of a tenant's keys on a node that is not running.
+// CountVersions counts a tenant's engine keys on a node that is not running: all versions, and any records of
+// transactions.
 func (c *Cluster) CountVersions(n int, tenant proto.TenantID) (count int, err error) {
 	e, err := engine.OpenPebble(dataDir, engine.Options{FS: c.Disk(n)})
 	if err != nil {
@@ -92,8 +93,8 @@ func (c *Cluster) AddStopped(d Dirs) int {
 	return n
 }
 
-// Launch starts a node without waiting until it serves, for nodes that the cluster may refuse. With bootstrap, a node
-// with empty directories creates a new cluster.
+// Launch starts a node without waiting until it serves. Use it for a node that the cluster may refuse. With bootstrap,
+// a node with empty directories creates a new cluster.
 func (c *Cluster) Launch(n int, bootstrap bool) {
 	if c.Running(n) {
 		panic("bubble: cannot launch a running node")
@@ -125,7 +126,8 @@ func (c *Cluster) NotReadyReason(ctx context.Context, n int) (reason string, err
 	return proc.NotReadyReason(ctx, t, fmt.Sprintf("%s:%d", c.Addr(n), httpPort))
 }
 
-// CopyToDisk writes copies of nodes to real directories. addr returns the peer address of copy i, counted from 0.
+// CopyToDisk writes the data directories of copies (see Copy) to the real file system. addr(i) gives the peer address
+// to record for copies[i].
 func (c *Cluster) CopyToDisk(copies []Dirs, addr func(i int) string) (out []node.Copy, err error) {
 	dir, err := os.MkdirTemp(c.opts.Dir, "copies")
 	if err != nil {
@@ -141,7 +143,7 @@ func (c *Cluster) CopyToDisk(copies []Dirs, addr func(i int) string) (out []node
 	return out, nil
 }
 
-// RestoreStopped creates a new cluster from copies of this one's nodes, on the same network. Copy i becomes node i+1.
+// RestoreStopped creates a new cluster on the same network, from copies of the nodes of c. copies[i] becomes node i+1.
 // The nodes are not started.
 func (c *Cluster) RestoreStopped(copies []Dirs) (r *Cluster, err error) {
 	o := c.opts

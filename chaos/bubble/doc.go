@@ -1,17 +1,17 @@
-// Package bubble runs a cluster of real nodes (kv/node.Run with all its goroutines, gRPC and
-// Pebble) in one process, in virtual time (testing/synctest), with an in-memory network and disks.
-// synctest calls such an isolated group of goroutines a bubble. The package's tests find data
-// races, deadlocks, and leaked timers and goroutines. Minutes of virtual time pass in seconds.
+// Package bubble runs a cluster of real nodes in one process, with an in-memory network and in-memory disks. Each node
+// is kv/node.Run with all its goroutines, gRPC and Pebble. The nodes run in the virtual time of testing/synctest, which
+// calls such an isolated group of goroutines a bubble. The package's tests find data races, deadlocks, and leaked
+// timers and goroutines. Minutes of virtual time pass in seconds.
 //
 // A run cannot be repeated exactly: Go chooses which goroutine runs next and which of two timers due at the same time
 // fires first. A failure leaves only its log and its goroutine dump. Package sim repeats a run from its seed; package
 // proc runs real processes with real clocks.
 //
 // The life of a scenario:
-//  1. Each test runs the test binary again, to get a process of its own, because some libraries
-//     keep channels that outlive their bubble.
-//  2. In the bubble, New starts the nodes of a Cluster, each with a Host on the Network and a
-//     crashable file system.
+//  1. Each test runs the test binary again, to get a process of its own. This is needed because some libraries keep
+//     channels in global state, and a channel created in one bubble must not be used in another.
+//  2. In the bubble, New starts the nodes of a Cluster, each with a Host on the Network and a file system that can
+//     simulate a crash.
 //  3. Package load runs workloads, whose clients share one more host. Meanwhile the scenario cuts
 //     links, cuts the power, stops and starts nodes, replaces a node's directories, skews clocks,
 //     or runs other clusters on the same network.
@@ -20,9 +20,9 @@
 //  5. Close stops all clients and nodes. synctest fails the test if a goroutine is left.
 //
 // Invariants.
-//   - I1. A node that loses power cannot acknowledge a write after its disk was copied: its host leaves the
-//     network first, then the disk is replaced by a copy with only the synced data, then its goroutines are
-//     cancelled.
+//   - I1. A node that loses power cannot acknowledge a write that its disk has lost. To ensure this, PowerLoss first
+//     takes the node's host off the network, then replaces the disk by a copy with only the synced data, and then
+//     cancels the node's goroutines.
 //   - I2. Nothing in a bubble waits for the real world: no connection is real, and no lock is held while a goroutine
 //     waits.
 //

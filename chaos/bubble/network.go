@@ -16,12 +16,14 @@ import (
 )
 
 const (
-	// windowBytes is how many bytes one direction of a connection buffers. Then writers wait, as with TCP.
+	// windowBytes is how many bytes one direction of a connection buffers. When the buffer is full, writers wait, as with
+	// TCP.
 	windowBytes = 1 << 20
 	// backlog is how many connections may wait for Accept. Further ones are refused.
 	backlog = 128
-	// userTimeout is how long sent bytes may stay unacknowledged before the sender gives the connection up. gRPC sets it
-	// in the kernel (TCP_USER_TIMEOUT); this network applies it to every connection.
+	// userTimeout is how long sent bytes may stay unacknowledged before the sender drops the connection. On a real
+	// network, gRPC sets this timeout with the socket option TCP_USER_TIMEOUT. This network applies it to every
+	// connection.
 	userTimeout = 3 * time.Second
 	// latency is the default time that a segment takes one way. A random delay of up to latencyJitter is added.
 	latency       = 200 * time.Microsecond
@@ -30,9 +32,9 @@ const (
 	portsFrom = 20000
 )
 
-// Network is a network in memory: hosts with an address each, and a link for each ordered pair of hosts. It moves
-// bytes as TCP does: in order, without loss while both ends live, and delayed while a link is cut. mu guards all of
-// it and is never held during a wait.
+// Network is a network in memory: hosts with an address each, and a link for each ordered pair of hosts. It moves bytes
+// as TCP does: in order, without loss while both ends are open. A cut link holds bytes back until it is restored. mu
+// guards the whole network and is never held during a wait.
 type Network struct {
 	mu       sync.Mutex
 	rng      *rand.Rand
@@ -64,9 +66,9 @@ type Host struct {
 	listeners map[int]*listener // by port
 }
 
-// AddHost adds a host at addr, and panics if a running host has that address. Connections to an
-// earlier host at addr stay broken. Their other end is reset at once if it has unacknowledged data,
-// and otherwise after its next write.
+// AddHost adds a host at addr, and panics if a running host has that address. Connections to an earlier host at addr
+// stay broken. The remote end of such a connection is reset at once if it has unacknowledged data, and otherwise after
+// its next write.
 func (n *Network) AddHost(addr string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -143,8 +145,8 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 	n.linkLocked(from, to).delay = cmp.Or(d, latency)
 }
 
-// retransmitLocked acts as a TCP retransmission on every connection whose hosts reach each other. The connection
-// resumes, or is reset if it has unacknowledged data and its other end is closed or broken.
+// retransmitLocked simulates a TCP retransmission on every connection whose hosts can reach each other. Normally the
+// connection resumes. But an end that has unacknowledged data is reset if the other end is closed or broken.
 func (n *Network) retransmitLocked() {
 	for c := range n.conns {
 		if n.reachableLocked(c.host.addr, c.peer.host.addr) {

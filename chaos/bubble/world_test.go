@@ -91,7 +91,7 @@ func (w *world) during(what string, writes int, fault func()) time.Duration {
 // leader returns the leader of the tenant's range.
 func (w *world) leader() int {
 	w.t.Helper()
-	n, err := w.Leader(w.t.Context())
+	n, err := w.LastRangeLeader(w.t.Context())
 	must(w.t, err)
 	return n
 }
