@@ -14,7 +14,8 @@ import (
 const (
 	shutdownIoctl   = 0x8004587d // EXT4_IOC_SHUTDOWN
 	shutdownNoFlush = 2          // EXT4_GOING_FLAGS_NOLOGFLUSH
-	// The kernel writes the journal every ten minutes instead of every five seconds, so in practice only on a sync.
+	// commit=600 makes the kernel write the journal every ten minutes instead of every five seconds. So in practice only a
+	// sync writes the journal.
 	mountOptions = "commit=600"
 	unsyncedName = "vkchaos-unsynced" // unsynced file, which must not survive a power loss
 	fillerName   = "vkchaos-filler"   // file with which Fill takes up the free space
@@ -135,7 +136,7 @@ func (d *Disk) Device() (string, error) {
 	return fmt.Sprintf("%d:%d", unix.Major(s.Rdev), unix.Minor(s.Rdev)), nil
 }
 
-// Close thaws and unmounts the disk and releases its resources. No process may use it.
+// Close thaws and unmounts the disk and releases its resources. No process may be using the disk.
 func (d *Disk) Close() error {
 	var errs []error
 	errs = append(errs, d.Thaw())
@@ -151,7 +152,8 @@ func (d *Disk) Close() error {
 	return errors.Join(errs...)
 }
 
-// mounted reports whether the directory is on another device than its parent.
+// mounted reports whether the disk is mounted, by checking whether the mount point and its parent are on different
+// devices.
 func (d *Disk) mounted() bool {
 	var at, parent unix.Stat_t
 	if unix.Stat(d.mount, &at) != nil || unix.Stat(filepath.Dir(d.mount), &parent) != nil {
@@ -160,7 +162,7 @@ func (d *Disk) mounted() bool {
 	return at.Dev != parent.Dev
 }
 
-// Reformat replaces the file system by an empty one. No process may use it.
+// Reformat replaces the file system by an empty one. No process may be using the disk.
 func (d *Disk) Reformat() error {
 	if err := d.Unmount(); err != nil {
 		return err

@@ -1,16 +1,20 @@
-// Package disk gives each node of a run a disk of its own: an ext4 file system in a file, on a loop device. The disk
-// can lose power, stall, fill up, and be searched.
+// Package disk gives each node of a run a disk of its own: an ext4 file system in an image file, on a loop device. A
+// test can search the whole disk for a byte pattern, and can inject faults.
 //
-// The faults. Power loss: the file system is shut down without writing its journal (EXT4_IOC_SHUTDOWN). The kernel's
-// page cache is lost, so after the next mount only synced data exists. The processes that use the disk must be paused
-// (SIGSTOP) before PowerOff and killed after it. Stall: writers block until Thaw (FIFREEZE). Full: a file takes the
-// free space. Package limits makes writes slow.
+// The faults are:
+//   - Power loss (PowerOff). The file system is shut down without writing its journal (EXT4_IOC_SHUTDOWN). The kernel's
+//     page cache is lost, so after the next mount only synced data exists. The processes that use the disk must be
+//     paused (SIGSTOP) before PowerOff, and killed after it.
+//   - Stall (Freeze). Writers block until Thaw (FIFREEZE).
+//   - Full disk (Fill). A file takes up all free space.
 //
-// To make single operations fail, use the product's build with fault points (VIPKV_FAULT_FS) instead.
+// To make writes slow, use package limits. To make single operations fail, build vipkv with the tag chaos and set the
+// environment variable VIPKV_FAULT_FS.
 //
-// Leftovers: none, however the program ends. The image file is removed once it is attached, the device detaches
-// itself when its last user is gone, and the mount is in the program's own mount namespace (package sandbox). A frozen
-// file system would keep processes from ending, so a child process thaws it on a timeout or when this program ends.
+// A Disk leaves nothing behind, no matter how the program ends. The image file is removed once it is attached, the
+// device detaches itself when its last user is gone, and the mount is in the program's own mount namespace (package
+// sandbox). A frozen file system would keep processes from ending, so a child process, the watchdog, thaws it after a
+// timeout, or when this program ends.
 //
 // A Disk must be used by one goroutine.
 //

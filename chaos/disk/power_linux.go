@@ -23,7 +23,8 @@ func (d *Disk) PowerOff() error {
 	return nil
 }
 
-// PowerOn mounts the disk again and returns the evidence of the power loss. No process may use the disk.
+// PowerOn mounts the disk again and checks that unsynced data was lost. evidence describes that check for the report.
+// No process may be using the disk.
 func (d *Disk) PowerOn() (evidence string, err error) {
 	if !d.down {
 		return "", errors.New("power on: the disk was not powered off")
@@ -37,7 +38,7 @@ func (d *Disk) PowerOn() (evidence string, err error) {
 	_, err = os.Stat(filepath.Join(d.mount, unsyncedName))
 	switch {
 	case err == nil:
-		return "", errors.New("power loss: an unsynced file has survived, so nothing was lost")
+		return "", errors.New("power loss: the fault had no effect: an unsynced file has survived")
 	case !errors.Is(err, fs.ErrNotExist):
 		return "", err
 	}

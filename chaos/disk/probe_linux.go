@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-const probeBytes = 16 << 20
+const probeBytes = 16 << 20 // size of the disk that Probe creates
 
-// Probe checks whether this machine supports all that a Disk needs: loop devices, ext4, its shutdown, and freezing.
+// Probe checks whether this machine supports everything that a Disk needs: loop devices, ext4, and shutting down and
+// freezing a file system.
 func Probe() error {
 	dir, err := os.MkdirTemp("", "vkchaos-probe-")
 	if err != nil {

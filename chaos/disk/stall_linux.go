@@ -56,7 +56,7 @@ func (d *Disk) Thaw() error {
 		err = nil // the watchdog has thawed the disk, or it was never frozen
 	}
 	err = errors.Join(err, d.watchdogStdin.Close())
-	_ = d.watchdog.Wait() // fails because the disk is thawed already
+	_ = d.watchdog.Wait() // its fsfreeze fails, because the disk is already thawed
 	d.watchdogStdin, d.watchdog = nil, nil
 	return err
 }
