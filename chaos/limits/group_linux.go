@@ -19,7 +19,7 @@ import (
 const (
 	root   = "/sys/fs/cgroup"
 	prefix = "vkchaos-"
-	// unlimited is the kernel's value for no limit, for processor time and memory.
+	// unlimited is the value that removes a limit on CPU time or memory.
 	unlimited = "-1"
 	period    = 100_000 // interval to which a CPU quota applies, in microseconds
 )
@@ -61,10 +61,10 @@ func ownGroupDir(controller string) (string, error) {
 			return filepath.Join(root, controller, g.Path), nil
 		}
 	}
-	return "", cmp.Or(err, fmt.Errorf("no %s controller of control groups version 1", controller))
+	return "", cmp.Or(err, fmt.Errorf("the cgroup v1 controller %s is not available", controller))
 }
 
-// Enter moves the calling thread and the processes that it starts later into the groups. Call it only in
+// Enter moves the calling thread into the groups. Processes that the thread starts later inherit them. Call it only in
 // sandbox.InThread.
 func (g *Group) Enter() error {
 	for _, c := range controllers() {
@@ -128,7 +128,8 @@ func (g *Group) write(controller, file, value string) error {
 	return nil
 }
 
-// read returns one number from a file with lines of the form "name number". The name may be empty.
+// read returns the number in the line "name number" of a control group's file. If name is empty, it reads a line that
+// has only a number.
 func (g *Group) read(controller, file, name string) (n uint64, err error) {
 	text, err := os.ReadFile(filepath.Join(g.dirs[controller], file))
 	for line := range strings.Lines(string(text)) {

@@ -20,8 +20,8 @@ func (g *Group) LimitCPU(share float64) error {
 // Throttled returns the number of 0.1 s periods in which the group used up its processor time and had to wait.
 func (g *Group) Throttled() (uint64, error) { return g.read("cpu", "cpu.stat", "nr_throttled") }
 
-// LimitMemory limits the group's memory, including page cache. 0 lifts the limit. The kernel first reclaims memory,
-// and returns an error if the group still uses more.
+// LimitMemory limits the group's memory, including page cache. 0 lifts the limit. The kernel first reclaims memory, and
+// refuses the limit if the group still uses more.
 func (g *Group) LimitMemory(bytes uint64) error {
 	limit := unlimited
 	if bytes > 0 {

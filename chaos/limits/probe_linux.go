@@ -2,7 +2,7 @@ package limits
 
 import "errors"
 
-// Probe checks whether this machine supports all that a Group needs.
+// Probe checks whether this machine supports everything that a Group needs.
 func Probe() error {
 	g, err := New("probe")
 	if err != nil {
