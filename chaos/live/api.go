@@ -63,6 +63,7 @@ func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 	}, nil
 }
 
+// split splits a range at a random key of the run's workloads.
 func (d *apiDriver) split(a Aim) (Injection, error) {
 	key := keys.Plain(d.tenant, []byte(d.sampleKey(a.rand)))
 	var at []byte
@@ -70,7 +71,7 @@ func (d *apiDriver) split(a Aim) (Injection, error) {
 	return Injection{
 		Text:   "vipkv range split --hex " + hex.EncodeToString(key),
 		Target: "a range of the run",
-		Undo:   Undo{Text: "nothing: a range that was split stays so"},
+		Undo:   Undo{Text: "nothing: a split is permanent"},
 		Inject: func(ctx context.Context) (err error) {
 			at, err = d.admin.SplitRange(ctx, key)
 			return err
@@ -96,7 +97,7 @@ func (d *apiDriver) disconnect() Injection {
 }
 
 const (
-	hotClients = 4
+	hotClients = 4  // number of clients that the fault "hot-key" starts
 	hotOpsMin  = 20 // minimum number of operations for the fault to count as effective
 )
 
@@ -107,7 +108,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 	return Injection{
 		Text:   fmt.Sprintf("%d clients read and write the key %s for %v", hotClients, key, a.Hold),
 		Target: "clients",
-		Undo:   Undo{Text: "nothing: it ends by itself"},
+		Undo:   Undo{Text: "nothing: the clients stop by themselves"},
 		Inject: func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, a.Hold)
 			context.AfterFunc(ctx, cancel)
@@ -123,7 +124,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 			return nil
 		},
 		Effective: func(context.Context) (bool, string) {
-			return n.Load() >= hotOpsMin, fmt.Sprintf("%d operations on it", n.Load())
+			return n.Load() >= hotOpsMin, fmt.Sprintf("%d operations on the key", n.Load())
 		},
 	}
 }

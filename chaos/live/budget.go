@@ -24,15 +24,15 @@ func parsePercent(s string) (float64, error) {
 	return f, nil
 }
 
-// stopShare returns the fraction of failed probe writes, from 0 to 1, at which the run ends early. It returns 0 if the
-// plan has no such condition.
-func (p *Plan) stopShare() (float64, error) {
+// stopThreshold returns the fraction of failed probe writes, from 0 to 1, at which the run ends early. It returns 0 if
+// the plan has no such condition.
+func (p *Plan) stopThreshold() (float64, error) {
 	if p.StopIf.Errors == "" {
 		return 0, nil
 	}
 	f, err := parsePercent(p.StopIf.Errors)
 	if err == nil && f == 0 {
-		err = fmt.Errorf("0%% would end every run")
+		err = fmt.Errorf("a threshold of 0%% would end every run")
 	}
 	if err != nil {
 		return 0, fmt.Errorf("stop-if: %w", err)
@@ -42,13 +42,13 @@ func (p *Plan) stopShare() (float64, error) {
 
 // measurements is the data that budgets are checked against.
 type measurements struct {
-	probes   []history.Op
+	probes   []history.Op // the writes of the probes
 	faults   []history.Fault
 	recovery time.Duration // longest time from an undo until the cluster was healthy
 	ok       int           // acknowledged operations of the workloads
 }
 
-// judge checks the budgets of a plan, in the order of their names. It returns an error if one cannot be parsed.
+// judge checks the budgets of a plan, in the order of their names. It returns an error if a budget cannot be parsed.
 func (m *measurements) judge(budgets map[string]string) (out []report.Budget, err error) {
 	for _, name := range slices.Sorted(maps.Keys(budgets)) {
 		b := report.Budget{Name: name, Limit: budgets[name]}
@@ -61,7 +61,7 @@ func (m *measurements) judge(budgets map[string]string) (out []report.Budget, er
 }
 
 // compare returns the measured value of a budget, and whether it is within the limit. A budget for which nothing was
-// measured counts as broken.
+// measured counts as exceeded.
 func (m *measurements) compare(name, limit string) (value string, kept bool, err error) {
 	probed := len(m.probes) > 0
 	switch parts := strings.Split(name, "."); {
@@ -73,7 +73,7 @@ func (m *measurements) compare(name, limit string) (value string, kept bool, err
 		matches := func(f history.Fault) bool { return f.Name == parts[1] && f.Effective }
 		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), matches))
 		value, kept, err = atMost(m.longestGap(matches), limit)
-		return fmt.Sprintf("%s, of %d", value, n), kept && probed && n > 0, cmp.Or(unknown, err)
+		return fmt.Sprintf("%s in %d faults", value, n), kept && probed && n > 0, cmp.Or(unknown, err)
 	case name == "recovery.max":
 		return atMost(m.recovery, limit)
 	case name == "errors.max":

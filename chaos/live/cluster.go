@@ -58,7 +58,7 @@ type view struct {
 func readView(ctx context.Context, a admin, vars map[uint64]map[string]string) (*view, error) {
 	s, err := a.Status(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("status of the cluster: %w", err)
+		return nil, fmt.Errorf("read the cluster's status: %w", err)
 	}
 	v := &view{status: s}
 	for _, n := range s.Nodes {
@@ -139,5 +139,5 @@ func (c Cluster) answers(ctx context.Context, n Node) bool {
 	return err == nil
 }
 
-// answerTimeout is how long a node has to answer before it counts as silent.
+// answerTimeout is how long a node has to answer before it counts as unresponsive.
 const answerTimeout = 1500 * time.Millisecond

@@ -272,7 +272,7 @@ func testRefusals(t *testing.T, d *demo) {
 		says string
 	}{
 		{nil, 2, "--i-understand"},
-		{[]string{"--dry-run"}, 0, "would lose a quorum"},
+		{[]string{"--dry-run"}, 0, "would lose its quorum"},
 		{[]string{"--i-understand", "--plan", d.write(t, "bad.yaml", "colour: red\n")}, 2, "colour not found"},
 		{[]string{"--i-understand", "--credential", "wrong"}, 5, "credential"},
 		{[]string{"--i-understand", "--plan", d.write(t, "wrong.yaml",

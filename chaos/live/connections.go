@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// connections dials for the run's clients and remembers their connections, so that the fault "disconnect" can close
-// them.
+// connections opens the network connections of the run's clients and keeps track of them, so that the fault
+// "disconnect" can close them.
 type connections struct {
 	mu   sync.Mutex
 	open []net.Conn

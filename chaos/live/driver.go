@@ -10,7 +10,7 @@ import (
 // writing a Driver.
 type Driver interface {
 	Name() string
-	// Can reports whether the driver supports a fault, as far as it can know without trying.
+	// Can reports whether the driver supports a fault, without trying to inject it.
 	Can(fault string) bool
 	// Prepare works out how to inject a fault. It does not change the cluster.
 	Prepare(ctx context.Context, a Aim) (Injection, error)

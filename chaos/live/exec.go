@@ -13,20 +13,20 @@ import (
 	"text/template"
 )
 
-// Template is a fault as commands for sh. In each, {{.ID}}, {{.Host}}, {{.ClientAddress}}, {{.PeerAddress}},
-// {{.HTTPAddress}}, {{.Locality.zone}} and {{.Vars.name}} describe the node, {{.Peers}} lists the other nodes,
-// {{.Seconds}} is the duration of the fault, and {{quote X}} quotes X for the shell.
+// Template defines a fault by commands for sh. In each command, {{.ID}}, {{.Host}}, {{.ClientAddress}},
+// {{.PeerAddress}}, {{.HTTPAddress}}, {{.Locality.zone}} and {{.Vars.name}} describe the node, {{.Peers}} lists the
+// other nodes, {{.Seconds}} is the duration of the fault, and {{quote X}} quotes X for the shell.
 type Template struct {
 	Do    string `yaml:"do"`    // injects the fault
-	Undo  string `yaml:"undo"`  // ends the fault; must be harmless if there is none
+	Undo  string `yaml:"undo"`  // ends the fault; must be harmless if the fault is not active
 	Check string `yaml:"check"` // exits with 0 while the fault lasts; empty: see Injection.Effective
 }
 
-// Exec injects faults by commands that the user writes, for everything that the harness has no driver for.
+// Exec injects faults by running commands that the user writes. It covers the faults that have no built-in driver.
 type Exec struct {
 	Faults map[string]Template `yaml:"faults"` // by the name of the fault
-	// Wrapper is a command line to which each fault command is appended. Its words are templates. Empty: commands run
-	// locally. ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them by sh on the node's host.
+	// Wrapper is a command line to which each fault command is appended. Each of its words is a template. If Wrapper is
+	// empty, the commands run locally. For example, ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them on the node's host.
 	Wrapper []string `yaml:"command"`
 }
 
@@ -61,9 +61,9 @@ func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 	i.Effective = func(ctx context.Context) (bool, string) {
 		out, err := runCommand(ctx, check)
 		if err != nil {
-			return false, "its check: " + err.Error()
+			return false, "the check command failed: " + err.Error()
 		}
-		return true, strings.TrimSpace("its check succeeds " + out)
+		return true, strings.TrimSpace("the check command succeeded " + out)
 	}
 	return i, nil
 }
@@ -94,7 +94,7 @@ func (d *Exec) validate(vars map[string]string) error {
 		PeerAddress: "127.0.0.1:2", HTTPAddress: "127.0.0.1:3", Vars: vars,
 		Locality: map[string]string{"region": "r", "zone": "z", "rack": "k", "host": "h"}}
 	if len(d.Faults) == 0 {
-		return errors.New("it has no faults")
+		return errors.New("no faults are defined")
 	}
 	for _, name := range slices.Sorted(maps.Keys(d.Faults)) {
 		if _, err := findFault(name); err != nil {

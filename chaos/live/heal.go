@@ -14,9 +14,9 @@ const (
 	guardGrace        = 15 * time.Second       // how long a fault may be overdue until the guard acts
 )
 
-// Heal undoes all faults that are open in a journal, the newest first, and records each as closed. If an undo fails,
-// its fault stays open, and the others are undone anyway. Heal is idempotent. It fails with ErrInUse while the run is
-// in progress.
+// Heal undoes all faults that a journal lists as open (not yet undone), the newest first, and records each as closed.
+// If an undo fails, its fault stays open, and the others are undone anyway. Heal is idempotent. It fails with ErrInUse
+// while the run is in progress.
 func Heal(ctx context.Context, path string, log io.Writer) error {
 	if _, err := os.Stat(path); err != nil {
 		return fmt.Errorf("journal: %w", err)
@@ -44,9 +44,9 @@ func undoOne(ctx context.Context, j *Journal, o *OpenFault, log io.Writer) error
 	return j.End(o.ID, "healed")
 }
 
-// Guard watches a run from another process. While the run lives, Guard undoes faults that are long overdue, in case
-// the run hangs. When the run dies, it undoes all faults that are left. parent is a pipe that the run holds open.
-// Guard returns after the run has ended, or when ctx ends.
+// Guard watches a run from another process. While the run lives, Guard undoes faults that are long overdue, in case the
+// run hangs. When the run dies, Guard undoes all faults that are left. parent is a pipe that the run holds open, so EOF
+// means that the run has ended. Guard returns after the run has ended, or when ctx ends.
 func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) error {
 	gone := make(chan struct{})
 	go func() { // ends with the run, because the kernel then closes the pipe
@@ -84,8 +84,9 @@ func healRemaining(ctx context.Context, path string, log io.Writer) error {
 	}
 }
 
-// healOverdue undoes overdue faults without closing them in the journal: the run holds the journal, and if it is
-// alive it undoes them again. undone holds the ids of the faults that earlier calls have undone.
+// healOverdue undoes overdue faults without closing them in the journal, because the run has the journal locked. If the
+// run resumes, it undoes these faults a second time, which is harmless (I2). undone holds the ids of the faults that
+// earlier calls have undone.
 func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.Writer) error {
 	open, err := ReadJournal(path)
 	if err != nil {

@@ -22,10 +22,10 @@ type activeFault struct {
 	Injection
 	id        int    // number in the journal
 	effective bool   // true if the fault had a visible effect
-	evidence  string // the observation that shows whether it had
+	evidence  string // the observation on which effective is based
 }
 
-// inject injects one fault, holds it, and undoes it. If ctx ends, the undo comes early.
+// inject injects one fault, waits for its hold time, and undoes it. If ctx ends, inject undoes the fault early.
 func (r *run) inject(ctx context.Context, s *planned) {
 	rnd := rand.New(rand.NewPCG(s.seed, 2))
 	v, nodes, reason := r.reserve(ctx, s, rnd)
@@ -74,7 +74,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	_ = pause(ctx, time.Until(until)) // if ctx ends, undo early
 	for _, i := range active {
 		if effective, why := i.Effective(context.WithoutCancel(ctx)); effective || !i.effective {
-			i.effective, i.evidence = effective, why // the later evidence is better
+			i.effective, i.evidence = effective, why // newer evidence wins, but a seen effect stays
 		}
 		f.Effective = f.Effective && i.effective
 		f.Evidence = join(f.Evidence, i.evidence)
@@ -87,6 +87,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	r.work.Report.Faults = append(r.work.Report.Faults, f)
 }
 
+// join joins two texts with a comma, unless one of them is empty.
 func join(a, b string) string {
 	if a == "" || b == "" {
 		return a + b
@@ -94,12 +95,14 @@ func join(a, b string) string {
 	return a + ", " + b
 }
 
+// aim returns the Aim for injecting fault s into node n.
 func (v *view) aim(s *planned, n Node, rnd *rand.Rand) Aim {
 	peers := v.find(func(o Node) bool { return o.ID != n.ID })
 	return Aim{Fault: s.fault.Name, Node: n, Peers: peers, Hold: s.Hold, view: v, rand: rnd}
 }
 
-// reserve waits until the fault is safe, and chooses its nodes. If it gives up, it returns the reason.
+// reserve chooses the nodes for a fault and marks them as busy. It retries for up to reserveTimeout, for example while
+// the fault would cost a range its quorum. If reserve gives up, it returns the reason.
 func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 	v *view, nodes []Node, reason string,
 ) {
@@ -111,8 +114,9 @@ func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 		} else if nodes, reason = r.tryReserve(v, s, rnd); reason == "" {
 			return v, nodes, ""
 		}
-		hopeless := s.target.Kind == nemesis.All && s.fault.RisksQuorum && !r.p.AllowQuorumLoss
-		if hopeless || time.Now().After(until) || pause(ctx, pollInterval) != nil {
+		// Waiting cannot help if the fault takes all nodes out of service.
+		neverSafe := s.target.Kind == nemesis.All && s.fault.RisksQuorum && !r.p.AllowQuorumLoss
+		if neverSafe || time.Now().After(until) || pause(ctx, pollInterval) != nil {
 			return nil, nil, reason
 		}
 	}
@@ -132,7 +136,7 @@ func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 	}
 	keepQuorum := len(nodes) > 0 && s.fault.RisksQuorum && !r.p.AllowQuorumLoss
 	if lost := v.quorumLoss(busy); keepQuorum && lost != "" {
-		return nil, "it would lose a quorum: " + lost
+		return nil, "a range would lose its quorum: " + lost
 	}
 	if i := slices.IndexFunc(nodes, func(n Node) bool { return r.mu.busy[n.ID] }); i >= 0 {
 		return nil, fmt.Sprintf("%v has another fault", nodes[i])
@@ -150,9 +154,10 @@ func (r *run) free(nodes []Node) {
 	}
 }
 
-// release makes nodes available for other faults. If their fault took them out of service, it first waits until the
-// cluster is healthy again, recoveryTimeout has passed, or ctx ends. Giving up is safe, because reserve checks the
-// quorums before each fault. The measurement of the recovery continues after recoveryTimeout.
+// release makes nodes available for other faults. If their fault took them out of service, release first waits until
+// the cluster is healthy again or ctx ends, and records how long the recovery took. After recoveryTimeout the nodes
+// become available anyway, while the measurement goes on. This is safe, because reserve checks the quorums before each
+// fault.
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	free := sync.OnceFunc(func() { r.free(nodes) })
 	defer free()
@@ -171,8 +176,8 @@ func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	r.mu.recovering = r.mu.recovering || !recovered // carryOut then completes the measurement
 }
 
-// measureRecovery waits until the cluster is healthy and settleTime has passed. It returns the time until the last
-// reported problem. ok is false if ctx ended first.
+// measureRecovery waits until the cluster is healthy and settleTime has passed. took is the time from the call until
+// the last poll that found a problem. ok is false if ctx ended first.
 func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
 	begin := time.Now()
 	for {
@@ -224,7 +229,7 @@ func (r *run) checkSilent(n Node, all bool) func(context.Context) (bool, string)
 		ctx, cancel := context.WithTimeout(ctx, 2*answerTimeout)
 		defer cancel()
 		if _, err := r.admin.Status(ctx); err != nil {
-			return false, fmt.Sprintf("no node answers, so the silence of %v proves nothing", n)
+			return false, fmt.Sprintf("no node answers, so the effect on %v cannot be confirmed", n)
 		}
 		return true, fmt.Sprintf("%v does not answer, others do", n)
 	}
@@ -240,7 +245,7 @@ func (r *run) end(ctx context.Context, s *planned, i *activeFault) {
 	for range undoAttempts {
 		err := i.Undo.Do(ctx)
 		if err == nil {
-			err = r.journal.End(i.id, "its time was over")
+			err = r.journal.End(i.id, "its hold time was over")
 		}
 		if err == nil {
 			r.mu.Lock()
@@ -267,7 +272,7 @@ func (r *run) skip(s *planned, reason string) {
 
 // watchStopIf ends the run when too many of the probes' writes are not acknowledged.
 func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
-	share, err := r.p.stopShare()
+	share, err := r.p.stopThreshold()
 	if err != nil || share == 0 {
 		return
 	}
@@ -286,8 +291,8 @@ func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
 	}
 }
 
-// startGuard starts the guard process. Its standard input stays open until release is called, or until this process
-// dies and the kernel closes it; then the guard finishes.
+// startGuard starts the guard process. The guard finishes when its standard input is closed. That happens when release
+// is called, or when this process dies.
 func startGuard(argv []string) (release func() error, err error) {
 	cmd := inOwnSession(argv)
 	in, err := cmd.StdinPipe()
@@ -301,7 +306,7 @@ func startGuard(argv []string) (release func() error, err error) {
 	}
 	return func() error {
 		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
-			return fmt.Errorf("the guard: %w: %s", err, strings.TrimSpace(stderr.String()))
+			return fmt.Errorf("the guard process failed: %w: %s", err, strings.TrimSpace(stderr.String()))
 		}
 		return nil
 	}, nil

@@ -37,8 +37,8 @@ type journalLine struct {
 	How    string     `json:"how,omitempty"`    // with Closed: why the fault was undone
 }
 
-// Journal is the record on disk of the faults that must be undone. A fault is in it, synced, before it is injected
-// (I1).
+// Journal is the record on disk of the faults that must be undone. Each fault is recorded and synced before it is
+// injected (I1).
 type Journal struct {
 	f *os.File // exclusively locked until Close
 

@@ -24,8 +24,9 @@ type Plan struct {
 	WarmUp   time.Duration `yaml:"warm-up"`
 	// Workloads are names from package workload.
 	Workloads []string `yaml:"workloads"`
-	// Rate is the number of workload operations per second of all clients together, in an open loop. In addition,
-	// probes measure availability by writing to each of the run's ranges 20 times per second.
+	// Rate is the number of workload operations per second, for all clients together. The load is an open loop: operations
+	// start on a schedule, so slow answers do not lower the target rate. In addition, probes measure availability by
+	// writing to each of the run's ranges 20 times per second.
 	Rate float64 `yaml:"rate"`
 	// Ranges is how many ranges the run's keys are split into before it begins. Default 4; -1: no split.
 	Ranges int `yaml:"ranges"`
@@ -37,12 +38,16 @@ type Plan struct {
 	Nodes map[uint64]map[string]string `yaml:"nodes"`
 	// Faults to inject.
 	Faults FaultPlan `yaml:"faults"`
-	// Budgets are limits that the run must keep: gap.max, gap.FAULT.max, recovery.max (durations), errors.max (a
-	// percentage), ops.min.
+	// Budgets are limits that the run must stay within, by name:
+	//   - gap.max: the longest time without an acknowledged write of a probe (a duration).
+	//   - gap.FAULT.max: the same, but only during and shortly after the faults named FAULT.
+	//   - recovery.max: the longest time from an undo until the cluster is healthy (a duration).
+	//   - errors.max: the share of the probes' writes that are not acknowledged (a percentage).
+	//   - ops.min: the minimum number of acknowledged workload operations.
 	Budgets map[string]string `yaml:"budgets"`
 	// StopIf is the condition that ends the run early.
 	StopIf StopIf `yaml:"stop-if"`
-	// AllowQuorumLoss permits faults that take a range's majority away.
+	// AllowQuorumLoss permits faults that leave a range without a quorum.
 	AllowQuorumLoss bool `yaml:"allow-quorum-loss"`
 }
 
@@ -65,12 +70,12 @@ type FaultPlan struct {
 	Script []Step `yaml:"script"`
 }
 
-// Swarm draws random faults.
+// Swarm describes a sequence of random faults.
 type Swarm struct {
-	Every   time.Duration `yaml:"every"` // mean time from the end of one fault to the next
-	Hold    time.Duration `yaml:"hold"`  // mean duration of a fault
-	Allow   []string      `yaml:"allow"` // fault names; empty: all supported ones that lose no data
-	Targets []string      `yaml:"targets"`
+	Every   time.Duration `yaml:"every"`   // mean time from the end of one fault to the next
+	Hold    time.Duration `yaml:"hold"`    // mean duration of a fault
+	Allow   []string      `yaml:"allow"`   // fault names; empty: all supported ones that lose no data
+	Targets []string      `yaml:"targets"` // see nemesis.ParseTarget; default: one, leader, placement
 }
 
 // Step is one fault of a script.
@@ -93,8 +98,8 @@ func Suites() []string { return []string{"smoke", "failover", "soak", "all"} }
 const (
 	holdMax     = 10 * time.Minute // longest duration of a fault
 	durationMax = 7 * 24 * time.Hour
-	probeRate   = 20 // writes a second for each range
-	probesMax   = 64 // maximum of Plan.Ranges
+	probeRate   = 20 // writes per second of each probe
+	rangesMax   = 64 // maximum of Plan.Ranges
 )
 
 // applySuite fills in the defaults of the plan's suite.
@@ -149,7 +154,7 @@ func (p Plan) Complete() (Plan, error) {
 		p.StopIf.For = cmp.Or(p.StopIf.For, 30*time.Second)
 	}
 	_, budgetErr := (&measurements{}).judge(p.Budgets)
-	_, stopErr := p.stopShare()
+	_, stopErr := p.stopThreshold()
 	return p, cmp.Or(
 		p.checkSizes(), p.checkWorkloads(), p.checkFaults(), p.checkDrivers(), budgetErr, stopErr)
 }
@@ -160,8 +165,8 @@ func (p *Plan) checkSizes() error {
 		return fmt.Errorf("duration %v or warm-up %v is out of bounds", p.Duration, p.WarmUp)
 	case p.Rate < 1 || p.Rate > 1e6:
 		return fmt.Errorf("rate %v is out of bounds", p.Rate)
-	case p.Ranges < -1 || p.Ranges > probesMax:
-		return fmt.Errorf("ranges: %d is not between -1 and %d", p.Ranges, probesMax)
+	case p.Ranges < -1 || p.Ranges > rangesMax:
+		return fmt.Errorf("ranges: %d is not between -1 and %d", p.Ranges, rangesMax)
 	case p.StopIf.For < 0 || p.StopIf.For > time.Hour:
 		return fmt.Errorf("stop-if: %v is out of bounds", p.StopIf.For)
 	case (p.Tenant.Name == "") != (p.Tenant.Credential == ""):
@@ -191,7 +196,7 @@ func (p *Plan) checkFaults() error {
 		return nil
 	}
 	if s.Every < time.Second || s.Hold <= 0 || s.Hold > holdMax/2 {
-		return fmt.Errorf("swarm: every %v for %v is out of bounds", s.Every, s.Hold)
+		return fmt.Errorf("swarm: every (%v) or hold (%v) is out of bounds", s.Every, s.Hold)
 	}
 	for _, name := range s.Allow {
 		if _, err := findFault(name); err != nil {
@@ -213,7 +218,7 @@ func findFault(name string) (nemesis.Fault, error) {
 		return f, fmt.Errorf("unknown fault %q: vipkv chaos faults lists them", name)
 	}
 	if f.Name != name {
-		return f, fmt.Errorf("fault %q is called %s here", name, f.Name)
+		return f, fmt.Errorf("fault %q is an alias: use the name %s", name, f.Name)
 	}
 	return f, nil
 }

@@ -22,7 +22,7 @@ func TestPlanRefuses(t *testing.T) {
 		"workload":         {Plan{Workloads: []string{"chess"}}, "no workload"},
 		"workload twice":   {Plan{Workloads: []string{"set", "set"}}, "twice"},
 		"fault":            {Plan{Faults: FaultPlan{Script: []Step{{Fault: "earthquake"}}}}, "step 1"},
-		"other name":       {Plan{Faults: FaultPlan{Script: []Step{{Fault: "crash"}}}}, "is called kill here"},
+		"other name":       {Plan{Faults: FaultPlan{Script: []Step{{Fault: "crash"}}}}, "use the name kill"},
 		"target":           {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Target: "two"}}}}, "unknown target"},
 		"wrong target":     {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Target: "range"}}}}, "does not support the target"},
 		"too long":         {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Hold: time.Hour}}}}, "out of bounds"},
@@ -133,8 +133,8 @@ func TestBudgets(t *testing.T) {
 	}
 	want := map[string]report.Budget{
 		"gap.max":       {Value: "16.8s", OK: true},
-		"gap.kill.max":  {Value: "16.8s, of 2", OK: false},
-		"gap.pause.max": {Value: "0s, of 0", OK: false}, // nothing was measured: not kept
+		"gap.kill.max":  {Value: "16.8s in 2 faults", OK: false},
+		"gap.pause.max": {Value: "0s in 0 faults", OK: false}, // nothing was measured: not kept
 		"errors.max":    {Value: "12.50%", OK: true},
 		"recovery.max":  {Value: "2s", OK: false},
 		"ops.min":       {Value: "7", OK: true},

@@ -12,7 +12,7 @@ import (
 // implements workload.Workload.
 type probe struct {
 	keys  []string
-	count []int // values written to each key
+	count []int // number of values written to each key
 }
 
 const probeName = "probe"

@@ -25,7 +25,8 @@ type ProcessID struct {
 // errGone reports that a process has ended.
 var errGone = errors.New("the process has ended")
 
-// state returns the state of exactly this process (R, S, D or T), or errGone if it has ended.
+// state returns the process's state letter from /proc, such as R, S, D or T. It returns errGone if the process has
+// ended, even if another process now has its PID.
 func (p *ProcessID) state() (byte, error) {
 	var stat procfs.ProcStat
 	process, err := procfs.NewProc(p.PID)
@@ -105,14 +106,15 @@ func socketAt(at netip.AddrPort) string {
 
 // kernelIP parses an address from /proc/net/tcp: 32-bit words, each with its bytes reversed.
 func kernelIP(s string) net.IP {
-	ip, _ := hex.DecodeString(s) // an incomplete address equals no other
+	ip, _ := hex.DecodeString(s) // a malformed address decodes partly and matches nothing
 	for word := range slices.Chunk(ip, 4) {
 		slices.Reverse(word)
 	}
 	return ip
 }
 
-// findOwner returns the process that has a file open, among the processes that this user may inspect.
+// findOwner returns the process that has a file descriptor with the given link target, such as "socket:[123]". It sees
+// only the processes that this user may inspect.
 func findOwner(link string) (ProcessID, error) {
 	all, err := procfs.AllProcs()
 	for _, p := range all {

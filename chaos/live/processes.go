@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	killTimeout = 10 * time.Second
+	killTimeout = 10 * time.Second // for a process to end after SIGKILL
 	stopTimeout = 30 * time.Second // for a graceful shutdown
 )
 

@@ -7,8 +7,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// quorumLoss names a range that would have no quorum if the given nodes failed too, or returns "". A range without a
-// known leader counts as lost.
+// quorumLoss names a range that would have no quorum if the given nodes failed in addition to those that are already
+// down, or returns "". A range without a known leader counts as having no quorum.
 func (v *view) quorumLoss(away map[uint64]bool) string {
 	for _, r := range v.ranges {
 		if reason := v.rangeQuorumLoss(r, away); reason != "" {

@@ -15,7 +15,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/report"
 )
 
-// opsMin is the number of acknowledged operations that a verdict needs.
+// opsMin is the minimum number of acknowledged operations for a run to pass.
 const opsMin = 100
 
 // describe adds to the report the facts known before the run.
@@ -30,7 +30,7 @@ func (r *run) describe(v *view) {
 	rep.AddFact("cluster", "%s, version %s, %d nodes",
 		v.status.ClusterId, v.status.Version, len(v.nodes))
 	rep.AddFact("workloads", "%s", strings.Join(r.p.Workloads, ", "))
-	rep.AddFact("rate", "%v operations a second; %d probes a second of each of %d keys",
+	rep.AddFact("rate", "%v operations a second; %d probe writes a second to each of %d keys",
 		r.p.Rate, probeRate, r.probeKeys())
 	rep.AddFact("harness", "%s/%s, %d CPUs", runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 	rep.AddFact("tenant", "%s", r.tenantName)
@@ -44,6 +44,7 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 	defer cancel()
 	rep.AddProblem(r.probes.Final(ctx))
 	m := &measurements{faults: rep.Faults, recovery: r.mu.recovery, ok: history.CountAll(rep.Ops).OK}
+	// The probes have their own clock. shift converts their times to the clock of the workloads.
 	probes, shift := r.probes.Ops(), r.probes.Began.Sub(r.work.Began).Nanoseconds()
 	for i := range probes {
 		probes[i].Invoke, probes[i].Return = probes[i].Invoke+shift, probes[i].Return+shift
@@ -52,7 +53,7 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 		}
 	}
 	rep.Ops, rep.Group = append(rep.Ops, probes...), groupOf
-	// This checker finds a lost write of a probe: the final read then has an older version.
+	// If a write of a probe was lost, the final read returns an older version, and this checker reports it.
 	rep.Verdicts = append(rep.Verdicts, check.NewTimestamps(check.TimestampOptions{}).Check(probes))
 	rep.AddFact("probes saw", "%v", history.CountAll(probes))
 	rep.AddFact("recovery", "%v at most, from an undo until the cluster was healthy",

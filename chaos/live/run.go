@@ -20,7 +20,7 @@ import (
 )
 
 // ErrNotConfirmed means that the plan is disruptive and Options.Confirmed is not set.
-var ErrNotConfirmed = errors.New("this plan breaks things in the cluster")
+var ErrNotConfirmed = errors.New("this plan disrupts the cluster")
 
 // UnhealthyError means that the cluster is not healthy at the start.
 type UnhealthyError struct{ Err error }
@@ -46,7 +46,7 @@ type Options struct {
 	// Guard is the command line of the guard, a process that undoes the faults if the run dies or hangs. That process
 	// must call the function Guard with the journal's path and its own standard input. Empty: no guard.
 	Guard []string
-	// Drivers take precedence over those of the plan.
+	// Drivers are additional drivers. They take precedence over those of the plan.
 	Drivers []Driver
 	// Progress receives human-readable messages. Nil: they are discarded.
 	Progress io.Writer
@@ -60,7 +60,7 @@ const (
 	healTimeout      = 2 * time.Minute        // for the cluster to become healthy after the last fault
 	finalTimeout     = time.Minute            // for the final reads
 	pollInterval     = 500 * time.Millisecond // between two reads of the cluster's state
-	reserveTimeout   = 20 * time.Second       // for a moment when a fault endangers no quorum
+	reserveTimeout   = 20 * time.Second       // to wait until a fault endangers no quorum
 	settleTime       = 3 * time.Second        // for the cluster's status to reflect an undo
 	effectTimeout    = 3 * time.Second        // for a fault to show its effect
 	stopIfInterval   = time.Second            // between two checks of Plan.StopIf
@@ -84,7 +84,7 @@ type run struct {
 	work       *Session                  // the workloads, whose history is checked
 	probes     *load.Load                // the writes that measure availability
 
-	releases sync.WaitGroup // goroutines that wait until the nodes of a past fault are healthy
+	releases sync.WaitGroup // goroutines that run release
 
 	mu struct { // also guards work.Report while faults are injected
 		sync.Mutex

@@ -31,7 +31,8 @@ const (
 	stepHold       = 8 * time.Second  // default duration of a fault in a script
 )
 
-// schedule lists all faults of a run by time. The result depends only on the plan, its seed and the drivers.
+// schedule returns all faults of a run, ordered by time, and extends p.Duration to cover them. The result depends only
+// on the plan, its seed and the drivers.
 func (p *Plan) schedule(drivers []Driver) ([]planned, error) {
 	script := p.Faults.Script
 	if len(script) == 0 && p.Faults.Swarm == nil {
@@ -76,7 +77,7 @@ func (s Step) parse() (p planned, err error) {
 	case !slices.Contains(p.fault.Targets, p.target.Kind):
 		err = fmt.Errorf("fault %s does not support the target %q", s.Fault, s.Target)
 	case s.At < 0 || s.Hold < 0 || s.Hold > holdMax:
-		err = fmt.Errorf("at %v for %v is out of bounds (at most %v)", s.At, s.Hold, holdMax)
+		err = fmt.Errorf("at (%v) or hold (%v, at most %v) is out of bounds", s.At, s.Hold, holdMax)
 	}
 	return p, err
 }
@@ -114,26 +115,26 @@ func (p *Plan) suiteScript(drivers []Driver) (steps []Step) {
 	return steps
 }
 
-// swarm draws faults one after the other. All end before Duration is over.
+// swarm returns random faults that do not overlap in time. All end before p.Duration is over.
 func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 	s := p.Faults.Swarm
-	var pick []nemesis.Fault
+	var candidates []nemesis.Fault
 	for _, f := range nemesis.Faults() {
 		named := slices.Contains(s.Allow, f.Name)
 		if named && driverFor(f.Name, drivers) == nil {
 			return nil, fmt.Errorf("no driver of the plan injects %s", f.Name)
 		}
 		if named || len(s.Allow) == 0 && !f.LosesData && driverFor(f.Name, drivers) != nil {
-			pick = append(pick, f)
+			candidates = append(candidates, f)
 			if f.RisksQuorum { // four times as often, because such faults find more bugs
-				pick = append(pick, f, f, f)
+				candidates = append(candidates, f, f, f)
 			}
 		}
 	}
-	around := func(d time.Duration) time.Duration { return d/2 + time.Duration(r.Int64N(int64(d))) }
-	for at := around(s.Every) / 2; ; at += around(s.Every) {
-		f := pick[r.IntN(len(pick))]
-		step := Step{At: at, Fault: f.Name, Target: drawTarget(f, s.Targets, r), Hold: around(s.Hold)}
+	jitter := func(d time.Duration) time.Duration { return d/2 + time.Duration(r.Int64N(int64(d))) }
+	for at := jitter(s.Every) / 2; ; at += jitter(s.Every) {
+		f := candidates[r.IntN(len(candidates))]
+		step := Step{At: at, Fault: f.Name, Target: drawTarget(f, s.Targets, r), Hold: jitter(s.Hold)}
 		if step.At+step.Hold > p.Duration {
 			return out, nil
 		}
@@ -142,7 +143,8 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 	}
 }
 
-// drawTarget draws a target that both the swarm and the fault allow. Without one it takes the fault's default.
+// drawTarget returns a random target that is in allowed and that the fault supports. If there is none, it returns the
+// fault's default target.
 func drawTarget(f nemesis.Fault, allowed []string, r *rand.Rand) string {
 	var both []string
 	for _, t := range allowed {

@@ -27,10 +27,10 @@ type SessionConfig struct {
 	Load load.Config
 	// Timeout limits each call of Await, and the final reads. Required.
 	Timeout time.Duration
-	// MinOK is the number of operations that must succeed for a verdict.
+	// MinOK is the minimum number of successful operations for the run to pass.
 	MinOK int
-	// Audit makes Finish compare all stored versions with the history. The session must then be so short that the
-	// cluster collects no old versions.
+	// Audit makes Finish compare all stored versions with the history. The session must then be short enough that the
+	// cluster does not garbage-collect any of its versions.
 	Audit bool
 }
 
@@ -66,7 +66,8 @@ func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
 	return s, err
 }
 
-// Await waits for the given numbers of successful operations and writes, counted since the given time.
+// Await waits until enough operations have succeeded since from, a time returned by Now. The parameter ok is the
+// minimum number of all operations, and writes is the minimum number of writes.
 func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
 	enough := func() bool { return s.Since(from).OK >= ok && s.Since(from).Writes >= writes }
 	if !observe.Poll(ctx, s.cfg.Timeout, enough) {

@@ -19,6 +19,7 @@ func (r *run) probeKeys() int { return max(1, r.p.Ranges) }
 
 // openTenant returns a client of one of the run's tenants. It creates the tenant, unless the plan names it.
 func (r *run) openTenant(ctx context.Context, name string) (cl *client.Client, err error) {
+	// The session asks for the main tenant by its default name, but the plan may name another one.
 	if name == "chaos-"+r.id {
 		name = r.tenantName
 	}
@@ -87,7 +88,8 @@ func (r *run) startLoad(ctx context.Context) (err error) {
 	return err
 }
 
-// sampleKey returns a random key of a workload with plain keys, in the run's own tenant.
+// sampleKey returns a random key that the workloads have used in the run's main tenant. It ignores streams. If there is
+// no such key yet, it makes one up.
 func (r *run) sampleKey(rnd *rand.Rand) string {
 	var keys []string
 	for _, op := range r.work.Ops() {

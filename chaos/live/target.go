@@ -44,7 +44,7 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 	if nodes := v.find(match); len(nodes) > 0 {
 		return nodes, nil
 	}
-	return nil, fmt.Errorf("no node is known as the target %s", t)
+	return nil, fmt.Errorf("no node matches the target %s", t)
 }
 
 // rangesOf returns the ranges that hold keys of a tenant.

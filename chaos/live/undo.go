@@ -69,7 +69,7 @@ func runCommand(ctx context.Context, argv []string) (string, error) {
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	text := strings.TrimSpace(string(out[:min(len(out), outputMax)]))
-	// the command succeeded, but a process that it started keeps the output open
+	// ErrWaitDelay means that the command succeeded, but a process that it started keeps the output open.
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil
 	}
