@@ -38,7 +38,7 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, er
 func (c *Cluster) searchAll(secret []byte) error {
 	var errs []error
 	for _, n := range c.Nodes() {
-		onDisk, diskErr := c.boxes[n].disk.Search(secret)
+		onDisk, diskErr := c.machines[n].disk.Search(secret)
 		log, logErr := os.ReadFile(c.Log(n))
 		errs = append(errs, diskErr, logErr)
 		if inLog := bytes.Count(log, secret); onDisk+inLog > 0 {

@@ -16,8 +16,8 @@ import (
 
 const diskBytes = 1 << 30 // of each node; image files are sparse
 
-// box is the machine of one node.
-type box struct {
+// machine holds the disk and the control groups of one node's emulated machine.
+type machine struct {
 	disk  *disk.Disk
 	group *limits.Group
 }
@@ -27,18 +27,18 @@ type Cluster struct {
 	*proc.Cluster
 	Net *netns.Network
 
-	dir   string
-	boxes map[int]*box // by node number
-	gone  map[int]bool // nodes that are lost for good
+	dir      string
+	machines map[int]*machine // by node number
+	gone     map[int]bool     // nodes that the fault "wipe" has removed permanently
 }
 
-// Probe returns an error if this machine lacks something that a Cluster needs. The program must run in a sandbox.
+// Probe returns an error if this host lacks something that a Cluster needs. The program must run in a sandbox.
 func Probe() error { return errors.Join(netns.Probe(), disk.Probe(), limits.Probe()) }
 
-// New creates a cluster, starts it, and waits until it is healthy. After an error there is nothing to close.
-// New sets o.Site. seed determines which packets are lost.
+// New creates a cluster, starts it, and waits until it is healthy. If New fails, it closes the cluster itself. New
+// overrides o.Site. seed determines which packets are lost.
 func New(ctx context.Context, o proc.Options, seed uint64) (c *Cluster, err error) {
-	c = &Cluster{dir: o.Dir, boxes: map[int]*box{}, gone: map[int]bool{}}
+	c = &Cluster{dir: o.Dir, machines: map[int]*machine{}, gone: map[int]bool{}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -58,38 +58,38 @@ func (c *Cluster) site(n int) (s proc.Site, err error) {
 	if err := c.Net.AddHost(host); err != nil {
 		return s, err
 	}
-	b := &box{}
-	c.boxes[n] = b
-	b.disk, err = disk.New(filepath.Join(c.dir, "disk"+strconv.Itoa(n)), diskBytes)
+	m := &machine{}
+	c.machines[n] = m
+	m.disk, err = disk.New(filepath.Join(c.dir, "disk"+strconv.Itoa(n)), diskBytes)
 	if err != nil {
 		return s, err
 	}
-	if b.group, err = limits.New("node" + strconv.Itoa(n)); err != nil {
+	if m.group, err = limits.New("node" + strconv.Itoa(n)); err != nil {
 		return s, err
 	}
 	return proc.Site{
-		IP: c.Net.Addr(host).String(), Data: filepath.Join(b.disk.Path(), "data"),
-		Enter: func() error { return errors.Join(b.group.Enter(), c.Net.Enter(host)) },
+		IP: c.Net.Addr(host).String(), Data: filepath.Join(m.disk.Path(), "data"),
+		Enter: func() error { return errors.Join(m.group.Enter(), c.Net.Enter(host)) },
 	}, nil
 }
 
 // Close thaws frozen disks, kills all processes, and removes the machines.
 func (c *Cluster) Close() error {
 	var errs []error
-	for _, b := range c.boxes {
-		if b.disk != nil {
-			errs = append(errs, b.disk.Thaw())
+	for _, m := range c.machines {
+		if m.disk != nil {
+			errs = append(errs, m.disk.Thaw())
 		}
 	}
 	if c.Cluster != nil {
 		errs = append(errs, c.Cluster.Close())
 	}
-	for _, b := range c.boxes {
-		if b.disk != nil {
-			errs = append(errs, b.disk.Close())
+	for _, m := range c.machines {
+		if m.disk != nil {
+			errs = append(errs, m.disk.Close())
 		}
-		if b.group != nil {
-			errs = append(errs, b.group.Close())
+		if m.group != nil {
+			errs = append(errs, m.group.Close())
 		}
 	}
 	if c.Net != nil {
@@ -98,7 +98,7 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// Nodes returns the nodes that are not lost for good.
+// Nodes returns all nodes that have not been removed permanently, whether or not they are running.
 func (c *Cluster) Nodes() (out []int) {
 	for n := 1; n <= c.Len(); n++ {
 		if !c.gone[n] {
@@ -113,15 +113,14 @@ func (c *Cluster) Others(n int) []int {
 	return slices.DeleteFunc(c.Nodes(), func(o int) bool { return o == n })
 }
 
-// WaitReady waits until all nodes that are not lost for good are live, and all ranges have a leader and all their
-// replicas.
+// WaitReady waits until all nodes listed by Nodes are live, and all ranges have a leader and all their replicas.
 func (c *Cluster) WaitReady(ctx context.Context) error { return c.WaitHealthy(ctx, len(c.Nodes())) }
 
 // restartExited restarts the nodes that have exited. If exits were not expected, it returns an error instead.
 func (c *Cluster) restartExited(expected bool) error {
 	for _, n := range slices.DeleteFunc(c.Nodes(), c.Running) {
 		if !expected {
-			return errors.Join(fmt.Errorf("node %d has ended", n), c.WaitEnded(0, n))
+			return errors.Join(fmt.Errorf("node %d has exited unexpectedly", n), c.WaitEnded(0, n))
 		}
 		if err := c.Start(n); err != nil {
 			return err

@@ -16,8 +16,8 @@ import (
 // readyTimeout is how long a started node may take until it serves.
 const readyTimeout = 5 * time.Minute
 
-// unmount restarts a node with --init while its disk is not mounted, so that it finds an empty directory. This happens
-// to an operator who has left --init in the command line since the cluster was created.
+// unmount restarts a node with --init while its disk is not mounted, so that it finds an empty directory. In
+// production, this happens if a mount fails and the operator has never removed --init from the command line.
 func unmount(_ context.Context, in *injection) error {
 	n, d := in.node, in.disk
 	if err := in.c.Kill(n); err != nil {
@@ -53,8 +53,8 @@ func twin(ctx context.Context, in *injection) error {
 	if err := cmp.Or(in.c.Kill(n), in.c.CopyNode(n), in.c.Start(n)); err != nil {
 		return err
 	}
-	what := fmt.Sprintf("node %d serves", n)
-	err := observe.WaitFor(ctx, readyTimeout, what, func() (string, error) {
+	label := fmt.Sprintf("wait until node %d serves", n)
+	err := observe.WaitFor(ctx, readyTimeout, label, func() (string, error) {
 		reason, err := proc.NotReadyReason(ctx, http.DefaultTransport, in.c.HTTP(n))
 		if err != nil {
 			reason = err.Error()
@@ -73,7 +73,7 @@ func twin(ctx context.Context, in *injection) error {
 		// Other reasons, such as "the node is starting", do not show that the cluster has refused the process.
 		refused := strings.Contains(reason, "another process")
 		in.setEffect(refused, "the second process waits: %s", cmp.Or(reason, fmt.Sprint(err)))
-		return nil // after an error, it may not listen yet
+		return nil // ignore err: the second process may not be listening yet
 	})
 	return errors.Join(err, second.Close())
 }

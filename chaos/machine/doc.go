@@ -2,15 +2,17 @@
 // those machines. Each node has a network namespace behind a router (package netns), a disk that can lose power
 // (package disk), and control groups (package limits).
 //
-// It needs neither virtual machines nor a container engine. All nodes share the host's clock, and not every host has
-// the device mapper, which could make single disk operations fail. Package proc tests wrong clocks and failing
-// operations instead, with the build that has fault points. There is no fault that flips bits in packets, because TCP's
-// checksum turns them into losses.
+// The package needs neither virtual machines nor a container engine. Some faults are not available here. Clocks cannot
+// be skewed, because all nodes share the host's clock. Single disk operations cannot be made to fail, because that
+// needs the device mapper, which not every host has. Package proc tests both instead, with a vipkv binary built with
+// the tag chaos. There is no fault that flips bits in packets, because TCP's checksum turns them into losses.
 //
-// The life of one fault. (1) Cluster.Run starts the workloads in a live.Session and chooses the nodes; (2)
-// Cluster.Inject starts the fault, holds it, collects the evidence of its effect, ends it, removes all rules of the
-// network, and restarts the nodes that the fault was allowed to end; (3) the cluster must become healthy by itself; (4)
-// the session judges the history. If the fault had no visible effect, the run is void: it proves nothing.
+// The life of one fault:
+//  1. Cluster.Run starts the workloads in a live.Session, and chooses the nodes to hit.
+//  2. Cluster.Inject starts the fault, keeps it active for some time (holds it), collects evidence of its effect, and
+//     ends it. Then it restores the network, and restarts any nodes that have exited, if the fault allows exits.
+//  3. The cluster must become healthy by itself.
+//  4. The session checks the history. If the fault had no visible effect, the run is void: it proves nothing.
 //
 // All resources are released when the program ends: see packages sandbox and disk. A Cluster must be used by one
 // goroutine.

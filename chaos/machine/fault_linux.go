@@ -14,7 +14,8 @@ import (
 // Fault is one way to break machines.
 type Fault struct {
 	Name string
-	// LastRoundOnly marks a fault that changes the cluster permanently, so a long run injects it only at the end.
+	// LastRoundOnly marks a fault that changes the cluster permanently, so a long run injects it only in its last round of
+	// faults.
 	LastRoundOnly bool
 
 	mayStall bool // writes may stop while the fault lasts; otherwise they must go on
@@ -63,18 +64,18 @@ func FaultNamed(name string) (Fault, error) {
 			return f, nil
 		}
 	}
-	return Fault{}, fmt.Errorf("no fault %q", name)
+	return Fault{}, fmt.Errorf("unknown fault %q", name)
 }
 
 // injection is a fault in progress.
 type injection struct {
-	c      *Cluster
-	nodes  []int // the nodes that the fault hits
-	node   int   // the first of them
-	*box         // the machine of that node
-	r      *rand.Rand
-	hold   func() // returns when the fault is to end
-	record history.Fault
+	c        *Cluster
+	nodes    []int // the nodes that the fault hits
+	node     int   // the first of them
+	*machine       // of that node
+	r        *rand.Rand
+	hold     func() // blocks until it is time to end the fault
+	record   history.Fault
 }
 
 // setEffect records whether the fault has had its effect, and the evidence.
@@ -82,8 +83,8 @@ func (in *injection) setEffect(effect bool, format string, args ...any) {
 	in.record.Effective, in.record.Evidence = effect, fmt.Sprintf(format, args...)
 }
 
-// holdForEffect holds a fault whose effect may come late on a busy machine. After in.hold it calls check repeatedly
-// until an effect is recorded, but at most for extensionMax.
+// holdForEffect is like in.hold, for a fault whose effect may appear late on a busy machine. After in.hold returns,
+// holdForEffect calls check repeatedly until an effect is recorded, but at most for extensionMax.
 func (in *injection) holdForEffect(check func() error) (err error) {
 	in.hold()
 	extendUntil(func() bool {
@@ -93,11 +94,12 @@ func (in *injection) holdForEffect(check func() error) (err error) {
 	return err
 }
 
-// Inject injects a fault into nodes, calls hold, ends the fault, and returns its record without the times. It restarts
-// the nodes that have ended, and returns an error if the fault was not allowed to end them.
+// Inject injects a fault into nodes, calls hold, ends the fault, and returns a record of the fault, in which Start and
+// End are not set. If nodes have exited, Inject restarts them, or returns an error if the fault does not allow exits.
 func (c *Cluster) Inject(ctx context.Context, f Fault, nodes []int, r *rand.Rand, hold func()) (
 	history.Fault, error) {
-	in := &injection{c: c, nodes: nodes, node: nodes[0], box: c.boxes[nodes[0]], r: r, hold: hold}
+	in := &injection{c: c, nodes: nodes, node: nodes[0], machine: c.machines[nodes[0]],
+		r: r, hold: hold}
 	in.record.Name = f.Name
 	var names []string
 	for _, n := range nodes {

@@ -13,8 +13,8 @@ import (
 const (
 	// movePause is the time between two transfers of leadership.
 	movePause = 200 * time.Millisecond
-	// movedRanges is how many ranges at the end of the key space are moved. They belong to the newest tenants, which
-	// are the ones under load.
+	// movedRanges is the number of ranges, at the end of the key space, whose leadership is transferred. They belong to
+	// the newest tenants, which are the ones under load.
 	movedRanges = 4
 )
 
@@ -41,7 +41,8 @@ func moveLeaders(ctx context.Context, in *injection) error {
 	return nil
 }
 
-// moveLeader picks a range and one of its replicas at random, and reports whether that replica has taken over.
+// moveLeader picks a range and one of its replicas at random, and transfers leadership to that replica. It reports
+// whether a transfer took place.
 func (in *injection) moveLeader(ctx context.Context, admin *client.Admin) bool {
 	ranges, err := observe.List(ctx, admin)
 	if err != nil || len(ranges) == 0 {

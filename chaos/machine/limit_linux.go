@@ -13,7 +13,7 @@ import (
 
 const (
 	starvedShare   = 0.05    // fraction of one processor that the fault "cpu" leaves a node
-	memorySlack    = 2 << 20 // bytes by which the memory limit first exceeds the memory in use
+	memorySlack    = 2 << 20 // initial margin of the memory limit above the usage, in bytes
 	memorySlackMax = 64 << 20
 )
 
@@ -50,9 +50,9 @@ func squeezeMemory(_ context.Context, in *injection) error {
 	return errors.Join(err, in.group.LimitMemory(0))
 }
 
-// limitMemory sets a limit a little above the memory in use, and returns the limit. The node keeps allocating, so it
-// may exceed the limit before that is set. The kernel then refuses the limit, and limitMemory retries with twice the
-// slack.
+// limitMemory sets a limit a little above the memory in use, and returns the limit. The node keeps allocating, so its
+// usage may pass the limit before the limit is set. The kernel then refuses the limit, and limitMemory retries with
+// twice the slack.
 func limitMemory(g *limits.Group) (limit uint64, err error) {
 	for slack := uint64(memorySlack); slack <= memorySlackMax; slack *= 2 {
 		used, err := g.AnonymousBytes()
@@ -64,5 +64,5 @@ func limitMemory(g *limits.Group) (limit uint64, err error) {
 			return limit, err
 		}
 	}
-	return 0, fmt.Errorf("the node needs more than %d MiB at once", limit>>20)
+	return 0, fmt.Errorf("set a memory limit: the node already uses more than %d MiB", limit>>20)
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/vipkv/vipkv/chaos/observe"
 )
 
-// replaceTimeout is how long the cluster may take to rebuild all replicas of a lost node. It includes the tunable
-// lost-after, the silence after which a node counts as lost.
+// replaceTimeout is how long the cluster may take to rebuild all replicas of a lost node. This includes the time for
+// which a node must be unreachable before it counts as lost (the setting lost-after).
 const replaceTimeout = 5 * time.Minute
 
-// wipe removes a node for good and adds another at once.
+// wipe kills a node, erases its disk, and adds a new node at once. Then it waits until the lost replicas are rebuilt.
 func wipe(ctx context.Context, in *injection) error {
 	lost := in.node
 	if err := in.c.Kill(lost); err != nil {
 		return err
 	}
 	in.c.gone[lost] = true
-	if err := in.c.boxes[lost].disk.Reformat(); err != nil {
+	if err := in.c.machines[lost].disk.Reformat(); err != nil {
 		return err
 	}
 	fresh, err := in.c.AddNode(ctx)
@@ -29,7 +29,7 @@ func wipe(ctx context.Context, in *injection) error {
 	began := time.Now()
 	in.hold()
 	err = in.c.WaitReplaced(ctx, lost, replaceTimeout)
-	in.setEffect(err == nil, "no replica is on node %d, whose disk is empty, %v after node %d joined",
+	in.setEffect(err == nil, "the replicas of wiped node %d were replaced %v after node %d joined",
 		lost, time.Since(began).Round(time.Second), fresh)
 	return err
 }
@@ -45,7 +45,7 @@ func addNode(ctx context.Context, in *injection) error {
 	in.hold()
 	return in.c.WaitRanges(ctx, replaceTimeout, "a new replica", func(ranges observe.Ranges) string {
 		if ranges.Replicas()[fresh] == 0 {
-			return fmt.Sprintf("none of %d ranges", len(ranges))
+			return fmt.Sprintf("the new node has none of the %d ranges", len(ranges))
 		}
 		lost := in.c.Net.Total(nil).Lost
 		in.setEffect(lost > 0, "node %d holds replicas; %d packets were lost meanwhile", fresh, lost)

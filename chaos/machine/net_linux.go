@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// The properties of a bad network.
+// The worst properties of a link in a bad network (see badLink), and the parameters of swizzle.
 const (
 	badLoss      = 0.05
 	badDuplicate = 0.05
@@ -38,7 +38,8 @@ func pairs(from, to []int) (out []direction) {
 	return out
 }
 
-// cut cuts links. need is how many of them must drop packets for the fault to count as effective.
+// cut cuts links and holds the fault. The parameter need is the number of links that must drop packets for the fault to
+// count as effective.
 func (in *injection) cut(links []direction, need int) error {
 	for _, w := range links {
 		in.c.Net.Cut(w.from, w.to)
@@ -53,7 +54,8 @@ func (in *injection) cut(links []direction, need int) error {
 	})
 }
 
-// isolate cuts a node off from all other hosts. Some links are idle, so drops on one link prove the effect.
+// isolate cuts a node off from all other hosts. Some links are idle, so the fault counts as effective as soon as one
+// link drops packets.
 func isolate(_ context.Context, in *injection) error {
 	all := append(in.c.Nodes(), int(netns.Clients))
 	return in.cut(append(pairs(in.nodes, all), pairs(all, in.nodes)...), 1)
@@ -94,7 +96,8 @@ func cutClient(_ context.Context, in *injection) error {
 // connectTimeout is the timeout of cutClient's attempt to connect.
 const connectTimeout = 300 * time.Millisecond
 
-// swizzle cuts links between nodes one by one while the fault lasts. Then it restores them in another order.
+// swizzle cuts links between nodes one by one while the fault lasts. Then it restores them in another order. The name
+// comes from FoundationDB's "swizzle-clogging" test.
 func swizzle(ctx context.Context, in *injection) error {
 	all := pairs(in.nodes, in.nodes)
 	in.r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -127,7 +130,7 @@ func badNetwork(_ context.Context, in *injection) error {
 	in.hold()
 	n := in.c.Net.Total(nil)
 	in.setEffect(n.Lost > 0 && n.Duplicated > 0 && n.Delayed > 0,
-		"%d packets lost, %d doubled, %d late", n.Lost, n.Duplicated, n.Delayed)
+		"%d packets lost, %d duplicated, %d delayed", n.Lost, n.Duplicated, n.Delayed)
 	return nil
 }
 

@@ -13,11 +13,13 @@ import (
 	"github.com/vipkv/vipkv/chaos/observe"
 )
 
-// signaled is the exit code of a process that a signal has ended.
-const signaled = -1
+// exitBySignal is the exit code of a process that a signal has ended.
+const exitBySignal = -1
 
 // kill ends the processes by SIGKILL.
-func kill(_ context.Context, in *injection) error { return in.endWith(syscall.SIGKILL, signaled) }
+func kill(_ context.Context, in *injection) error {
+	return in.endWith(syscall.SIGKILL, exitBySignal)
+}
 
 // terminate shuts the processes down by SIGTERM.
 func terminate(_ context.Context, in *injection) error { return in.endWith(syscall.SIGTERM, 0) }
@@ -53,7 +55,7 @@ func losePower(ctx context.Context, in *injection) error {
 		return err
 	}
 	for _, n := range in.nodes {
-		if err := in.c.boxes[n].disk.PowerOff(); err != nil {
+		if err := in.c.machines[n].disk.PowerOff(); err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
 	}
@@ -61,7 +63,7 @@ func losePower(ctx context.Context, in *injection) error {
 		return err
 	}
 	for _, n := range in.nodes {
-		evidence, err := in.c.boxes[n].disk.PowerOn()
+		evidence, err := in.c.machines[n].disk.PowerOn()
 		if err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
@@ -82,7 +84,7 @@ func restartEach(ctx context.Context, in *injection) error {
 		}
 	}
 	in.hold()
-	in.setEffect(true, "%d processes stopped with code 0 and were started", len(in.nodes))
+	in.setEffect(true, "%d processes exited with code 0 and were restarted", len(in.nodes))
 	return nil
 }
 

@@ -23,8 +23,8 @@ const (
 
 const (
 	finalTimeout = 5 * time.Minute // for the final reads
-	// extensionMax is the longest extension of a fault. A slow machine may need that time to show the fault's effect,
-	// or to acknowledge enough writes.
+	// extensionMax is how much longer than planned a fault may last. A slow machine may need the extra time to show the
+	// fault's effect, or to acknowledge enough writes.
 	extensionMax = time.Minute
 )
 
@@ -93,7 +93,7 @@ func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Se
 		time.Sleep(s.Hold)
 		enough := func() bool { return s.Fault.mayStall || work.Since(start).Writes >= writesAtLeast }
 		if extendUntil(enough); !enough() {
-			r.AddProblem(fmt.Errorf("too few writes despite a majority: %v", work.Since(start)))
+			r.AddProblem(fmt.Errorf("too few writes although a quorum was up: %v", work.Since(start)))
 		}
 		r.AddFact("during the fault", "%v", work.Since(start))
 	})

@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	stallMax       = 2 * time.Minute        // a frozen disk thaws by itself after this time
-	slowWrites     = 5                      // writes per second of a slow disk
-	slowAtLeast    = 100 * time.Millisecond // write latency that proves a disk slow
-	exitDiskFull   = 10                     // exit code of vipkv when its disk is full
-	exitTimeout    = time.Minute            // how long to wait for that exit
-	fillWriters    = 4
-	fillBytes      = 512 << 10 // size of a value
-	fillTenant     = "filler"
+	stallMax       = 2 * time.Minute           // a frozen disk thaws by itself after this time
+	slowWrites     = 5                         // writes per second of a slow disk
+	slowAtLeast    = 100 * time.Millisecond    // write latency that proves a disk slow
+	exitDiskFull   = 10                        // exit code of vipkv when its disk is full
+	exitTimeout    = time.Minute               // how long to wait for that exit
+	fillWriters    = 4                         // goroutines that write values in fillDisk
+	fillBytes      = 512 << 10                 // size of each such value
+	fillTenant     = "filler"                  // tenant of those values
 	diskFullLog    = "the disk is nearly full" // in the log of a node that takes no new data
 	latencyName    = "vkchaos-latency"         // file that writeLatency writes
 	latencySamples = 3
@@ -92,7 +92,7 @@ func slowDisk(_ context.Context, in *injection) error {
 	}
 	err = in.holdForEffect(func() error {
 		during, err := in.writeLatency()
-		in.setEffect(during > slowAtLeast && during > 2*before, "a synced write took %v, %v before",
+		in.setEffect(during > slowAtLeast && during > 2*before, "a synced write took %v instead of %v",
 			during.Round(time.Millisecond), before.Round(time.Millisecond))
 		return err
 	})
@@ -152,11 +152,11 @@ func fillDisk(ctx context.Context, in *injection) error {
 	summary := fmt.Sprintf("%d values of %d bytes written, %d refused",
 		written.Load(), fillBytes, refused.Load())
 	if err == nil {
-		in.setEffect(code == exitDiskFull, "it ended with code %d, %s", code, summary)
+		in.setEffect(code == exitDiskFull, "the node exited with code %d, %s", code, summary)
 		return d.RemoveFiller()
 	}
-	// A node that still runs has given its ranges away or refused new data. Its log must show that it noticed the full
-	// disk.
+	// A node that still runs has transferred its leaderships to other nodes, or has refused new data. Its log must show
+	// that it noticed the full disk.
 	log, err := os.ReadFile(in.c.Log(in.node))
 	noticed := err == nil && strings.Contains(string(log[before.Size():]), diskFullLog)
 	in.setEffect(noticed, "the node still runs; noticed the full disk: %v, %s", noticed, summary)
