@@ -5,7 +5,7 @@ import "time"
 // Host is a machine on the network; nodes count from 1.
 type Host int
 
-// Clients is the host of this program.
+// Clients is the host on which this program, and so all its clients, run.
 const Clients Host = 250
 
 // Link is the rule for packets from one host to another. The zero Link passes all packets without delay.
@@ -18,7 +18,7 @@ type Link struct {
 	Delay, Jitter time.Duration
 }
 
-// Counters holds the counts of one direction between two hosts.
+// Counters counts the packets from one host to another.
 type Counters struct {
 	Passed     uint64 // forwarded, at once or delayed; each copy counts
 	Cut        uint64 // dropped because the link was cut

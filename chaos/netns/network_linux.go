@@ -17,7 +17,7 @@ import (
 // packetMax is the size of the largest packet that a device returns.
 const packetMax = 1 << 16
 
-// Network connects hosts through a router. Rules may be changed from any goroutine; only one may add hosts.
+// Network connects hosts through a router. Any goroutine may change rules, but only one goroutine may add hosts.
 type Network struct {
 	router     *router
 	readers    sync.WaitGroup
@@ -42,7 +42,7 @@ func (n *Network) Addr(h Host) netip.Addr { return netip.AddrFrom4([4]byte{10, 7
 // AddHost creates a host with a namespace of its own. Valid numbers are 1 to Clients-1.
 func (n *Network) AddHost(h Host) error {
 	if h < 1 || h >= Clients || slices.Contains(n.hosts, h) {
-		return fmt.Errorf("host %d cannot be added", h)
+		return fmt.Errorf("cannot add host %d: its number is in use or out of range", h)
 	}
 	return sandbox.InThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
@@ -101,7 +101,7 @@ func (n *Network) Do(h Host, f func() error) error {
 	})
 }
 
-// Close stops the router and releases the namespaces. Each disappears with the last process in it.
+// Close stops the router and releases the namespaces. A namespace disappears when the last process in it has ended.
 func (n *Network) Close() error {
 	var errs []error
 	for _, t := range n.tuns {

@@ -2,7 +2,7 @@ package netns
 
 import "errors"
 
-// Probe checks whether this machine supports all that a Network needs: namespaces and TUN devices.
+// Probe checks whether this machine supports everything that a Network needs: namespaces and TUN devices.
 func Probe() error {
 	n, err := New(0)
 	if err != nil {

@@ -12,12 +12,13 @@ import (
 
 const (
 	ipv4Header = 20 // bytes in the header, without options
-	hostByte   = 19 // offset of the last byte of the destination address
+	hostByte   = 19 // offset of the destination address's last byte, which is the Host
 	// Limit for delayed packets. Further ones are dropped, as by a real router with a full queue.
 	delayedBytesMax = 64 << 20
 )
 
-// router forwards packets between hosts by each direction's rule. A port is the writer that delivers to a host.
+// router forwards packets between hosts according to the Link for each sender and receiver. A port, as on a hardware
+// router, is the connection to one host.
 type router struct {
 	sending sync.Mutex // held by sendDue, so that delayed packets leave in order
 
@@ -48,8 +49,8 @@ func (r *router) addPort(h Host, w io.Writer) {
 	r.mu.ports[h] = w
 }
 
-// route forwards one packet from a host. The caller may reuse packet afterwards. Packets that are not IPv4, or go to
-// an unknown host, are dropped, such as neighbour discovery and multicast.
+// route forwards one packet from a host. The caller may reuse packet afterwards. route drops packets that are not IPv4
+// or that go to an unknown host, such as those for neighbour discovery and multicast.
 func (r *router) route(from Host, packet []byte) {
 	if len(packet) < ipv4Header || packet[0]>>4 != 4 {
 		return
@@ -123,7 +124,7 @@ func (r *router) delayLocked(to io.Writer, packet []byte, delay time.Duration) {
 	time.AfterFunc(delay, func() { r.sendDue(at) })
 }
 
-// dueLocked returns the number of delayed packets that are due at a time.
+// dueLocked returns the number of delayed packets that are due at or before the given time.
 func (r *router) dueLocked(at time.Time) int {
 	return sort.Search(len(r.mu.delayed), func(i int) bool { return r.mu.delayed[i].at.After(at) })
 }

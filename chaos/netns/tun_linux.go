@@ -18,7 +18,7 @@ const (
 )
 
 // openTun creates a TUN device in the calling thread's namespace, with this address in a /24 network, and returns the
-// device's other end.
+// file through which the router reads and writes the device's packets.
 func openTun(addr netip.Addr) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -65,6 +65,7 @@ func bringUp(name string) error {
 	})
 }
 
+// configure sends an ioctl request to the named network device. set fills in the request's argument.
 func configure(name string, request uint, set func(*unix.Ifreq) error) error {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
