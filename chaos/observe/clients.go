@@ -41,7 +41,7 @@ func (v *View) AdminCredential() (secret string, err error) {
 		if !v.cluster.Running(1) {
 			return "", errors.Join(errors.New("node 1 has ended"), err)
 		}
-		return "there is none yet", nil
+		return "the file is missing or empty", nil
 	})
 	return secret, err
 }

@@ -34,9 +34,9 @@ func (v *View) SplitAndWait(ctx context.Context, tenant string, at ...[]byte) ([
 	if err != nil {
 		return nil, err
 	}
-	return starts, v.WaitRanges(ctx, v.timeout, "each key begins a range", func(ranges Ranges) string {
+	return starts, v.WaitRanges(ctx, v.timeout, "wait for the new ranges", func(ranges Ranges) string {
 		if have := len(ranges.StartingAt(starts)); have < len(starts) {
-			return fmt.Sprintf("%d of %d keys do", have, len(starts))
+			return fmt.Sprintf("%d of %d exist", have, len(starts))
 		}
 		return ""
 	})
@@ -61,8 +61,8 @@ func (v *View) LeaderOf(ctx context.Context, tenant string, key []byte) (node in
 	if err != nil {
 		return 0, err
 	}
-	what := fmt.Sprintf("the range of key %q has a leader", key)
-	err = v.WaitRanges(ctx, v.timeout, what, func(ranges Ranges) string {
+	label := fmt.Sprintf("wait for a leader of the range of key %q", key)
+	err = v.WaitRanges(ctx, v.timeout, label, func(ranges Ranges) string {
 		for _, r := range ranges {
 			if keys.Within(full, r.Start, r.End) && r.LeaderStore != 0 {
 				node = int(r.LeaderStore)

@@ -46,8 +46,8 @@ func (rs Ranges) Leaders() map[int]int {
 	return out
 }
 
-// TopLeader returns the node that leads the most ranges, other than the given node. In a tie it
-// returns the lowest number. It returns 0 if no such node leads a range.
+// TopLeader returns the node that leads the most ranges. If except is not 0, the node with that number is ignored. In a
+// tie TopLeader returns the lowest number. It returns 0 if no such node leads a range.
 func (rs Ranges) TopLeader(except int) (best int) {
 	leads := rs.Leaders()
 	delete(leads, except)
@@ -98,9 +98,9 @@ func (v *View) Ranges(ctx context.Context) (Ranges, error) {
 }
 
 // WaitRanges is like WaitFor, for a condition on all ranges. It retries failed requests.
-func (v *View) WaitRanges(ctx context.Context, limit time.Duration, what string,
+func (v *View) WaitRanges(ctx context.Context, limit time.Duration, label string,
 	check func(Ranges) string) error {
-	return WaitFor(ctx, limit, what, func() (string, error) {
+	return WaitFor(ctx, limit, label, func() (string, error) {
 		ranges, err := v.Ranges(ctx)
 		switch {
 		case err != nil:
@@ -114,10 +114,10 @@ func (v *View) WaitRanges(ctx context.Context, limit time.Duration, what string,
 
 // WaitLeaders waits until every range has a leader on a running node, and returns all ranges.
 func (v *View) WaitLeaders(ctx context.Context) (led Ranges, err error) {
-	err = v.WaitRanges(ctx, v.timeout, "all ranges have leaders", func(ranges Ranges) string {
+	err = v.WaitRanges(ctx, v.timeout, "wait for leaders", func(ranges Ranges) string {
 		for _, r := range ranges {
 			if r.LeaderStore == 0 || !v.cluster.Running(int(r.LeaderStore)) {
-				return fmt.Sprintf("range %d has none", r.Id)
+				return fmt.Sprintf("range %d has no running leader", r.Id)
 			}
 		}
 		led = ranges
@@ -132,13 +132,14 @@ func (v *View) WaitCaughtUp(ctx context.Context) error {
 	return v.WaitCaughtUpWhile(ctx, func() error { return nil })
 }
 
-// WaitCaughtUpWhile is like WaitCaughtUp, but calls guard before each poll, and fails at once if it returns an error.
+// WaitCaughtUpWhile is like WaitCaughtUp, but calls guard before each poll, and fails at once if guard returns an
+// error.
 func (v *View) WaitCaughtUpWhile(ctx context.Context, guard func() error) error {
 	if err := pause(ctx, ReportAgeMax); err != nil {
 		return err
 	}
 	goal := map[uint64]uint64{}
-	return WaitFor(ctx, v.timeout, "all replicas catch up", func() (string, error) {
+	return WaitFor(ctx, v.timeout, "wait for all replicas to catch up", func() (string, error) {
 		if err := guard(); err != nil {
 			return "", err
 		}
@@ -165,8 +166,8 @@ func describeLag(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
 	}
 	for _, p := range r.Replicas {
 		if p.Match < goal[r.Id] || !p.Live {
-			return fmt.Sprintf("range %d on store %d is at %d of %d, live %v", r.Id, p.StoreId, p.Match,
-				goal[r.Id], p.Live)
+			return fmt.Sprintf("range %d on store %d is at index %d of %d, live %v",
+				r.Id, p.StoreId, p.Match, goal[r.Id], p.Live)
 		}
 	}
 	return ""
@@ -174,7 +175,7 @@ func describeLag(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
 
 // WaitReplaced waits until all ranges have three live voters and no replica on the lost node.
 func (v *View) WaitReplaced(ctx context.Context, lost int, limit time.Duration) error {
-	return v.WaitRanges(ctx, limit, "all ranges have three live voters", func(ranges Ranges) string {
+	return v.WaitRanges(ctx, limit, "wait for replacement replicas", func(ranges Ranges) string {
 		for _, r := range ranges {
 			voters := 0
 			for _, p := range r.Replicas {

@@ -35,7 +35,7 @@ type View struct {
 	AdminFile string // the file to which node 1 must write the admin credential
 
 	cluster Cluster
-	timeout time.Duration
+	timeout time.Duration             // see New
 	opened  []*client.Client          // for CloseClients
 	admin   *client.Client            // nil until it is needed
 	tenants map[string]*client.Client // by name
@@ -58,9 +58,9 @@ func (v *View) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
 }
 
 // WaitStatus is like WaitFor, for a condition on the cluster's status. It retries failed requests.
-func (v *View) WaitStatus(ctx context.Context, limit time.Duration, what string,
+func (v *View) WaitStatus(ctx context.Context, limit time.Duration, label string,
 	check func(*vipkvpb.StatusResponse) string) error {
-	return WaitFor(ctx, limit, what, func() (string, error) {
+	return WaitFor(ctx, limit, label, func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
 		s, err := v.Status(ctx)
@@ -104,9 +104,10 @@ func Listens(ctx context.Context, addr string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// WaitFor calls check until it returns an empty string or the time limit has passed. Any other string says why the wait
-// continues. An error from check ends the wait at once. The parameter what describes the wait in errors.
-func WaitFor(ctx context.Context, limit time.Duration, what string,
+// WaitFor calls check until check returns an empty string or the time limit has passed. A non-empty string is the
+// reason why the wait must continue. An error from check ends the wait at once. Errors begin with label, which
+// describes the wait.
+func WaitFor(ctx context.Context, limit time.Duration, label string,
 	check func() (string, error)) (err error) {
 	var why string
 	done := Poll(ctx, limit, func() bool {
@@ -117,12 +118,12 @@ func WaitFor(ctx context.Context, limit time.Duration, what string,
 		err = fmt.Errorf("%w: %s", cmp.Or(ctx.Err(), fmt.Errorf("gave up after %v", limit)), why)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("%s: %w", label, err)
 	}
 	return nil
 }
 
-// Poll calls done until it returns true, the limit has passed, or ctx ends. It returns the last result.
+// Poll calls done until it returns true, the limit has passed, or ctx ends. It returns the last result of done.
 func Poll(ctx context.Context, limit time.Duration, done func() bool) bool {
 	for until := time.Now().Add(limit); !done(); {
 		if time.Now().After(until) || pause(ctx, pollEvery) != nil {
