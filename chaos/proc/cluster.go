@@ -43,7 +43,7 @@ type Options struct {
 	Dir string
 	// Nodes is the number of nodes at the start. Default 3.
 	Nodes int
-	// Set holds tunables for all nodes, as KEY=VALUE.
+	// Set holds tunables (configuration settings) for all nodes, as KEY=VALUE arguments of the flag --set.
 	Set []string
 	// Env, when set, returns additional environment variables for a node.
 	Env func(node int) []string
@@ -53,8 +53,8 @@ type Options struct {
 	Site func(node int) (Site, error)
 }
 
-// Site says where a node runs if it has a network and a disk of its own, instead of loopback and the cluster's
-// directory.
+// Site describes the network and the disk on which a node runs. Without Options.Site, a node listens on loopback and
+// keeps its data in Options.Dir.
 type Site struct {
 	IP   string // address to listen on; empty: loopback
 	Data string // data directory
@@ -62,7 +62,8 @@ type Site struct {
 	Enter func() error
 }
 
-// addresses returns the three addresses of a process. With its own IP, a site uses port, port+1 and port+2.
+// addresses returns the client, peer and HTTP addresses for a process. A site with its own IP uses port, port+1 and
+// port+2. On loopback, the ports are chosen at random.
 func (s Site) addresses(port int) ([]string, error) {
 	if s.IP == "" {
 		return FreeAddresses(3)
@@ -87,8 +88,8 @@ type Cluster struct {
 	nodes []*node
 }
 
-// New creates a cluster, starts it, and waits until it is healthy. After an error there is nothing to close, and the
-// logs stay in the directory.
+// New creates a cluster, starts it, and waits until it is healthy. If New fails, it closes the cluster itself; the logs
+// stay in Options.Dir.
 func New(ctx context.Context, o Options) (c *Cluster, err error) {
 	o.Nodes = cmp.Or(o.Nodes, 3)
 	c = &Cluster{opts: o}
@@ -119,7 +120,7 @@ func (c *Cluster) Keyfile() string { return filepath.Join(c.opts.Dir, "keyfile")
 // DataDir returns the data directory of a node.
 func (c *Cluster) DataDir(n int) string { return c.nodes[n-1].site.Data }
 
-// Log returns the path of a node's log, which also has its output.
+// Log returns the path of the file that receives a node's standard output and standard error.
 func (c *Cluster) Log(n int) string { return filepath.Join(c.opts.Dir, fmt.Sprintf("node%d.log", n)) }
 
 // Len returns how many nodes the cluster has had, including those that do not run.
@@ -165,7 +166,7 @@ func (c *Cluster) Running(n int) bool {
 	return p != nil && p.Running()
 }
 
-// Retune changes the tunables for nodes that are started later.
+// Retune replaces Options.Set. A node gets the new tunables at its next start.
 func (c *Cluster) Retune(set ...string) { c.opts.Set = set }
 
 // Args returns the command line of a node.
@@ -194,8 +195,8 @@ func (c *Cluster) JoinToken() (string, error) {
 	return vnode.JoinToken(c.Keyfile(), member, peering.Token{Expires: time.Now().Add(time.Hour)})
 }
 
-// memberIdentity returns the identity directory of a node that belongs to the cluster. That is node 1, unless its disk
-// was replaced.
+// memberIdentity returns the identity directory of a node that belongs to the cluster. Normally this is node 1; if node
+// 1 has lost its identity, it is the next node that has one.
 func (c *Cluster) memberIdentity() (identity.Dir, error) {
 	for n := range c.nodes {
 		dir := c.Identity(n + 1)
@@ -206,7 +207,8 @@ func (c *Cluster) memberIdentity() (identity.Dir, error) {
 	return "", errors.New("no node has the identity of a member")
 }
 
-// invite lets node n join the cluster, if it belongs to none yet.
+// invite prepares node n's identity directory, so that the node joins the cluster when it starts. It does nothing if
+// the node already belongs to a cluster.
 func (c *Cluster) invite(n int) error {
 	if n == 1 {
 		return nil
@@ -222,7 +224,7 @@ func (c *Cluster) invite(n int) error {
 	return vnode.Invite(c.Keyfile(), member, c.Identity(n), join)
 }
 
-// Start starts a node that is not running. A node without a cluster is invited first.
+// Start starts a node that is not running. A node other than node 1 joins the cluster if it is not yet a member.
 func (c *Cluster) Start(n int) error {
 	if err := c.invite(n); err != nil {
 		return fmt.Errorf("invite node %d: %w", n, err)
@@ -230,7 +232,8 @@ func (c *Cluster) Start(n int) error {
 	return c.Launch(n)
 }
 
-// Launch starts a node that is not running, with additional arguments and without an invitation.
+// Launch starts a node that is not running, with additional arguments. Unlike Start, it does not prepare the node to
+// join the cluster.
 func (c *Cluster) Launch(n int, extraArgs ...string) error {
 	if c.Running(n) {
 		return fmt.Errorf("node %d is already running", n)
@@ -277,8 +280,8 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 	if err := c.OpenAdmin(); err != nil {
 		return n, err
 	}
-	what := fmt.Sprintf("node %d joins", n)
-	return n, c.WaitStatus(ctx, waitTimeout, what, func(s *vipkvpb.StatusResponse) string {
+	label := fmt.Sprintf("wait for node %d to join", n)
+	return n, c.WaitStatus(ctx, waitTimeout, label, func(s *vipkvpb.StatusResponse) string {
 		if !c.Running(n) {
 			return fmt.Sprintf("node %d has ended", n)
 		}
@@ -310,7 +313,7 @@ func (c *Cluster) clockFile(n int) string {
 	return filepath.Join(c.opts.Dir, fmt.Sprintf("clock%d", n))
 }
 
-// SetClock makes a node's wall clock wrong by d. 0 corrects it.
+// SetClock offsets a node's wall clock by d from the real time. 0 removes the offset.
 func (c *Cluster) SetClock(n int, d time.Duration) error {
 	if !c.opts.Clocks {
 		return errors.New("SetClock requires Options.Clocks")
@@ -362,7 +365,7 @@ func (c *Cluster) WaitEnded(want int, nodes ...int) error {
 func (c *Cluster) KillAll() (err error) {
 	started := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n.process == nil })
 	for _, n := range started {
-		_ = n.process.Signal(syscall.SIGKILL) // Kill repeats it, and reports the error
+		_ = n.process.Signal(syscall.SIGKILL) // Kill below sends it again and reports errors
 	}
 	for _, n := range started {
 		err = errors.Join(err, n.process.Kill())
@@ -376,7 +379,8 @@ func (c *Cluster) Pause(n int) error { return c.Signal(syscall.SIGSTOP, n) }
 // Resume continues a paused node.
 func (c *Cluster) Resume(n int) error { return c.Signal(syscall.SIGCONT, n) }
 
-// WipeData removes the data and the identity of a stopped node. Start then joins it as a new node, except node 1.
+// WipeData removes the data and the identity of a stopped node. At the next Start, it joins the cluster as a new node.
+// This does not hold for node 1, which is always started with --init.
 func (c *Cluster) WipeData(n int) error {
 	if c.Running(n) {
 		return fmt.Errorf("cannot remove the data of node %d while it is running", n)

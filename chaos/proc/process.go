@@ -14,7 +14,8 @@ import (
 // killTimeout is how long a process may take to end after SIGKILL.
 const killTimeout = time.Minute
 
-// Process is one process of the product. It ends with the program that started it, however that program ends.
+// Process is one process of the product. On Linux, it is killed when the program that started it ends, for whatever
+// reason.
 type Process struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended
@@ -34,7 +35,7 @@ type Spec struct {
 func (s Spec) Start() (*Process, error) {
 	out, err := os.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("log of a process: %w", err)
+		return nil, fmt.Errorf("open the log file of a process: %w", err)
 	}
 	p := &Process{cmd: exec.Command(s.Binary, s.Args...), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = out, out

@@ -17,7 +17,8 @@ import (
 // readyzTimeout is the timeout of NotReadyReason.
 const readyzTimeout = 5 * time.Second
 
-// Twin is a second process on copies of a node's directories, on the same machine.
+// Twin is a second process that runs on copies of a node's directories, and so claims to be that node. It runs on the
+// same machine as the node.
 type Twin struct {
 	*Process
 	HTTP string // address for metrics and health
@@ -84,7 +85,7 @@ func Get(ctx context.Context, t http.RoundTripper, addr, path string) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	req.Close = true // an idle connection would count among the node's files and goroutines
+	req.Close = true // an idle connection would inflate the node's file and goroutine counts
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return nil, err
