@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Sizes of drawings, in units of their view boxes. All drawings share the time axis.
+// The width and the margins of drawings, in the units of their SVG view boxes. All drawings share the time axis.
 const (
 	width     = 1160
 	left      = 136 // margin left of the plot, for row names and numbers
@@ -17,7 +17,7 @@ const (
 	plotWidth = width - left - right
 )
 
-// chart is one drawing: fault bands in the background, lines or dots in front of them.
+// chart is one drawing. It has lines or dots, and behind them a colored band for each fault.
 type chart struct {
 	Title  string
 	Note   string
@@ -29,6 +29,7 @@ type chart struct {
 	Legend []legendItem
 }
 
+// frame is the rectangle of a chart's plot area.
 type frame struct{ Left, Top, Width, Height, Right, Bottom int }
 
 func newChart(title string, height int, a axis, bands []band) chart {
@@ -36,6 +37,7 @@ func newChart(title string, height int, a axis, bands []band) chart {
 	return chart{Title: title, Height: top + height + bottom, Plot: plot, X: a.ticks(), Bands: bands}
 }
 
+// tick is a labelled position on an axis. At is its coordinate.
 type tick struct {
 	At   string
 	Text string
@@ -50,7 +52,7 @@ type legendItem struct{ Class, Text string }
 // band shows the duration of one fault.
 type band struct {
 	X, Width  string
-	Y         int // of its lane
+	Y         int // top of the band's lane in the drawing of faults
 	Color     int
 	Effective bool   // the fault had a visible effect
 	Open      bool   // the fault was never undone
@@ -65,15 +67,16 @@ type band struct {
 // coord formats a coordinate with one decimal.
 func coord(f float64) string { return strconv.FormatFloat(math.Round(f*10)/10, 'f', -1, 64) }
 
-// axis is the time axis of a run, in ns of the history's clock.
+// axis is the time axis of a run. Its ends are times of the history, in nanoseconds.
 type axis struct{ from, to int64 }
 
 func (a axis) x(at int64) float64 {
 	return left + plotWidth*float64(at-a.from)/float64(a.to-a.from)
 }
 
-// zero returns the time that the axis shows as 0. If the clock started with the run, that is the clock's own zero,
-// so that the axis agrees with the times in anomalies and files.
+// zero returns the time that the axis shows as 0. If the history's times begin within the first hour, they are taken to
+// count from the start of the run, and zero returns 0. The axis then agrees with the times in anomalies and files.
+// Otherwise zero returns the earliest time.
 func (a axis) zero() int64 {
 	if a.from >= 0 && a.from < int64(time.Hour) {
 		return 0
@@ -94,7 +97,7 @@ func (a axis) ticks() []tick {
 	return out
 }
 
-// roundTime returns the least round number of nanoseconds that is at least ns.
+// roundTime rounds ns nanoseconds up to a duration that reads well on an axis, such as 200 ms or 15 min.
 func roundTime(ns float64) float64 {
 	if ns >= 10*float64(time.Second) {
 		hour := 3600.0
@@ -109,7 +112,7 @@ func roundTime(ns float64) float64 {
 	return roundUp(ns)
 }
 
-// roundUp returns the least 1, 2 or 5 times a power of ten that is at least f.
+// roundUp rounds f up to the next number of the form 1, 2 or 5 times a power of ten.
 func roundUp(f float64) float64 {
 	if f <= 0 {
 		return 1

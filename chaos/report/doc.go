@@ -1,14 +1,17 @@
-// Package report describes a run for people and programs. Write makes a folder of files from a Run:
+// Package report writes the results of a test run, for people and for programs. Write makes a folder of files from a
+// Run:
 //
 //	index.html      one page without scripts and external resources: verdict, timelines, anomalies
 //	report.json     the same as data, without the operations
-//	junit.xml       a case for each verdict and budget; a void or undecided one is an error, never a skip
+//	junit.xml       a test case for each verdict and budget; an inconclusive one is an error, never a skip
 //	history.ndjson  all operations, for vipkv chaos check
 //	faults.ndjson   all faults
 //
-// It judges nothing by itself: Run.Conclude combines the results of checkers, budgets and the harness. Every text
-// on the page may come from a hostile key or error message, and html/template escapes it. Unescaped strings contain
-// only numbers made in this package.
+// The package checks nothing by itself. Run.Conclude combines the checkers' results (verdicts), the limits on
+// measurements (budgets), and the problems that the harness reports.
 //
-// How to test it: go test ./chaos/report. With -out DIR -run Demo it writes a report of an invented run.
+// Any text on the page may come from a hostile key or error message, so html/template escapes all of it. Only the
+// embedded style sheet is not escaped.
+//
+// How to test it: go test ./chaos/report. With -out DIR -run Demo, the test writes a sample report from made-up data.
 package report

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	dotsMax          = 20_000 // dots of the scatter plot, besides the slowest of each column
+	dotsMax          = 20_000 // sampled dots in the latency chart; see sample
 	notOKMax         = 8_000  // dots reserved for operations that failed or have an unknown outcome
 	laneHeight       = 18
-	rowsMax          = 40
+	rowsMax          = 40 // rows in the drawing of availability
 	rowHeight        = 14
-	nameMax          = 20 // maximum length of a row name, in characters
-	colors           = 8
+	nameMax          = 20  // maximum length of a row name, in characters
+	colors           = 8   // number of fault colors in page.css
 	labeledFaultsMax = 40  // number of faults above which bands are faint and have no labels
-	linePoints       = 140 // points of a line
+	linePoints       = 140 // approximate maximum of points in a line
 )
 
 // drawing makes the charts of one run.
@@ -46,7 +46,8 @@ func newDrawing(r *Run, s *summary) *drawing {
 	return d
 }
 
-// arrange gives each fault name a lane and a color, in the order of their first faults.
+// arrange gives each fault name a lane and a color, in the order in which the names first occur. It also creates a band
+// for each fault.
 func (d *drawing) arrange() {
 	by := map[string]int{}
 	for i := range d.r.Faults {
@@ -147,8 +148,9 @@ func (d *drawing) latency() chart {
 	return c
 }
 
-// sample chooses the operations for the latency chart: all of them, or an even sample of each outcome and the slowest
-// of each column.
+// sample chooses the operations for the latency chart: all of them if there are at most dotsMax. Otherwise it takes
+// evenly spaced samples of the successful and of the other operations, and adds the slowest successful operation at
+// each x coordinate. The result is indexed like d.s.byReturn.
 func (d *drawing) sample() []bool {
 	ops := d.s.byReturn
 	drawn := make([]bool, len(ops))
@@ -185,7 +187,7 @@ func (d *drawing) windows() (size int64, n int) {
 	return size, int((d.a.to-d.a.from)/size) + 1
 }
 
-// line adds a line to c, with a point for each of n windows. It has a gap where y returns false.
+// line adds a line to c, with a point for each of n windows. The line is interrupted where y returns false.
 func (d *drawing) line(c *chart, k legendItem, n int, y func(window int) (float64, bool)) {
 	size, _ := d.windows()
 	points, pen := "", "M"

@@ -15,10 +15,10 @@ var pageText string
 //go:embed page.css
 var styleText string
 
-// Limits of the page's lists. The other files have everything.
+// Maximum lengths of the lists on the page. The other files of the report have the complete lists.
 const (
 	anomaliesMax = 60
-	anomalyOps   = 12
+	anomalyOps   = 12 // operations shown for each anomaly
 	faultsMax    = 300
 	eventsMax    = 500
 	groupsMax    = 25
@@ -32,11 +32,11 @@ type page struct {
 	Headline  string
 	Reasons   []string
 	Took      string
-	Figures   []Fact
+	Figures   []Fact // the key numbers at the top of the page
 	Lanes     []lane
-	Bands     chart
+	Bands     chart // the drawing of faults
 	Charts    []chart
-	Strip     strip
+	Strip     strip // the drawing of availability
 	Anomalies []anomaly
 	// The fields More* count the items that were cut from each list.
 	MoreAnomalies int
@@ -101,14 +101,14 @@ func headline(o Outcome, r *Run, s *summary) string {
 			faults = fmt.Sprintf("during %s, of which %d had a visible effect",
 				plural(n, "fault"), r.effective())
 		}
-		return fmt.Sprintf("No promise was broken: %s passed on %s, %s.",
+		return fmt.Sprintf("No guarantee was violated: %s passed on %s, %s.",
 			plural(len(r.Verdicts), "checker"), plural(s.counts.All(), "operation"), faults)
 	case Fail:
-		return "A promise or a budget was broken."
+		return "A guarantee was violated, or a budget was exceeded."
 	case Aborted:
 		return "The run was ended early, and proves nothing."
 	}
-	return "The run had too few operations or effects of faults for a verdict: this is not a pass."
+	return "The run is inconclusive, for example because a fault had no effect: this is not a pass."
 }
 
 // clip shortens a text to opCharsMax characters.

@@ -28,14 +28,15 @@ type Run struct {
 	Verdicts []check.Verdict `json:"verdicts,omitempty"`
 	Budgets  []Budget        `json:"budgets,omitempty"`
 
-	// Problems are further reasons why the run failed, Doubts further reasons why it is void. Aborted is the reason
-	// why it was ended early.
+	// Problems lists reasons, other than verdicts and budgets, why the run failed. Doubts lists reasons why the run is
+	// inconclusive (see Void). Aborted is the reason why the run was ended early, if it was.
 	Problems []string `json:"problems,omitempty"`
 	Doubts   []string `json:"doubts,omitempty"`
 	Aborted  string   `json:"aborted,omitempty"`
 
-	// Group returns the range, or the group of keys, that an operation belongs to in the drawing of availability;
-	// "" leaves it out. Nil: groups are workloads and tenants.
+	// Group returns the name of an operation's group, such as its range. The drawing of availability has one row for each
+	// group. An operation for which Group returns "" is left out. If Group is nil, operations are grouped by workload and
+	// tenant.
 	Group func(op *history.Op) string `json:"-"`
 }
 
@@ -86,7 +87,7 @@ const (
 	Pass    Outcome = "pass"
 	Fail    Outcome = "fail"    // a checker found an anomaly, or a budget was exceeded
 	Aborted Outcome = "aborted" // it was ended early
-	Void    Outcome = "void"    // too little happened for a verdict
+	Void    Outcome = "void"    // inconclusive: too few operations or effective faults
 )
 
 // Conclude returns the outcome, and the reasons if it is not a pass. Failures take precedence, even in a run that

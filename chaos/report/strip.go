@@ -19,7 +19,7 @@ type strip struct {
 
 // row is the row of one group.
 type row struct {
-	Name, Full string
+	Name, Full string // the shortened name, and the tooltip
 	Y          int
 	TextY      int
 	Paths      []path
@@ -34,7 +34,7 @@ func levels() []legendItem {
 	}
 }
 
-// level returns the index of a share in levels, or -1 for an empty window.
+// level returns the index in levels() for a share of successful operations, or -1 for an empty window.
 func level(share float64) int {
 	least := []float64{1, .95, .8, .5, math.SmallestNonzeroFloat64, 0}
 	return slices.IndexFunc(least, func(l float64) bool { return share >= l })
@@ -46,8 +46,8 @@ func (d *drawing) strip() strip {
 	size := max(int64(roundTime(length/500)), int64(100*time.Millisecond))
 	c := newChart("Availability", max(1, len(groups))*rowHeight, d.a, nil)
 	s := strip{chart: c, Levels: levels()}
-	s.Note = fmt.Sprintf("Each cell shows which share of the operations that ended in %s succeeded. "+
-		"It is \"none\" also if operations waited all that time.", fmtNs(size))
+	s.Note = fmt.Sprintf("Each cell covers %s and shows the share of its operations that succeeded. "+
+		"A cell also shows \"none\" if operations were in progress but none ended.", fmtNs(size))
 	if len(groups) < len(d.s.groups) {
 		s.Note += fmt.Sprintf(" Shown are the %d groups with the longest gaps, of %d.",
 			len(groups), len(d.s.groups))
@@ -82,11 +82,11 @@ func (d *drawing) cells(g *groupStats, size int64, y int) []path {
 	return out
 }
 
-// shares returns the share of successful operations in each window; -1: no operation was in progress. If operations
-// were in progress and none ended, the share is 0.
+// shares returns the share of successful operations among those that ended in each window. If none ended in a window,
+// its share is 0 if an operation was in progress throughout the window, and -1 otherwise.
 func shares(ops []*history.Op, from, size int64, n int) []float64 {
 	ended := make([]history.Counts, n)
-	waits := make([]int, n+1) // change in the number of operations that wait through the whole window
+	waits := make([]int, n+1) // the sum of waits[:i+1] counts operations spanning window i
 	for _, op := range ops {
 		i, j := (op.Invoke-from)/size, (op.Return-from)/size
 		ended[j].Add(op)

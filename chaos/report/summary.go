@@ -37,7 +37,7 @@ type groupStats struct {
 	Gap   int64 `json:"longest_gap_ns"`
 	GapAt int64 `json:"longest_gap_at_ns"`
 
-	ops []*history.Op // sorted by return
+	ops []*history.Op // sorted by the time of their return
 }
 
 // summary has the numbers that the report shows.
@@ -45,8 +45,8 @@ type summary struct {
 	from, to int64 // first and last time in the run; from < to
 	counts   history.Counts
 	latency  quantiles
-	groups   []groupStats // by longest gap, descending
-	byReturn []*history.Op
+	groups   []groupStats  // by longest gap, descending
+	byReturn []*history.Op // all operations, sorted by the time of their return
 }
 
 func summarize(r *Run) *summary {
