@@ -42,6 +42,7 @@ func Main(run func() int) int {
 	return code
 }
 
+// runOutside calls run without a sandbox, and records the reason for Missing.
 func runOutside(run func() int, why string) int {
 	if err := os.Setenv(insideEnv, "no namespaces: "+why); err != nil {
 		panic(err)
@@ -49,7 +50,8 @@ func runOutside(run func() int, why string) int {
 	return run()
 }
 
-// runInside starts this program in new namespaces and waits for its end. dir is its directory for temporary files.
+// runInside starts this program in new namespaces and waits for its end. The new process keeps its temporary files in
+// dir.
 func runInside(dir string) (code int, err error) {
 	runtime.LockOSThread() // because the kernel kills the child when the thread that started it ends
 	defer runtime.UnlockOSThread()

@@ -23,14 +23,14 @@ func Missing() error {
 	case inside:
 		return nil
 	case "":
-		return errors.New("the program does not start through sandbox.Main")
+		return errors.New("the program was not started through sandbox.Main")
 	default:
 		return errors.New(why)
 	}
 }
 
-// Required reports whether a test must fail, instead of being skipped, if the machine lacks a capability:
-// CHAOS_REQUIRE=1.
+// Required reports whether a test must fail, instead of being skipped, if the machine lacks a capability. Setting
+// CHAOS_REQUIRE=1 makes it return true.
 func Required() bool {
 	v := os.Getenv(requireEnv)
 	return v != "" && v != "0"

@@ -7,9 +7,9 @@ import (
 	"github.com/vipkv/vipkv/chaos/sandbox"
 )
 
-// Need returns if the test runs in a sandbox and probe succeeds. Otherwise it skips the test with the reason, or
-// fails it if CHAOS_REQUIRE=1 is set.
-func Need(t testing.TB, what string, probe func() error) {
+// Need lets the test continue if it runs in a sandbox and probe succeeds. Otherwise it skips the test with the reason,
+// or fails it if CHAOS_REQUIRE=1 is set. capability names the feature that probe checks, for the message.
+func Need(t testing.TB, capability string, probe func() error) {
 	t.Helper()
 	err := sandbox.Missing()
 	if err == nil {
@@ -18,8 +18,8 @@ func Need(t testing.TB, what string, probe func() error) {
 	switch {
 	case err == nil:
 	case sandbox.Required():
-		t.Fatalf("CHAOS_REQUIRE is set, and this machine cannot do %s: %v", what, err)
+		t.Fatalf("CHAOS_REQUIRE is set, and this machine does not support %s: %v", capability, err)
 	default:
-		t.Skipf("needs %s, which this machine cannot do: %v", what, err)
+		t.Skipf("needs %s, which this machine does not support: %v", capability, err)
 	}
 }
