@@ -21,8 +21,8 @@ func (s *Series) Span() time.Duration {
 	return s.Samples[len(s.Samples)-1].At.Sub(s.Samples[0].At)
 }
 
-// Bound limits the growth of one measurement after the warm-up, to Relative times its median plus Slack. Slack allows
-// for large buffers of limited size that fill slowly, such as memtables.
+// Bound limits the growth of one measurement after the warm-up. The limit is Relative*median + Slack. Slack allows for
+// large, bounded buffers that fill slowly, such as memtables.
 type Bound struct {
 	Name     string
 	Of       func(Sample) float64 // selects the measurement from a sample
@@ -42,12 +42,14 @@ func Bounds() []Bound {
 	}
 }
 
-// pointsMax is the largest number of points whose pairs Growth compares. With more samples, neighbours are combined.
+// pointsMax bounds the number of points from which Growth computes slopes. If there are more samples, neighbouring
+// samples are combined into one point.
 const pointsMax = 400
 
-// Growth returns how much a measurement grew after the first third of the samples, and its median in that time. The
-// growth is that time span multiplied by the median slope between all pairs of samples (Theil-Sen estimator), so a
-// single burst or garbage collection does not change it.
+// Growth returns how much a measurement grew after the warm-up, and the measurement's median in that period. The first
+// third of the samples counts as the warm-up. The growth is the length of the period multiplied by the median slope
+// between all pairs of samples (Theil-Sen estimator). So a single burst or garbage collection hardly affects the
+// result.
 func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
 	warm := s.Samples[len(s.Samples)/3:]
 	if len(warm) < 2 {
@@ -68,7 +70,8 @@ func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
 	return medianOf(slopes) * (at[len(at)-1] - at[0]), medianOf(values)
 }
 
-// points returns the times in seconds and the values. Neighbouring samples are combined by their median.
+// points reduces samples to at most pointsMax points, and returns their times in seconds and their values. Each value
+// is the median of a group of neighbouring samples.
 func points(samples []Sample, of func(Sample) float64) (at, values []float64) {
 	group := (len(samples) + pointsMax - 1) / pointsMax
 	for g := range slices.Chunk(samples, group) {
