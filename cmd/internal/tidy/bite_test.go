@@ -40,7 +40,7 @@ func TestChecksBite(t *testing.T) {
 		{Calls, "kv/x.go", "package x\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", "fmt.Println"},
 		{Calls, "cmd/vipkv/x.go", "package x\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", ""},
 		{Calls, "kv/x.go", "package x\nimport l \"log\"\nfunc f() { l.Fatal() }\n", "slog"},
-		{Calls, "cmd/vipkv/x.go", "package x\nimport \"os\"\nfunc f() { os.Exit(1) }\n", "main turns it"},
+		{Calls, "cmd/vipkv/x.go", "package x\nimport \"os\"\nfunc f() { os.Exit(1) }\n", "main turns into an exit code"},
 		{Calls, "cmd/vipkv/main.go", "package x\nimport \"os\"\nfunc f() { os.Exit(1) }\n", ""},
 		{Calls, "kv/x.go", "package x\nimport \"time\"\nfunc f() { time.Sleep(1) }\n", "time.Sleep"},
 		{Calls, "kv/x.go", "package x\nfunc init() {}\n", "init"},

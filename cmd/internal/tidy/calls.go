@@ -179,7 +179,8 @@ func hasEmbedDirective(g *ast.GenDecl, v *ast.ValueSpec) bool {
 	return false
 }
 
-// Tests checks that tests do not sleep, and that a skipped test says what it lacks, as in t.Skip("needs root").
+// Tests checks that tests do not sleep, and that a skipped test names the capability that it lacks, as in t.Skip("needs
+// root").
 func Tests(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {
@@ -202,8 +203,8 @@ func Tests(t *Tree) []Offence {
 	return out
 }
 
-// checkTestCall returns what is wrong with a call in a test, or "". The parameter names is the result of importNames.
-// rapidFuncs lists the functions in which Skip only discards a generated input (see rapidFunctions).
+// checkTestCall describes the rule that a call in a test violates, or returns "". The parameter names is the result of
+// importNames. rapidFuncs lists the functions in which Skip only discards a generated input (see rapidFunctions).
 func checkTestCall(
 	s *source, names map[string]string, rapidFuncs []ast.Node, call *ast.CallExpr,
 ) string {
@@ -225,7 +226,7 @@ func checkTestCall(
 			return n.Pos() <= call.Pos() && call.Pos() < n.End()
 		})
 		if slices.Contains([]string{"t", "b", "f", "tb"}, x.Name) && !discard && !statesNeed(call) {
-			return `skips: say which capability is missing: "needs ..."`
+			return `skips without naming the missing capability: begin the message with "needs "`
 		}
 	}
 	return ""
@@ -258,6 +259,7 @@ func rapidFunctions(f *ast.File) []ast.Node {
 	return out
 }
 
+// selPackage returns the identifier before the dot in sel. ok is the result of the type assertion that produced sel.
 func selPackage(sel *ast.SelectorExpr, ok bool) (string, bool) {
 	if !ok {
 		return "", false

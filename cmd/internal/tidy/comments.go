@@ -94,7 +94,7 @@ func inDefaultBuild(s *source) bool {
 	return true
 }
 
-// Names checks the names of folders and files.
+// Names reports Go files and folders with vague names (see badNames).
 func Names(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {

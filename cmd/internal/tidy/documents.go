@@ -17,8 +17,8 @@ const (
 )
 
 // Documents checks the Markdown files: relative links must have a target, each direct dependency needs a reason in
-// dependenciesADR, no two ADRs have the same number, and the README's Go code must be part of an example that runs as a
-// test.
+// dependenciesADR, no two ADRs may have the same number, architecture.md must stay below architectureLines lines, and
+// the README's Go code must be part of an example that runs as a test.
 func Documents(t *Tree) []Offence {
 	out := append(brokenLinks(t), duplicateADRNumbers(t)...)
 	if n := bytes.Count(t.texts["docs/architecture.md"], []byte("\n")); n >= architectureLines {

@@ -97,7 +97,8 @@ func checkNoGoroutines(t *Tree, s *source) []Offence {
 	return out
 }
 
-// SameCores checks that the product and the simulator both import, directly or not, every package in corePackages.
+// SameCores checks that the product and the simulator both import, directly or not, every package in corePackages. The
+// imports of their own tests count too.
 func SameCores(t *Tree) []Offence {
 	imports := map[string][]string{}
 	tests := map[string][]string{}

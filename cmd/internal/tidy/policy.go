@@ -43,8 +43,8 @@ func importRules() []importRule {
 		{"raftstore/transport", proto, nil, "it sends messages and does not know replicas"},
 		{"txn/mvcc", proto, nil, "it evaluates commands, as a pure function"},
 		{"placement/schedule", proto, nil, "it decides about placement, as a pure function"},
-		{"placement/tso", proto, nil, "the oracle does not know the registries of the driver"},
-		{"encryption", []string{"proto", "encryption"}, nil, "it has keys and envelopes, and does not know the storage"},
+		{"placement/tso", proto, nil, "the oracle does not depend on the placement driver's state"},
+		{"encryption", []string{"proto", "encryption"}, nil, "it does not depend on how data is stored"},
 		{"kv/tenant", []string{"proto", "encryption", "kv/tenant"}, nil, "the registry of tenants does not depend on servers"},
 		{"kv/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/route",
 			"kv/tenant", "kv/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
@@ -119,11 +119,11 @@ type bannedCall struct {
 
 func bannedCalls() []bannedCall {
 	return []bannedCall{
-		{"fmt", `^Print(f|ln)?$`, []string{"cmd"}, "return a value, write to an io.Writer, or log by the injected slog.Logger"},
+		{"fmt", `^Print(f|ln)?$`, []string{"cmd"}, "a return value, an io.Writer, or the injected *slog.Logger"},
 		{"log", `.`, nil, "an injected *slog.Logger"},
 		{"log/slog", `^(Debug|Info|Warn|Error|Log|Default|SetDefault)(Context|Attrs)?$`, nil, "an injected *slog.Logger"},
 		{"os", `^Exit$`, []string{"cmd/vipkv/main.go", "cmd/bench/main.go", "chaos/mutants/overlay/main.go"},
-			"return an error; main turns it into an exit code"},
+			"a returned error, which main turns into an exit code"},
 		{"os", `^(Getenv|LookupEnv|Environ|ExpandEnv)$`, []string{"cmd", "chaos"}, "a field of Config"},
 		{"time", `^Sleep$`, []string{"chaos"}, "a timer in a select with ctx.Done()"},
 		{"time", `^Tick$`, nil, "a time.Ticker that its owner stops"},
@@ -136,7 +136,8 @@ func assertionNames() *regexp.Regexp { return regexp.MustCompile(`^(invariant|mu
 // panicFolders lists the folders whose code may panic anywhere, because they contain the test harness.
 func panicFolders() []string { return []string{"chaos"} }
 
-// panicsAllowed lists the other functions that may panic, with the reason.
+// panicsAllowed lists the functions that may panic although assertionNames and panicFolders do not cover them. The keys
+// have the form file:function, and the values give the reason.
 func panicsAllowed() map[string]string {
 	return map[string]string{
 		"placement/schedule/planner.go:New":      "a config that Validate refuses is the caller's bug",
@@ -154,7 +155,8 @@ func panicsAllowed() map[string]string {
 	}
 }
 
-// varsAllowed lists further package-level variables that are allowed, by folder and name.
+// varsAllowed lists exceptions to the ban on package-level variables. The keys have the form "folder name", and the
+// values give the reason.
 func varsAllowed() map[string]string {
 	return map[string]string{}
 }
@@ -178,7 +180,7 @@ func packagesNeedingDoc() []string {
 	}
 }
 
-// question is a question that a doc.go must answer.
+// question is a topic that a doc.go must cover. It counts as covered if the package comment matches answer.
 type question struct {
 	name   string
 	answer *regexp.Regexp
@@ -188,7 +190,7 @@ func questions() []question {
 	return []question{
 		{"which other packages do the neighbouring work", regexp.MustCompile(`(?s)^Package .*\b[Pp]ackages? [a-z]`)},
 		{"the invariants, I1 and on", regexp.MustCompile(`(?s)[Ii]nvariant.*\bI1\b`)},
-		{"who owns which goroutine and lock", regexp.MustCompile(`(?i)goroutine|lock`)},
+		{"the owners of goroutines and locks", regexp.MustCompile(`(?i)goroutine|lock`)},
 		{"how to test it", regexp.MustCompile(`(?i)how to test it|go test`)},
 	}
 }
@@ -201,7 +203,7 @@ type forbiddenPattern struct {
 
 func forbiddenText() []forbiddenPattern {
 	return []forbiddenPattern{
-		{regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`), "finish it, or say in the documents that it is not there"},
+		{regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`), "finish the work, or document that it is missing"},
 		{regexp.MustCompile(`(?m)(^|[\s"'=(:` + "`" + `])/(work|home|root|tmp)/`), "a path of one machine"},
 		{regexp.MustCompile(`(proxy\.golang|sum\.golang|deb\.debian|registry\.npmjs|pypi)\.(org|com)\b`), "a package host"},
 		{regexp.MustCompile(`[Ii]ssues? #?\d+\b`), "describe the fact; issue numbers mean nothing to a reader"},

@@ -12,7 +12,8 @@ import (
 
 // Size is a measurement, such as the length of a function, that exceeds its limit.
 type Size struct {
-	// Kind is one of: file, function, lines (the number of long lines), columns, interface, exported, parameters.
+	// Kind is one of: file, function, lines (the number of long lines in a folder), columns (the width of a file's longest
+	// line), interface, exported, parameters.
 	Kind   string
 	Where  string // a name that stays valid when lines move: file, file:function or folder
 	Actual int    // the measured size
@@ -182,7 +183,8 @@ func CheckRatchet(sizes []Size, ratchet map[string]int) []Offence {
 	return out
 }
 
-// violation describes what is wrong with s. It returns "" if ratchet.tsv lists exactly this size.
+// violation describes how s violates its limit or its row in ratchet.tsv. It returns "" if ratchet.tsv lists exactly
+// this size.
 func (s Size) violation(ratchet map[string]int) string {
 	known, listed := ratchet[s.key()]
 	switch {

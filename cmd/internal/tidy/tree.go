@@ -18,7 +18,7 @@ import (
 // Offence is a violation of a rule.
 type Offence struct {
 	Where string // file:line, or a folder
-	What  string
+	What  string // the violation, and often its remedy
 }
 
 func (o Offence) String() string { return o.Where + ": " + o.What }
@@ -43,7 +43,7 @@ type importSpec struct {
 type Tree struct {
 	fset        *token.FileSet
 	sources     []*source
-	texts       map[string][]byte // by path
+	texts       map[string][]byte // the content of all text files, by path
 	parseErrors []Offence         // files that do not parse
 }
 
