@@ -50,7 +50,7 @@ func New(cfg Config, state State) (*Driver, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	d := &Driver{cfg: cfg, state: state, saveToken: make(chan struct{}, 1)}
 	d.releaseSaveToken()
 	return d, nil

@@ -84,7 +84,7 @@ type CallsConfig struct {
 
 // NewCalls returns a Calls with no replicas and no pending calls.
 func NewCalls(cfg CallsConfig) *Calls {
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	for _, f := range []*func(){&cfg.OnQueueFull, &cfg.OnSplit} {
 		if *f == nil {
 			*f = func() {}

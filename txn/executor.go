@@ -159,7 +159,7 @@ func NewExecutor(cfg Config) *Executor {
 	if err := cfg.Validate(); err != nil {
 		panic(err)
 	}
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	e := &Executor{cfg: cfg, requestWindow: reqid.WindowWithin(cfg.History.Milliseconds()),
 		newest: newNewestCache(cfg.NewestBytes)}
 	e.windows.bytesMax = cfg.WindowBytes

@@ -76,8 +76,8 @@ type Client struct {
 	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
 	// the calls of the transaction that holds the lock.
 	lockGate   *gate
-	lockWaits  *wait.Keys // keys that this client's transactions are waiting to lock
-	sharesPool bool       // created by WithCredential; the original Client owns the pool
+	lockWaits  *wait.KeyWaiters // keys that this client's transactions are waiting to lock
+	sharesPool bool             // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
 	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
@@ -113,7 +113,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.Keys)}, nil
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. It shares c's connections, which only
@@ -125,7 +125,7 @@ func (c *Client) WithCredential(credential string) *Client {
 	o.Credential = credential
 	return &Client{
 		opts: o, pool: c.pool, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: c.clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.Keys),
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }
 

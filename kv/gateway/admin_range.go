@@ -61,7 +61,7 @@ func (a *Admin) runStep(
 		if hint, again = shouldRetryStep(err); !again {
 			return nil, err
 		}
-		if wait.Or(nil).Sleep(ctx, stepRetry) != nil {
+		if wait.OrReal(nil).Sleep(ctx, stepRetry) != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
 	}

@@ -49,7 +49,7 @@ type Gateway struct {
 
 // New returns a gateway.
 func New(cfg Config) *Gateway {
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	return &Gateway{cfg: cfg, systemTurns: wait.NewTurns[proto.TenantID](1, cfg.Wait)}
 }
 

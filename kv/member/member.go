@@ -135,7 +135,7 @@ func Open(cfg Config) (*Member, error) {
 	if cfg.WrapFetch == nil {
 		cfg.WrapFetch = func(f tso.Fetch) tso.Fetch { return f }
 	}
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	l := &links{peers: p, dial: cfg.Connect, self: cfg.Address, wait: cfg.Wait, log: cfg.Logger}
 	return &Member{cfg: cfg, peers: p, links: l, time: &clusterTime{wallMs: cfg.NowMs,
 		monotonicMs: cfg.MonotonicMs}, client: &placementClient{peers: p, links: l, addr: cfg.Address,

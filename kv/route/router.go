@@ -84,7 +84,7 @@ type attemptTarget struct {
 
 // New returns a router with an empty cache.
 func New(cfg Config) *Router {
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	if cfg.MonotonicMs == nil {
 		began := time.Now()
 		cfg.MonotonicMs = func() int64 { return time.Since(began).Milliseconds() }
@@ -234,7 +234,7 @@ func (r *Router) attempt(
 	routed.Range, routed.Epoch = proto.RangeID(d.RangeId), d.Epoch.Version
 	var cancel context.CancelFunc
 	if store == r.cfg.Self {
-		ctx, cancel = wait.Limit(ctx, r.cfg.Wait, limit)
+		ctx, cancel = wait.EnsureTimeout(ctx, r.cfg.Wait, limit)
 	} else {
 		ctx, cancel = r.cfg.Wait.WithTimeout(ctx, limit)
 		defer r.remote.Begin(attemptTarget{routed.Range, store}, cancel)()

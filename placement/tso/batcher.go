@@ -75,7 +75,7 @@ func NewBatcher(cfg BatcherConfig) (*Batcher, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	return &Batcher{cfg: cfg, wake: make(chan struct{}, cfg.CallsMax)}, nil
 }
 

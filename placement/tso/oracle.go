@@ -122,7 +122,7 @@ func New(cfg Config, saver Saver) (*Oracle, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	o := &Oracle{cfg: cfg, saver: saver, wake: make(chan struct{}, 1)}
 	o.mu.core = NewCore(cfg.WindowMs)
 	o.mu.time.readings = newReadings(cfg.ReadingTTL.Microseconds())

@@ -25,7 +25,7 @@ type queue struct {
 
 // NewTurns returns a Turns that lets each user run up to max tasks at a time.
 func NewTurns[User comparable](max int, w Scheduler) *Turns[User] {
-	return &Turns[User]{max: max, wait: Or(w), queues: make(map[User]*queue)}
+	return &Turns[User]{max: max, wait: OrReal(w), queues: make(map[User]*queue)}
 }
 
 // Acquire waits for a turn. The caller ends the turn with Release. If ctx ends first, Acquire returns the context's

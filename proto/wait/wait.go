@@ -12,7 +12,7 @@ type Scheduler interface {
 	// Sleep blocks for d and returns nil. If ctx ends first, Sleep returns the context's error.
 	Sleep(ctx context.Context, d time.Duration) error
 	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error. If
-	// ready can be received from and ctx has also ended, it returns nil.
+	// both are possible at once, ready wins and the result is nil.
 	Await(ctx context.Context, ready <-chan struct{}) error
 	// WithTimeout is context.WithTimeout on the scheduler's clock.
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
@@ -81,18 +81,18 @@ func growStack(i int) byte {
 	return frame[i]
 }
 
-// Or returns s, or Real if s is nil.
-func Or(s Scheduler) Scheduler {
+// OrReal returns s, or Real if s is nil.
+func OrReal(s Scheduler) Scheduler {
 	if s == nil {
 		return Real{}
 	}
 	return s
 }
 
-// Limit returns a context that ends after at most d. It is a cheaper form of s.WithTimeout. If the deadline of ctx is
-// at most d away, Limit may return ctx itself and a CancelFunc that does nothing. So the caller must not rely on the
-// CancelFunc to stop work in progress.
-func Limit(
+// EnsureTimeout returns a context that ends after at most d. It is a cheaper form of s.WithTimeout. If the deadline of
+// ctx is at most d away, EnsureTimeout may return ctx itself and a CancelFunc that does nothing. So the caller must not
+// rely on the CancelFunc to stop work in progress.
+func EnsureTimeout(
 	ctx context.Context, s Scheduler, d time.Duration,
 ) (context.Context, context.CancelFunc) {
 	if _, real := s.(Real); real {

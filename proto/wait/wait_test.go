@@ -13,7 +13,7 @@ import (
 
 func TestReal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := wait.Or(nil)
+		s := wait.OrReal(nil)
 		begin := time.Now()
 		if err := s.Sleep(t.Context(), time.Minute); err != nil || time.Since(begin) != time.Minute {
 			t.Fatalf("slept %v: %v", time.Since(begin), err)

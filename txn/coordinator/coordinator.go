@@ -73,7 +73,7 @@ type Coordinator struct {
 	// contended holds the keys of the attempts that are currently prewriting in key order. A new transaction on such a
 	// key skips its parallel attempt, which would probably be aborted. This is only a hint: both kinds of attempt are
 	// always safe.
-	contended wait.Keys
+	contended wait.KeyWaiters
 
 	recentReads recentReads
 
@@ -92,7 +92,7 @@ type Coordinator struct {
 
 // New returns a coordinator.
 func New(cfg Config) *Coordinator {
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}

@@ -134,7 +134,7 @@ type Control struct {
 
 // New returns a Control with empty pools.
 func New(cfg Config) *Control {
-	cfg.Wait = wait.Or(cfg.Wait)
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	c := &Control{cfg: cfg, rules: authz.Rules(), usage: newUsage(),
 		tenants: newPool(amounts{slots: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
@@ -206,7 +206,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		c.latency.WithLabelValues(call.Method, code).Observe(time.Since(began).Seconds())
 	}()
 	if !call.Stream {
-		limited, cancel := wait.Limit(ctx, c.cfg.Wait, c.cfg.DeadlineMax)
+		limited, cancel := wait.EnsureTimeout(ctx, c.cfg.Wait, c.cfg.DeadlineMax)
 		defer cancel()
 		ctx = limited
 	}
