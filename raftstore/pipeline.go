@@ -56,7 +56,7 @@ func (s *Store) runWrites(ctx context.Context, q *queue) {
 		}
 		clear(jobs)
 		spare = jobs
-		if scratch.Len() > scratchBytesMax {
+		if scratch.SizeBytes() > scratchBytesMax {
 			scratch = storage.Batch{}
 		}
 	}

@@ -142,7 +142,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	if batch.Len() == 0 {
+	if batch.SizeBytes() == 0 {
 		return nil, g.confirm(ctx)
 	}
 	w.Batch = batch.Bytes()
@@ -176,7 +176,7 @@ func (g *group) evaluateOn(
 			if err := overlay.Apply(res.Batch); err != nil {
 				return nil, 0, err
 			}
-		case batch.Len() == 0:
+		case batch.SizeBytes() == 0:
 			batch = res.Batch
 		default:
 			batch.Append(res.Batch)

@@ -49,7 +49,7 @@ func (s *store) write(q *writeQueue) {
 	}
 	w := replica.Gather(q.jobs[:n:n], &storage.Batch{})
 	q.jobs = q.jobs[len(w.Jobs):]
-	if s.r.IntN(2) == 0 && w.Jobs[0].Install == nil && w.Batch.Len() > 0 {
+	if s.r.IntN(2) == 0 && w.Jobs[0].Install == nil && w.Batch.SizeBytes() > 0 {
 		if err := s.commit(w.Batch, false); err != nil {
 			s.writeFailed(q.kind, err)
 			return

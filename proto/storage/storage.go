@@ -120,8 +120,8 @@ func (b *Batch) Append(o *Batch) {
 	b.data = append(b.data, o.data...)
 }
 
-// Len returns the size of the encoded form in bytes: 0 if there are no writes.
-func (b *Batch) Len() int { return len(b.data) }
+// SizeBytes returns the size of the encoded form in bytes: 0 if there are no writes.
+func (b *Batch) SizeBytes() int { return len(b.data) }
 
 // Bytes returns the encoded form. It aliases the batch.
 func (b *Batch) Bytes() []byte { return b.data }

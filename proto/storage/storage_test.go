@@ -19,7 +19,7 @@ func TestDecode(t *testing.T) {
 	whole := sample()
 	want := []Op{{OpSet, []byte("a"), []byte("1")}, {OpDelete, []byte("b"), nil},
 		{OpDeleteRange, []byte("c"), []byte("d")}}
-	for n := 1; n <= whole.Len(); n++ {
+	for n := 1; n <= whole.SizeBytes(); n++ {
 		writes := slices.Index([]int{5, 8, 13}, n) + 1
 		b, err := Decode(whole.Bytes()[:n])
 		got := slices.Collect(b.Ops)

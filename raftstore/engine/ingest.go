@@ -71,7 +71,7 @@ func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, er
 // planLocal splits in.Local at the excised span into one run for each side. One table with both sides would overlap the
 // other ingested tables, which Pebble refuses.
 func planLocal(in Ingest) ([]localRun, error) {
-	if in.Local == nil || in.Local.Len() == 0 {
+	if in.Local == nil || in.Local.SizeBytes() == 0 {
 		return nil, nil
 	}
 	if err := checkBatch(in.Local); err != nil {
@@ -106,7 +106,7 @@ func planLocal(in Ingest) ([]localRun, error) {
 	}
 	var runs []localRun
 	for _, b := range []*storage.Batch{&below, &above} {
-		if b.Len() > 0 {
+		if b.SizeBytes() > 0 {
 			runs = append(runs, flatten(b))
 		}
 	}

@@ -180,7 +180,7 @@ func (e *memEngine) Commit(b *storage.Batch, sync bool) error {
 // stepLocked writes one step. If sync is set, it makes this step and all earlier ones durable.
 func (e *memEngine) stepLocked(b *storage.Batch, sync bool) error {
 	d := e.disk
-	if b.Len() > 0 {
+	if b.SizeBytes() > 0 {
 		if err := d.writeLocked(b); err != nil {
 			return e.failLocked(err)
 		}
@@ -209,7 +209,7 @@ func (e *memEngine) failLocked(err error) error {
 
 // writeLocked appends b to the log. If the write fails, half of b's record (a frame) is left in the log.
 func (d *MemDisk) writeLocked(b *storage.Batch) error {
-	size := frameHeader + b.Len()
+	size := frameHeader + b.SizeBytes()
 	err := d.injectFaultLocked()
 	if err == nil && d.freeBytes >= 0 && d.freeBytes < size {
 		err = ErrDiskFull

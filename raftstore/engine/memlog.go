@@ -80,14 +80,14 @@ func (l *memLog) checkpoint(t *btree.BTreeG[item]) error {
 	l.base = nil
 	var block storage.Batch
 	flush := func() {
-		if block.Len() > 0 {
+		if block.SizeBytes() > 0 {
 			l.base = append(l.base, newFrame(0, block.Bytes()))
 			block.Reset()
 		}
 	}
 	t.Ascend(func(i item) bool {
 		block.Set(i.key, i.value)
-		if block.Len() >= blockBytes {
+		if block.SizeBytes() >= blockBytes {
 			flush()
 		}
 		return true

@@ -250,7 +250,7 @@ func (e *pebbleEngine) runDetached(f func() error) error {
 
 // encode returns b as a Pebble batch. It refuses the same keys as checkBatch.
 func (e *pebbleEngine) encode(b *storage.Batch) (*pebble.Batch, error) {
-	pb := e.db.NewBatchWithSize(b.Len() + 32) // Pebble's encoding is as long as b's, plus a header
+	pb := e.db.NewBatchWithSize(b.SizeBytes() + 32) // Pebble's encoding has b's size, plus a header
 	for op := range b.Ops {
 		err := validateKey(op.Key)
 		if err != nil {

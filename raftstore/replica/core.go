@@ -382,7 +382,7 @@ var errStopped = fmt.Errorf("the core has stopped")
 
 // closeApply gives the ApplyStep of this Ready its token, unless the step is empty.
 func (c *Core) closeApply() {
-	if c.eff.Apply.Batch.Len() == 0 && len(c.applyAcks) == 0 {
+	if c.eff.Apply.Batch.SizeBytes() == 0 && len(c.applyAcks) == 0 {
 		return
 	}
 	c.token++

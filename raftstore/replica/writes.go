@@ -60,7 +60,7 @@ func (w *Write) Run(d *Disk) error {
 	var err error
 	if in := w.Jobs[0].Install; in != nil {
 		err = d.Install(in)
-	} else if w.Batch.Len() > 0 || w.Sync {
+	} else if w.Batch.SizeBytes() > 0 || w.Sync {
 		err = d.Commit(w.Batch, w.Sync)
 	}
 	if err != nil {

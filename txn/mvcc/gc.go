@@ -125,7 +125,7 @@ func (w *Walk) begin(state *internalpb.RangeState) {
 
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
 func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCommand {
-	if s.batch.Len() == 0 && !(done && (s.changed || s.versionsSeen >= progressVersionsMin)) {
+	if s.batch.SizeBytes() == 0 && !(done && (s.changed || s.versionsSeen >= progressVersionsMin)) {
 		return nil
 	}
 	s.changed = true
@@ -155,7 +155,7 @@ type sweep struct {
 // limitReached reports whether the step has reached one of its limits.
 func (s *sweep) limitReached() bool {
 	return s.visited+s.count >= s.stepLimit || s.read >= stepReadBytes ||
-		s.batch.Len() >= stepWriteBytes
+		s.batch.SizeBytes() >= stepWriteBytes
 }
 
 // run visits key after key until the step reaches a limit. done is true at the end of the range.

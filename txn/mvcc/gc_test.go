@@ -168,8 +168,8 @@ func TestDeepPileGoesByRangeDeletes(t *testing.T) {
 		must(t, err)
 		batch, err := storage.Decode(cmd.GetBatch())
 		must(t, err)
-		if len(slices.Collect(batch.Ops)) > 1 || batch.Len() > 200 {
-			t.Fatalf("step %d writes %d deletes, %d bytes", steps, len(slices.Collect(batch.Ops)), batch.Len())
+		if len(slices.Collect(batch.Ops)) > 1 || batch.SizeBytes() > 200 {
+			t.Fatalf("step %d writes %d deletes, %d bytes", steps, len(slices.Collect(batch.Ops)), batch.SizeBytes())
 		}
 		before := c.versions(0)[string(key)]
 		must(t, c.apply(0, &mvcc.Result{Batch: &batch, DeltaBytes: cmd.GetDeltaBytes()}))

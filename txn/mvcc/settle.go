@@ -14,7 +14,7 @@ func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, 
 	e.txnStart = proto.Timestamp(r.Start)
 	resp := &internalpb.SettleResponse{}
 	for i, k := range r.Keys {
-		if e.batch.Len() >= settleBytes || i > 0 && fault.Buggify("settle-in-steps") {
+		if e.batch.SizeBytes() >= settleBytes || i > 0 && fault.Buggify("settle-in-steps") {
 			resp.Left = uint32(len(r.Keys) - i)
 			break
 		}
