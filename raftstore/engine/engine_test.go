@@ -27,10 +27,10 @@ func openPebble() (*enginetest.Harness, error) {
 		h.Engine, err = engine.OpenPebble(storeDir, engine.Options{FS: disk, MemTableBytes: 256 << 10, CacheBytes: 1 << 20})
 		return err
 	}
-	churns := 0
-	h.Churn = func() error {
-		churns++
-		return engine.Churn(h.Engine, churns%2 == 0)
+	calls := 0
+	h.FlushOrCompact = func() error {
+		calls++
+		return engine.FlushOrCompact(h.Engine, calls%2 == 0)
 	}
 	h.Reopen = func() error { return errors.Join(h.Engine.Close(), open()) }
 	h.Crash = func(int) error {
@@ -50,7 +50,7 @@ func openMem() (*enginetest.Harness, error) {
 		h.Engine, err = engine.OpenMem(disk, engine.Options{FS: fs})
 		return err
 	}
-	h.Churn = func() error { return nil }
+	h.FlushOrCompact = func() error { return nil }
 	h.Reopen = func() error { return errors.Join(h.Engine.Close(), open()) }
 	h.Crash = func(keep int) error {
 		disk.Crash(keep % (disk.Unsynced() + 1))

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Churn flushes the memtable and, at every other call, compacts everything.
-func Churn(e Engine, compact bool) error {
+// FlushOrCompact flushes the memtable and, if compact is true, compacts everything.
+func FlushOrCompact(e Engine, compact bool) error {
 	p, ok := e.(*pebbleEngine)
 	if !ok {
 		return nil

@@ -70,7 +70,7 @@ func (n *narrator) tell(d *datadriven.TestData) (string, error) {
 	case "crash":
 		return "", n.h.Crash(0)
 	case "churn":
-		return "", n.h.Churn()
+		return "", n.h.FlushOrCompact()
 	case "scan":
 		return n.scan(d)
 	}

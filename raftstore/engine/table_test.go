@@ -109,7 +109,7 @@ func TestCorruptTableStopsTheStore(t *testing.T) {
 	key := keys.Data([]byte("k"))
 	var b storage.Batch
 	b.Set(key, []byte("the value that must not come back wrong"))
-	if err := errors.Join(e.Commit(&b, true), engine.Churn(e, false), e.Close()); err != nil {
+	if err := errors.Join(e.Commit(&b, true), engine.FlushOrCompact(e, false), e.Close()); err != nil {
 		t.Fatal(err)
 	}
 	names, err := fs.List(storeDir)

@@ -80,7 +80,7 @@ func testOrder(t *testing.T, h *Harness) {
 		commit(t, h, batch(want[i*5%len(want)].Key, []byte("v")), false)
 	}
 	expect(t, want, h.Engine)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	expect(t, want, h.Engine)
 	it, err := h.Engine.NewIter(storage.IterOptions{})
 	noError(t, err)
@@ -198,13 +198,13 @@ func testTimeBounds(t *testing.T, h *Harness) {
 		commit(t, h, batch(timed(i), value), false)
 	}
 	commit(t, h, batch(bare("k100"), value, version("old", 1), value, version("new", newest), value), false)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	// Delete the version of k200. If the time filter skipped the tombstone but not the version, the
 	// version would reappear.
 	var b storage.Batch
 	b.Delete(version("k200", 1200))
 	commit(t, h, &b, false)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	for _, c := range []struct{ low, high uint64 }{
 		{1200, 1210}, {1350, 1360}, {1, 1}, {newest, newest}, {0, 1<<64 - 1}, {5000, 6000},
 	} {
@@ -291,7 +291,7 @@ func testView(t *testing.T, h *Harness) {
 	commit(t, h, batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")), false)
 	flushed, unflushed := h.Engine.NewView(), h.Engine.NewView()
 	expect(t, before, flushed)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	late := h.Engine.NewView()
 	var b storage.Batch
 	b.Set(bare("a"), []byte("2"))
@@ -299,7 +299,7 @@ func testView(t *testing.T, h *Harness) {
 	commit(t, h, &b, false)
 	local := batch(keys.Local(7, 'a'), []byte("2"))
 	noError(t, h.Ingest(dataSpan("", ""), []KV{{bare("b"), []byte("3")}}, local))
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	for _, v := range []storage.View{flushed, unflushed, late} {
 		expect(t, before, v)
 		if got, err := v.Get(bare("a")); err != nil || string(got) != "1" {

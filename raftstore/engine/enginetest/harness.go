@@ -21,8 +21,8 @@ type Harness struct {
 	// (>= 0) selects how many unsynced batches survive too. An implementation may ignore keep, or reduce it if there
 	// are fewer unsynced batches.
 	Crash func(keep int) error
-	// Churn makes the engine flush or compact its data. It does nothing for an engine without files.
-	Churn func() error
+	// FlushOrCompact makes the engine flush or compact its data. It does nothing for an engine without files.
+	FlushOrCompact func() error
 	// Close closes the engine and frees its resources.
 	Close func() error
 

@@ -14,7 +14,7 @@ import (
 func testIngest(t *testing.T, h *Harness) {
 	one := []byte("1")
 	commit(t, h, batch(bare("a"), one, bare("b"), one, version("c", 3), one, bare("d"), one), false)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	commit(t, h, batch(bare("bb"), []byte("1")), false)
 	noError(t, h.Ingest(dataSpan("b", "d"), []KV{
 		{version("b", 9), []byte("2")}, {version("b", 8), []byte("2")}, {bare("cc"), []byte("2")},
@@ -27,7 +27,7 @@ func testIngest(t *testing.T, h *Harness) {
 	commit(t, h, batch(bare("cc"), []byte("3")), false) // this write must override the ingested value
 	want[3].Value = []byte("3")
 	expect(t, want, h.Engine)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	expect(t, want, h.Engine)
 	noError(t, h.Ingest(dataSpan("", ""), nil, nil)) // no keys to ingest: deletes all data
 	expect(t, nil, h.Engine)
@@ -49,7 +49,7 @@ func testIngestLocal(t *testing.T, h *Harness) {
 		commit(t, h, b, i%3 == 0)
 		m = m.Apply(b)
 		if i == 10 {
-			noError(t, h.Churn())
+			noError(t, h.FlushOrCompact())
 		}
 	}
 	b := batch(keys.Local(5, keys.KindApplied), []byte("old"), bare("x"), []byte("old"), version("xx", 3), []byte("old"))
@@ -71,12 +71,12 @@ func testIngestLocal(t *testing.T, h *Harness) {
 	expect(t, m, h.Engine)
 	noError(t, h.Crash(0))
 	expect(t, m, h.Engine)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	expect(t, m, h.Engine)
 	// The tombstones of the ingest do not hide later writes.
 	b = batch(keys.LogEntry(5, 101), []byte("next"), keys.LogEntry(5, 7), []byte("next"))
 	commit(t, h, b, true)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	expect(t, m.Apply(b), h.Engine)
 }
 
@@ -98,7 +98,7 @@ func testIngestLocalOrder(t *testing.T, h *Harness) {
 	noError(t, h.Ingest(dataSpan("a", "z"), []KV{{bare("k"), nil}}, &local))
 	want := Model{{keys.LogEntry(1, 3), []byte("last")}, {bare("k"), nil}, {bare("zz"), []byte("above")}}
 	expect(t, want, h.Engine)
-	noError(t, h.Churn())
+	noError(t, h.FlushOrCompact())
 	expect(t, want, h.Engine)
 }
 
@@ -182,11 +182,11 @@ func testBarrier(t *testing.T, h *Harness) {
 }
 
 func testIngestCrash(t *testing.T, h *Harness) {
-	for _, churn := range []bool{false, true} { // with the old data in memory, then in files
+	for _, flush := range []bool{false, true} { // with the old data in memory, then in files
 		before := batch(bare("before"), []byte("1"), bare("m"), []byte("old"), keys.Local(1, 'a'), []byte("1"))
 		commit(t, h, before, false)
-		if churn {
-			noError(t, h.Churn())
+		if flush {
+			noError(t, h.FlushOrCompact())
 		}
 		commit(t, h, batch(keys.Local(2, 'a'), []byte("1")), false) // not in the span
 		table, local := []KV{{version("m", 1), []byte("new")}}, batch(keys.Local(1, 'a'), []byte("2"))

@@ -12,7 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// RunModel compares an engine with a Model during random commits, ingests, views, reads, churns, reopens and crashes.
+// RunModel compares an engine with a Model during random commits, ingests, views, reads, flushes, reopens and crashes.
 func RunModel(t *rapid.T, open func() (*Harness, error)) {
 	h, err := open()
 	if err != nil {
@@ -24,7 +24,7 @@ func RunModel(t *rapid.T, open func() (*Harness, error)) {
 		"ingest": m.ingest,
 		"view":   m.view,
 		"scan":   m.scan,
-		"churn":  func(t *rapid.T) { check(t, m.h.Churn()) },
+		"churn":  func(t *rapid.T) { check(t, m.h.FlushOrCompact()) },
 		"reopen": m.reopen,
 		"crash":  m.crash,
 		"":       m.invariant,
