@@ -295,8 +295,9 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 		return nil, Peer{}, errors.Join(err, h.welcome(conn, &internalpb.Welcome{}, err))
 	}
 	if hello.Join != nil {
+		// Certify only the key from the TLS handshake: the caller has proved that it owns that key.
+		hello.Join.PublicKey = nil
 		if certs := conn.ConnectionState().PeerCertificates; len(certs) > 0 {
-			// Certify the key from the TLS handshake: the caller has proved that it owns that key.
 			hello.Join.PublicKey = certs[0].RawSubjectPublicKeyInfo
 		}
 		return nil, Peer{}, h.answerJoin(ctx, conn, hello)

@@ -327,3 +327,27 @@ func TestRefusedJoinIsNoConnection(t *testing.T) {
 		t.Errorf("caller %v, server %v", err, serveErr)
 	}
 }
+
+func TestUnprovedKeyIsNotCertified(t *testing.T) {
+	server := config(t, newAuthority(t), authority.Member{Node: 1, Store: 1})
+	keys := make(chan []byte, 1)
+	server.Join = func(_ context.Context, _ string, r *internalpb.JoinRequest) (*internalpb.JoinResponse, error) {
+		keys <- r.PublicKey
+		return &internalpb.JoinResponse{}, nil
+	}
+	_, err, _ := meet(t, New(server), func(ctx context.Context, raw net.Conn) error {
+		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
+		if err := conn.HandshakeContext(ctx); err != nil {
+			return err
+		}
+		_, err := exchange(conn, server.Secrets,
+			&internalpb.Hello{Join: &internalpb.JoinRequest{PublicKey: []byte("key")}})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if key := <-keys; len(key) > 0 {
+		t.Errorf("a caller without a certificate may join with the key %q", key)
+	}
+}
