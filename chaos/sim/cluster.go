@@ -83,7 +83,7 @@ func (c *cluster) store(id proto.StoreID) *store { return c.stores[id-1] }
 func (c *cluster) bootstrap() {
 	c.codec = must(encryption.NewCodec())
 	e := must(engine.OpenMem(c.stores[0].disk, engine.Options{}))
-	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), nodeInfo(1, 1))
+	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), nodeInfo(1))
 	mustSucceed(err)
 	id := engine.Identity{ClusterID: first.Cluster, StoreID: first.Store, NodeID: first.Node}
 	mustSucceed(errors.Join(engine.WriteIdentity(e, id), e.Close()))

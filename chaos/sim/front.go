@@ -2,6 +2,8 @@ package sim
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,6 +18,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/member"
@@ -75,7 +78,7 @@ func newFront(s *store) *front {
 func (f *front) memberConfig() member.Config {
 	s, o := f.s, &f.s.c.o.Upper
 	return member.Config{
-		Engine: s.engine, Address: address(s.port), Wait: f.proc, Oracle: o.oracle(), Placement: o.placement(),
+		Engine: s.engine, Address: address(s.id), Wait: f.proc, Oracle: o.oracle(), Placement: o.placement(),
 		Connect: func(to member.Target) (grpc.ClientConnInterface, error) {
 			return s.c.connect(f.proc, int(s.id), to.Addr)
 		},
@@ -94,8 +97,16 @@ func (f *front) fillRandom(b []byte) {
 	}
 }
 
-func nodeInfo(id proto.StoreID, port int) *internalpb.NodeInfo {
-	return &internalpb.NodeInfo{NodeId: uint64(id), ClientAddress: address(port), PeerAddress: address(port)}
+// nodeInfo describes the node of a store. A node and its store have the same id.
+func nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
+	return &internalpb.NodeInfo{
+		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id)}
+}
+
+// publicKey returns a fixed key for a store. The cluster recognises a repeated request to join by its key.
+func publicKey(id proto.StoreID) []byte {
+	scalar := binary.BigEndian.AppendUint64(make([]byte, 24), uint64(id))
+	return must(authority.PublicKey(must(ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar))))
 }
 
 // join makes the store a member of the cluster. The initial stores join in the order of their numbers, so that the
@@ -105,9 +116,11 @@ func (f *front) join() {
 	for s.id <= proto.StoreID(s.c.o.Stores) && s.c.lastJoined != s.id-1 {
 		_ = f.proc.Sleep(context.Background(), 20*time.Millisecond)
 	}
+	req := &internalpb.JoinRequest{Node: nodeInfo(s.id), PublicKey: publicKey(s.id)}
+	req.Node.NodeId = 0 // asks for a new id
 	for {
 		ctx, cancel := f.proc.WithTimeout(context.Background(), 5*time.Second)
-		resp, err := f.member.Join(ctx, &internalpb.JoinRequest{Node: nodeInfo(0, s.port)})
+		resp, err := f.member.Join(ctx, req)
 		cancel()
 		if err != nil {
 			s.c.k.logf("store %d: join: %v", s.id, err)
@@ -115,15 +128,11 @@ func (f *front) join() {
 		}
 		id := engine.Identity{StoreID: proto.StoreID(resp.StoreId), NodeID: proto.NodeID(resp.NodeId)}
 		copy(id.ClusterID[:], resp.ClusterId)
-		same := s.c.renumber(s, id.StoreID)
-		mustSucceed(engine.WriteIdentity(s.engine, id))
-		if !same { // the process was started with another store id, so it must restart
-			s.c.k.after(0, int(s.id), "restart", func() {
-				s.reboot()
-				s.c.maybeAddStore()
-			})
+		if id.StoreID != s.id {
+			s.c.k.fail("store %d was assigned the unexpected id %d", s.id, id.StoreID)
 			return
 		}
+		mustSucceed(engine.WriteIdentity(s.engine, id))
 		f.assemble(id)
 		s.c.maybeAddStore()
 		return
@@ -136,7 +145,7 @@ func (f *front) assemble(id engine.Identity) {
 	f.joined = true
 	s.c.lastJoined = max(s.c.lastJoined, s.id)
 	info := member.StoreInfo{Identity: id, BootCount: uint64(s.boots)}
-	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id, s.port)))
+	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id)))
 	ac := admission.DefaultConfig()
 	ac.Authenticator = authenticator{}
 	ac.Active = func(context.Context, proto.TenantID) error { return nil }

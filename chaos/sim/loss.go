@@ -3,9 +3,7 @@ package sim
 import (
 	"fmt"
 
-	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
 // lostMax is the number of stores that a run may lose for good.
@@ -86,25 +84,4 @@ func (c *cluster) maybeAddStore() {
 	n := newStore(c, len(c.stores)+1)
 	c.stores = append(c.stores, n)
 	n.boot()
-}
-
-// renumber gives a store the id that the cluster has assigned to it. If the response to an earlier join was lost, that
-// join has used up the expected id, and the store gets a higher one. Each skipped id gets a placeholder in c.stores.
-// renumber returns true if the id is unchanged.
-func (c *cluster) renumber(s *store, id proto.StoreID) (same bool) {
-	if id == s.id {
-		return true
-	}
-	if id < s.id || s != c.stores[len(c.stores)-1] {
-		c.k.fail("store %d was assigned the unexpected id %d", s.id, id)
-		return true
-	}
-	c.stores = c.stores[:s.id-1]
-	for n := s.id; n < id; n++ {
-		c.stores = append(c.stores, &store{c: c, id: n, port: int(n), lost: true, neverJoined: true,
-			disk: engine.NewMemDisk()})
-	}
-	c.stores = append(c.stores, s)
-	s.id = id
-	return false
 }

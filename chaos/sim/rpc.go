@@ -81,7 +81,7 @@ func (n *conn) Invoke(
 	}
 	for _, o := range opts {
 		if p, ok := o.(grpc.PeerCallOption); ok { // tells the caller that the request was sent
-			p.PeerAddr.Addr = &net.TCPAddr{Port: addressBase + n.to.port}
+			p.PeerAddr.Addr = &net.TCPAddr{Port: addressBase + int(n.to.id)}
 		}
 	}
 	r := &reply{done: make(chan struct{})}
@@ -160,15 +160,15 @@ func (n *conn) transmit(from, to int, kind string, data []byte, deliver func([]b
 	n.c.k.after(between(n.p.r, n.c.o.LatencyLo, n.c.o.LatencyHi), to, kind, func() { deliver(data) })
 }
 
-// addressBase is added to store.port to give the TCP port in the store's address.
+// addressBase is added to a store's id to give the TCP port in the store's address.
 const addressBase = 7000
 
-func address(port int) string { return fmt.Sprintf("127.0.0.1:%d", addressBase+port) }
+func address(id proto.StoreID) string { return fmt.Sprintf("127.0.0.1:%d", addressBase+id) }
 
 // addresses lists the addresses of all stores.
 func (c *cluster) addresses() (all []string) {
 	for _, s := range c.stores {
-		all = append(all, address(s.port))
+		all = append(all, address(s.id))
 	}
 	return all
 }
@@ -177,7 +177,7 @@ func (c *cluster) addresses() (all []string) {
 // Unavailable, as the first call on a real connection would.
 func (c *cluster) connect(p *process, node int, addr string) (grpc.ClientConnInterface, error) {
 	for _, s := range c.stores {
-		if address(s.port) == addr && !s.neverJoined {
+		if address(s.id) == addr {
 			return &conn{c: c, p: p, from: node, to: s}, nil
 		}
 	}

@@ -24,10 +24,8 @@ const coresPerStore = 2
 
 // store is one process and its disk. A boot replaces everything but the disk.
 type store struct {
-	c  *cluster
-	id proto.StoreID
-	// port is added to addressBase in the store's address. It is the id that the store had before it joined.
-	port int
+	c    *cluster
+	id   proto.StoreID
 	disk *engine.MemDisk
 	r    *rand.Rand // draws the delays of the store's disk and processor
 
@@ -36,7 +34,6 @@ type store struct {
 	exits       uint64 // number of crashes and failed boots
 	paused      bool
 	lost        bool     // its disk is gone for good
-	neverJoined bool     // a placeholder for an id that no store got; see cluster.renumber
 	corrupted   bool     // a bit on its disk was flipped
 	lowDisk     bool     // the free disk space is below the reserve
 	failing     bool     // its engine has failed, and its process is about to exit
@@ -68,7 +65,7 @@ type core struct {
 
 func newStore(c *cluster, id int) *store {
 	return &store{
-		c: c, id: proto.StoreID(id), port: id, disk: engine.NewMemDisk(),
+		c: c, id: proto.StoreID(id), disk: engine.NewMemDisk(),
 		r: c.k.rng("store", id), clock: newClock(c.k),
 	}
 }
