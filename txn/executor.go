@@ -186,7 +186,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {
-			if locked.LockOnly { // the next attempt may ignore the intent, and would not recover it
+			if locked.LockOnly || c.Kind != mvcc.KindWrite { // no later attempt would wait and recover it
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
