@@ -184,7 +184,8 @@ func (c *Client) Add(
 }
 
 // SetMax sets the number stored in key to the maximum of its current value and n, and returns the result. As for Add,
-// the stored value must be a decimal integer, and a key that does not exist counts as 0.
+// the stored value must be a decimal integer, and a key that does not exist counts as 0. The key gets a new version
+// even if the number stays the same.
 func (c *Client) SetMax(
 	ctx context.Context, key []byte, n int64, o NumberOptions,
 ) (int64, Written, error) {

@@ -21,6 +21,8 @@ type numberChange struct {
 	digest []byte
 	// change returns the new number. ok is false if it does not fit into 64 bits.
 	change func(was int64) (next int64, ok bool)
+	// isSetMax is true for a SetMax. Unlike an Add of 0, it can have no effect now, but have one later.
+	isSetMax bool
 }
 
 func numberDigest(op byte, key []byte, operand int64) []byte {
@@ -44,12 +46,13 @@ func raising(to int64) func(int64) (int64, bool) {
 }
 
 func (c *Command) add(r *vipkvpb.AddRequest) error {
-	return c.number(&numberChange{r.Key, &r.RequestId, numberDigest('a', r.Key, r.By), adding(r.By)})
+	return c.number(&numberChange{key: r.Key, id: &r.RequestId,
+		digest: numberDigest('a', r.Key, r.By), change: adding(r.By)})
 }
 
 func (c *Command) setMax(r *vipkvpb.SetMaxRequest) error {
-	return c.number(&numberChange{r.Key, &r.RequestId, numberDigest('m', r.Key, r.Value),
-		raising(r.Value)})
+	return c.number(&numberChange{key: r.Key, id: &r.RequestId,
+		digest: numberDigest('m', r.Key, r.Value), change: raising(r.Value), isSetMax: true})
 }
 
 func (c *Command) number(n *numberChange) error {
@@ -67,7 +70,9 @@ func (c *Command) number(n *numberChange) error {
 }
 
 // number applies n to its key. If an earlier attempt of the request applied it, number returns that attempt's result.
-// If the number stays the same, nothing is written.
+//
+// If the number stays the same, nothing is written, except by a SetMax with a request id. Its id must be recorded.
+// Otherwise a delayed copy of the request could raise the number after another write has lowered it.
 func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	key := keys.Plain(e.Tenant, n.key)
 	w := change{mutations: []*vipkvpb.Mutation{{Key: n.key}}, id: *n.id}
@@ -89,7 +94,7 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	}
 	next, ok := n.change(resp.Value)
 	switch {
-	case resp.Duplicate || next == resp.Value:
+	case resp.Duplicate || next == resp.Value && (!n.isSetMax || *n.id == nil):
 		return resp, nil
 	case !ok:
 		return nil, errOverflow()

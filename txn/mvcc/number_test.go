@@ -87,6 +87,28 @@ func TestRepeatedAdd(t *testing.T) {
 	}
 }
 
+// The first attempt of a SetMax is delayed, and its retry finds a greater number. The first attempt arrives after
+// another write has lowered the number.
+func TestAnsweredSetMaxDoesNotRaiseTheNumberLater(t *testing.T) {
+	for _, before := range []string{"9", ""} {
+		c := newCluster()
+		if before != "" {
+			mustPut(t, c, put("n", before))
+		}
+		id := requestID(1, issuedNow(c))
+		if _, err := c.setMax("n", -1, id); err != nil {
+			t.Fatal(err)
+		}
+		mustPut(t, c, put("n", "-5"))
+		if late, err := c.setMax("n", -1, id); err != nil || !late.Duplicate {
+			t.Errorf("the delayed attempt: %v, %v", late, err)
+		}
+		if got, err := c.get("n", 0); err != nil || string(got.Value) != "-5" {
+			t.Errorf("in the end: %v, %v", got, err)
+		}
+	}
+}
+
 func issuedNow(c *cluster) int64 { return c.now.Physical() }
 
 // Leading zeros must not let a small Commit decrypt a large value for each of its mutations.

@@ -59,6 +59,7 @@ type KVClient interface {
 	// its time to live. Add fails with NotNumber if the value is not a number, or the result does not fit into 64 bits.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*NumberResponse, error)
 	// SetMax sets a key to the greater of its value and the given number. Values have the same format as for Add.
+	// With a request id, the key gets a new version even if the number stays the same.
 	SetMax(ctx context.Context, in *SetMaxRequest, opts ...grpc.CallOption) (*NumberResponse, error)
 	// Begin returns a timestamp above those of all writes that were answered before the call. To run a transaction, read
 	// at this timestamp, then send a Commit with the versions and spans that were read as its conditions. Begin creates
@@ -301,6 +302,7 @@ type KVServer interface {
 	// its time to live. Add fails with NotNumber if the value is not a number, or the result does not fit into 64 bits.
 	Add(context.Context, *AddRequest) (*NumberResponse, error)
 	// SetMax sets a key to the greater of its value and the given number. Values have the same format as for Add.
+	// With a request id, the key gets a new version even if the number stays the same.
 	SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error)
 	// Begin returns a timestamp above those of all writes that were answered before the call. To run a transaction, read
 	// at this timestamp, then send a Commit with the versions and spans that were read as its conditions. Begin creates
