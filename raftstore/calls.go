@@ -207,10 +207,12 @@ func (s *Calls) Statuses(f func(*replica.Status) bool) {
 // Stop fails all pending calls and all later ones. A pending proposal gets an AmbiguousError. Reads and later proposals
 // get a NotLeaderError. Any other call gets ErrStopped.
 func (s *Calls) Stop() {
-	s.proposals.stop()
-	s.reads.stop()
-	s.coreRuns.stop()
+	// Reads must end before proposals. A proposal that ends with an unknown outcome releases its latches, and the next
+	// leader may still commit it. A read that was confirmed after that could miss the write.
 	s.liveness.stop()
+	s.reads.stop()
+	s.proposals.stop()
+	s.coreRuns.stop()
 }
 
 // waiters maps the ids of pending calls to their waiters. The zero value is ready.
