@@ -98,7 +98,8 @@ type replica struct {
 	promises promises
 	// leasePublished is the result of mayLease in the last Status.
 	leasePublished bool
-	// cutOff is true on a leader whose store gets no answers from a quorum. It then refuses proposals and reads.
+	// cutOff is true on a leader whose store gets no answers from a quorum. It then refuses proposals and reads,
+	// and sends no messages.
 	cutOff bool
 	// transferTerm is the last term in which this replica has begun to transfer its leadership, and transferTick the
 	// value of ticks at that time.
@@ -310,7 +311,9 @@ func (r *replica) send(m *raftpb.Message) {
 		r.resting, r.idleTicks = false, 0
 		r.heartbeatDue = r.heartbeatDue && m.GetType() != raftpb.MsgHeartbeat
 	}
-	if r.withholdMessage(m) {
+	// A leader that is cut off serves no request, so it must not keep its followers from electing another leader.
+	// A MsgSnap is exempt, because raft waits for a report of its outcome.
+	if r.cutOff && m.GetType() != raftpb.MsgSnap || r.withholdMessage(m) {
 		return
 	}
 	if out := r.envelope(m); out != nil {
