@@ -289,6 +289,9 @@ func TestMarksOfOpenTransactionsAreKept(t *testing.T) {
 	mustPut(t, c, put("a", "newer"))
 	before := c.store.Bytes(nil, nil)
 	collectAll(t, c)
+	if collected := c.state(0).Past.GetCollected(); collected >= uint64(open.start) {
+		t.Errorf("collected up to %d: the next walk may skip the mark of %d", collected, open.start)
+	}
 	if got := open.check("a"); got.Committed == 0 {
 		t.Errorf("the open transaction is forgotten: %v", got)
 	}
