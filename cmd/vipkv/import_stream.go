@@ -48,6 +48,12 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 		}
 		s.headRead = true
 	}
+	// Flush first: a flush may find that the stream already has this message.
+	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > importBatchBytes {
+		if err := s.flush(ctx); err != nil {
+			return err
+		}
+	}
 	s.position++
 	s.lastID = m.clientID
 	if s.position <= s.lastSeq {
@@ -62,11 +68,6 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 			return s.repeatedIDError(m, fmt.Sprintf("line %d", p.line))
 		}
 	}
-	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > importBatchBytes {
-		if err := s.flush(ctx); err != nil {
-			return err
-		}
-	}
 	s.pending = append(s.pending, m)
 	s.pendingBytes += len(m.body)
 	if len(s.pending) >= s.batch {
@@ -79,9 +80,9 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 // compares the messages with the stream and appends only those that are missing.
 func (s *importStream) flush(ctx context.Context) error {
 	unknown := false // true once an append has had an unknown outcome
-	for resyncs := 0; resyncs < resyncsMax; resyncs++ {
-		if len(s.pending) == 0 {
-			return nil
+	for resyncs := 0; len(s.pending) > 0; resyncs++ {
+		if resyncs == resyncsMax {
+			return s.unconfirmedError(unknown)
 		}
 		records := make([]client.Record, len(s.pending))
 		for i, m := range s.pending {
@@ -123,8 +124,18 @@ func (s *importStream) flush(ctx context.Context) error {
 			return err
 		}
 	}
-	return failf(exitUnavailable, "run the import again: it continues where it stopped",
-		"line %d: conversation %q of tenant %q: the append could not be confirmed", s.pending[0].line, s.name, s.tenant)
+	return nil
+}
+
+// unconfirmedError returns the error of a flush that gives up. unknown is true if an append may still take effect.
+func (s *importStream) unconfirmedError(unknown bool) error {
+	code := exitUnavailable
+	if unknown {
+		code = exitAmbiguous
+	}
+	return failf(code, "run the import again: it continues where it stopped",
+		"line %d: conversation %q of tenant %q: the append could not be confirmed",
+		s.pending[0].line, s.name, s.tenant)
 }
 
 // readHead updates s.lastSeq from the stream's head. It also reads the client ids of the first record after the old

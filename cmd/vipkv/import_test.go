@@ -292,6 +292,68 @@ func TestImportRefusesRepeatedClientIDs(t *testing.T) {
 }
 
 // The error for a malformed file does not advise to run the import again.
+// twoImports returns two imports of the same conversation.
+func twoImports(t *testing.T) (cluster *clienttest.Cluster, slow, fast *importStream) {
+	cluster = clienttest.Start(t, 1)
+	cl, err := client.Open(t.Context(),
+		client.Options{Endpoints: cluster.Endpoints(), Credential: cluster.Tenant("acme")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cl.Close() })
+	return cluster, &importStream{name: "c", cl: cl, batch: resyncsMax}, &importStream{name: "c", cl: cl, batch: 1}
+}
+
+// addMessage adds the next message of a file to an import.
+func addMessage(t *testing.T, s *importStream, bodyBytes int) {
+	m := importMessage{clientID: fmt.Sprint("m", s.position+1), body: make([]byte, bodyBytes)}
+	if err := s.add(t.Context(), m); err != nil {
+		t.Error(err)
+	}
+}
+
+// streamConflict is the answer to an append whose records are too old to be recognised as duplicates.
+func streamConflict() error {
+	return &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{}}
+}
+
+func TestImportThatWasOvertakenSendsNoMessageTwice(t *testing.T) {
+	cluster, slow, fast := twoImports(t)
+	for _, s := range []*importStream{slow, fast, fast, fast} {
+		addMessage(t, s, importBatchBytes)
+	}
+	cluster.Before(func(_ context.Context, call clienttest.Call) error {
+		if call.Method == "Append" {
+			return streamConflict()
+		}
+		return nil
+	})
+	addMessage(t, slow, importBatchBytes)
+	if err := slow.flush(t.Context()); err != nil || slow.duplicates != 2 {
+		t.Errorf("%d duplicates, %v", slow.duplicates, err)
+	}
+}
+
+// Another import appends one message before each attempt, until none is left.
+func TestImportThatWasOvertakenInItsLastAttempt(t *testing.T) {
+	cluster, slow, fast := twoImports(t)
+	var overtaking atomic.Bool
+	cluster.Before(func(_ context.Context, call clienttest.Call) error {
+		if call.Method == "Append" && overtaking.CompareAndSwap(false, true) {
+			addMessage(t, fast, 1)
+			overtaking.Store(false)
+			return streamConflict()
+		}
+		return nil
+	})
+	for range resyncsMax {
+		addMessage(t, slow, 1)
+	}
+	if slow.duplicates != resyncsMax {
+		t.Errorf("%d duplicates", slow.duplicates)
+	}
+}
+
 func TestImportHint(t *testing.T) {
 	for code, again := range map[int]bool{exitUsage: false, exitUnavailable: true} {
 		_, hint := explain(importFailed(importSummary{}, failf(code, "", "x")))
