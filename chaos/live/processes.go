@@ -62,7 +62,10 @@ func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
 			return fmt.Errorf("process %d still runs", p.PID)
 		},
 		Effective: func(context.Context) (bool, string) {
-			return ended(), fmt.Sprintf("process %d has ended", p.PID)
+			if !ended() {
+				return false, fmt.Sprintf("process %d still runs", p.PID)
+			}
+			return true, fmt.Sprintf("process %d has ended", p.PID)
 		},
 	}, nil
 }
@@ -74,7 +77,10 @@ func (d *Processes) pause(p ProcessID) Injection {
 		Inject: func(context.Context) error { return p.signal(syscall.SIGSTOP) },
 		Effective: func(context.Context) (bool, string) {
 			state, err := p.state()
-			return err == nil && state == 'T', fmt.Sprintf("process %d is in state T", p.PID)
+			if err != nil {
+				return false, err.Error()
+			}
+			return state == 'T', fmt.Sprintf("process %d is in state %c", p.PID, state)
 		},
 	}
 }

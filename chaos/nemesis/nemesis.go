@@ -191,8 +191,8 @@ func ParseTarget(s string) (Target, error) {
 			return t, nil
 		}
 	}
-	return t, fmt.Errorf(
-		"unknown target %q: want one, minority, leader, leader:KEY, placement, all or node:ID", s)
+	return t, fmt.Errorf("unknown target %q: want one, minority, leader, leader:KEY, placement, "+
+		"all, node:ID, range or clients", s)
 }
 
 // String returns the form that ParseTarget reads.

@@ -91,7 +91,10 @@ func (c *cluster) awaitConvergence() {
 		if why == "" {
 			why = c.clusterChecker.whyNotConverged()
 		}
-		if why == "" && c.inFlight == 0 {
+		if why == "" && c.inFlight > 0 {
+			why = "operations of clients have not ended"
+		}
+		if why == "" {
 			return
 		}
 		if c.k.now >= deadline {
