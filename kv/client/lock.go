@@ -68,7 +68,13 @@ func (tx *Tx) conflictKeys() (keys [][]byte) {
 			keys = append(keys, n.Key)
 		}
 	}
-	if len(tx.locks.keys)+len(keys) > conflictLocksMax {
+	total := len(tx.locks.keys)
+	for _, key := range keys {
+		if _, locked := slices.BinarySearchFunc(tx.locks.keys, key, bytes.Compare); !locked {
+			total++
+		}
+	}
+	if total > conflictLocksMax {
 		return nil
 	}
 	return keys

@@ -259,6 +259,28 @@ func TestTxnRunsAgainWithItsLocks(t *testing.T) {
 	}
 }
 
+// Keys that were already locked counted twice towards the limit, so the fifth key was never locked.
+func TestTxnLocksOneMoreKeyAfterAConflict(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	cl, ctx := open(t, cluster, client.Options{}), t.Context()
+	putEach(t, cl, "abcde")
+	cluster.Before(first("Commit", 2, answer(&rpcerr.ConditionFailedError{ConditionFailed: &vipkvpb.ConditionFailed{}})))
+	var locks []int // calls of Lock before each run
+	_, err := cl.Txn(ctx, func(tx *client.Tx) error {
+		locks = append(locks, len(cluster.Calls("Lock")))
+		for _, key := range []byte("abcde")[:min(5, 3+len(locks))] {
+			if _, err := tx.Get(ctx, []byte{key}); err != nil {
+				return err
+			}
+			tx.Put([]byte{key}, nil)
+		}
+		return nil
+	})
+	if err != nil || !slices.Equal(locks, []int{0, 4, 13}) { // 4 taken, 4 released, 5 taken
+		t.Errorf("%v calls of Lock, %v", locks, err)
+	}
+}
+
 // Transactions without locks overtook those that waited for a lock, until these ran out of time.
 func TestTxnDoesNotOvertakeWaitingOnes(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
