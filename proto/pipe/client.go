@@ -133,7 +133,7 @@ func (p *clientPipe) end(err error) {
 	defer p.mu.Unlock()
 	p.mu.state, p.mu.reopenAt = ended, time.Now().Add(reopenAfter)
 	if status.Code(err) == codes.ResourceExhausted {
-		p.mu.reopenAt = time.Now().Add(reopenAtLimit)
+		p.mu.reopenAt = time.Now().Add(reopenAfterFull)
 	}
 	for _, out := range p.mu.queue {
 		if c := p.mu.calls[out.Id]; c != nil {

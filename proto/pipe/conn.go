@@ -19,8 +19,8 @@ const (
 	pipesMax = 16
 	// reopenAfter is how long the client waits before it replaces a pipe that was refused or has ended.
 	reopenAfter = time.Second
-	// reopenAtLimit replaces reopenAfter if the server has refused the pipe because too many pipes are open.
-	reopenAtLimit = 30 * time.Second
+	// reopenAfterFull replaces reopenAfter if the server has refused the pipe because too many pipes are open.
+	reopenAfterFull = 30 * time.Second
 	// credentialHeader is the only header that calls on a pipe may have.
 	credentialHeader = "authorization"
 )

@@ -5,8 +5,8 @@
 //
 // Connections, TLS, keepalive and flow control are left to gRPC. The messages are defined in proto/vipkv/v1/pipe.proto.
 // The package does not retry, authorise or admit calls. The server passes each call to a Handler, which applies the
-// same permissions and limits as for an ordinary call. To charge a request or an answer means to count its bytes
-// against the Handler's memory limits.
+// same permissions and limits as for an ordinary call. An answer is a call's response or its error. To charge a request
+// or an answer means to count its bytes against the Handler's memory limits.
 //
 // The life of a call:
 //
@@ -28,8 +28,8 @@
 //   - I1. The client never resends a call that may have reached the server. When the pipe breaks, the outcome of such a
 //     call is unknown, and its error has the code Unavailable.
 //   - I2. Each call that the server has begun gets exactly one complete answer, unless the pipe breaks.
-//   - I3. A client counts a call as in progress at least as long as the server does. So if the client's count stays
-//     within callsMax, the server's count does too. callsMax is the limit of calls in progress on one pipe.
+//   - I3. A client counts a call as in progress at least as long as the server does. So if the client stays within
+//     callsMax, the limit of calls in progress on one pipe, the server does too.
 //   - I4. All calls on a pipe have the same credential.
 //   - I5. The server reads no further calls while backlogMax answers wait to be sent. So a client that reads no answers
 //     cannot make the server's queue of answers grow without bound. The Handler's limits alone would not ensure this,

@@ -292,7 +292,7 @@ func TestServerWithTooManyPipes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newClientPipe()
 		l.end(status.Error(codes.ResourceExhausted, "too many pipes"))
-		if time.Sleep(reopenAtLimit - 1); l.needsReplacement() {
+		if time.Sleep(reopenAfterFull - 1); l.needsReplacement() {
 			t.Error("the client asks again too early")
 		}
 		if time.Sleep(time.Nanosecond); !l.needsReplacement() {
