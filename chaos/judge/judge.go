@@ -17,8 +17,8 @@ import (
 type Options struct {
 	// Level is the isolation level to check. Default cycle.StrictSerializable.
 	Level cycle.Level
-	// MinOK is the minimum number of successful operations. With fewer, check.Guard returns a void
-	// verdict. Default 1.
+	// MinOK is the minimum number of successful operations. With fewer, the history proves nothing, and check.Guard
+	// returns the outcome check.Void. Default 1.
 	MinOK int
 	// Dump is the final state of the store. If it is not nil, All compares the history with it, and uses it to resolve
 	// unknown outcomes.
@@ -64,7 +64,7 @@ func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 // Passed tells whether every verdict is a pass.
 func Passed(verdicts []check.Verdict) bool { return Err(verdicts) == nil }
 
-// Err returns an error for each verdict that is not a pass.
+// Err joins the errors of all verdicts that are not a pass. It returns nil if all have passed.
 func Err(verdicts []check.Verdict) error {
 	var errs []error
 	for _, v := range verdicts {
@@ -94,13 +94,13 @@ func globalCheckers(ops []history.Op, o Options) (checkers []check.Checker) {
 	return checkers
 }
 
-// traits summarizes a workload's operations, for choosing its checkers. transfers is true if a
-// transaction has several increments, lists if a transaction appends to a list, and multiKeyReads
-// if a read-only transaction has several reads.
+// traits summarizes a workload's operations, for choosing its checkers.
 type traits struct {
-	kinds                           map[history.Kind]bool
-	transfers, lists, multiKeyReads bool
-	snapshot                        bool // a transaction uses snapshot isolation
+	kinds         map[history.Kind]bool // the kinds of operations that occur
+	transfers     bool                  // a transaction has several increments
+	lists         bool                  // a transaction appends to a list
+	multiKeyReads bool                  // a read-only transaction has several reads
+	snapshot      bool                  // a transaction uses snapshot isolation
 }
 
 func traitsOf(ops []history.Op) traits {
