@@ -24,7 +24,7 @@
 //	I3. An older descriptor never replaces a newer one in the cache.
 //	I4. The range boundaries that Router.Routes shows to a tenant are clipped to that tenant's keys.
 //
-// Goroutines and locks: none of its own; Router.mu guards the cache and is not held during calls.
+// Goroutines and locks: the package starts no goroutines. Router.mu guards the cache and is not held during calls.
 //
 // How to test it: `go test ./kv/route`; the tests of package kv/node cover the whole path.
 //

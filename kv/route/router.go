@@ -46,7 +46,7 @@ type Config struct {
 	AttemptTimeout time.Duration
 	// BackoffMin and BackoffMax bound the pause between attempts. Default 5 ms and 200 ms.
 	BackoffMin, BackoffMax time.Duration
-	// CacheMax bounds the cached locations. Default 100,000.
+	// CacheMax bounds the cached locations; a full cache is emptied. Default 100,000.
 	CacheMax int
 	// Wait provides the pauses and the time limits. Default wait.Real.
 	Wait wait.Scheduler
@@ -225,7 +225,8 @@ func ambiguous(last error) error {
 	return fmt.Errorf("%w: %v", unknown, last)
 }
 
-// attempt sends the command to a store. timedOut is true if the store did not answer within the limit.
+// attempt sends the command to a store. timedOut is true if the attempt ended without an answer because the limit
+// passed, ctx ended, or LeaderChanged cancelled it.
 func (r *Router) attempt(
 	ctx context.Context, limit time.Duration, store proto.StoreID, d *internalpb.Descriptor,
 	cmd *mvcc.Command,
@@ -259,7 +260,7 @@ func (r *Router) handleError(
 		}
 		return true, false
 	case rpcerr.Later:
-		// Retry only after throttling. The other errors of this class last too long to wait for.
+		// Of this class, only a ThrottledError is retried. The causes of the other errors last too long to wait for.
 		var throttled *rpcerr.ThrottledError
 		return errors.As(err, &throttled), false
 	case rpcerr.Unknown:
