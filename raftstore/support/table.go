@@ -19,9 +19,9 @@ type Config struct {
 	Store proto.StoreID
 	// Boot is a random number that distinguishes this process from the store's earlier and later processes.
 	Boot uint64
-	// Promise is the time for which a heartbeat extends this store's support, in nanoseconds. With a shorter time,
-	// failed leaders are replaced sooner, but leaders that are merely busy are replaced more often. Stores may use
-	// different values.
+	// Promise is how long this store supports another store after a heartbeat from it, in nanoseconds. It is also how
+	// long this store waits for an answer before the other store counts as Silent. With a shorter time, failed leaders
+	// are replaced sooner, but leaders that are merely busy are replaced more often. Stores may use different values.
 	Promise int64
 }
 
@@ -29,8 +29,8 @@ type Config struct {
 // it several times in each interval.
 func (c *Config) Interval() int64 { return min(c.Promise, leaseUpperBoundNs) / 4 }
 
-// leaseNs returns the time, in nanoseconds, for which the receiver of a promise may rely on it. The fifth that is left
-// over allows for clocks that run at different rates (I1).
+// leaseNs returns the time, in nanoseconds, for which the receiver of a promise may rely on it. That is four fifths of
+// Promise or of leaseUpperBoundNs, whichever is smaller. The margin allows for clocks that run at different rates (I1).
 func (c *Config) leaseNs() int64 { return min(c.Promise, leaseUpperBoundNs) / 5 * 4 }
 
 // Table holds the support that one store gives and receives. All times are nanoseconds on a clock that never jumps, and

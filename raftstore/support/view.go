@@ -15,7 +15,7 @@ type Pair struct {
 	// Requested is true if this store sends heartbeats to the other.
 	Requested bool
 	// Silent becomes true when the other store has not answered this store's heartbeats for
-	// Config.Promise. The next answer to a later heartbeat resets it.
+	// Config.Promise. It becomes false again when a heartbeat that was sent after that moment is answered.
 	Silent bool
 }
 
