@@ -33,7 +33,7 @@ type Disk struct {
 	down          bool      // true between PowerOff and PowerOn
 }
 
-// New creates a disk with this many bytes and mounts it at dir, which it creates. The sparse image file is in the
+// New creates a disk of the given size in bytes and mounts it at dir, which it creates. The sparse image file is in the
 // parent directory of dir.
 func New(dir string, bytes int64) (d *Disk, err error) {
 	d = &Disk{mount: dir, size: bytes}
@@ -93,7 +93,8 @@ func attachLoop(image *os.File) (*os.File, error) {
 		}
 		if err = errors.Join(err, loop.Close()); !errors.Is(err, unix.EBUSY) {
 			return nil, fmt.Errorf("attach a loop device: %w", err)
-		} // another process took the device first
+		}
+		// EBUSY means that another process took the device first. Try the next free one.
 	}
 	return nil, errors.New("no free loop device")
 }
