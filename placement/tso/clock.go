@@ -27,13 +27,14 @@ func (c *Clock) At(mono int64) int64 {
 func (c *Clock) Aim(mono, low, high int64) {
 	elapsed := max(0, mono-c.baseMono)
 	// Clock.At divides the elapsed time by slewDivisor and rounds down. Carry the remainder over to the next period, or
-	// frequent calls would lose the drift to rounding.
+	// frequent calls would round the adjustment down to nothing.
 	remainder := elapsed % slewDivisor
 	c.baseTime, c.baseMono = c.At(c.baseMono+elapsed-remainder), c.baseMono+elapsed-remainder
 	c.gap = min(max(c.baseTime, low-remainder), high-remainder) - c.baseTime
 }
 
-// Forward advances the time to the given value, unless it is later already, and stops the drift until the next Aim.
+// Forward advances the time to the given value, unless it is later already, and drops the target. Until the next Aim,
+// the time runs as fast as the monotonic clock.
 func (c *Clock) Forward(mono, to int64) {
 	*c = Clock{baseTime: max(c.At(mono), to), baseMono: max(c.baseMono, mono)}
 }

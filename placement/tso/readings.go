@@ -78,7 +78,8 @@ func (r *readings) rememberedTime(members []proto.NodeID, mono int64) (time int6
 // estimate is the time according to the members' wall clocks.
 type estimate struct {
 	// [low, high] is the interval in which the cluster's time should lie. If only a minority of the clocks is wrong,
-	// low is at or before the latest correct clock, and high is at or after the earliest correct clock.
+	// some correct clock has reached low, and some correct clock has not passed high. So moving the time up to low, or
+	// down to high, never takes it beyond the correct clocks (I7).
 	low, high int64
 	// median is the median of the reported clocks. For an even count it is the earlier of the two middle ones.
 	median int64

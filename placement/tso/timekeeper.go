@@ -34,16 +34,19 @@ func (t *timekeeper) steer(mono int64) {
 	case t.certain && majority:
 		t.clock.Aim(mono, e.low, e.high)
 	case t.certain:
+		// Too few clocks have reported: run at the rate of the monotonic clock (I7).
 		now := t.clock.At(mono)
 		t.clock.Aim(mono, now, now)
 	case 2*count > len(t.members):
+		// The time is uncertain, and a majority of the members remembers a time: continue from it.
 		t.clock.Forward(mono, remembered)
 		t.certain = true
-	// If only a minority remembers a time, that time is clamped to [e.low, e.high].
 	case majority && count > 0:
+		// Only a minority remembers a time: continue from it, but stay within the interval that the clocks allow.
 		t.clock.Forward(mono, min(max(remembered, e.low), e.high))
 		t.certain = true
 	case majority:
+		// No member remembers a time, as after a full stop: take the time from the clocks.
 		t.clock.Forward(mono, e.low)
 		t.certain = e.allReported || e.high-e.low <= clockSkewMaxUs
 	}
