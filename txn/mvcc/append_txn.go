@@ -55,9 +55,9 @@ func WithID(appends []*vipkvpb.AppendRequest, id *vipkvpb.RequestId) []*vipkvpb.
 	return out
 }
 
-// loadOneOf is like load, for a command that appends to several streams. It takes the stream's window from Env.Streams
-// and brings the window up to date.
-func (e *eval) loadOneOf(name []byte) (*appender, error) {
+// loadWithWindow is like load, for a command that appends to several streams. It takes the stream's window from
+// Env.Streams and brings the window up to date.
+func (e *eval) loadWithWindow(name []byte) (*appender, error) {
 	a, err := e.load(name)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse,
 // appendedBefore reports whether the stream has the records of an append. A Commit without mutations writes no version
 // that could store its request id, so the records of its first append are used to detect a retry.
 func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
-	a, err := e.loadOneOf(r.Stream)
+	a, err := e.loadWithWindow(r.Stream)
 	if err != nil {
 		return false, err
 	}
@@ -112,7 +112,7 @@ func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendR
 		if err := e.checkIssued(r.RequestId); err != nil {
 			return nil, err
 		}
-		a, err := e.loadOneOf(r.Stream)
+		a, err := e.loadWithWindow(r.Stream)
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +153,7 @@ func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.Append
 // different request must have appended them. There is no way to tell whether that request also made the Commit's other
 // changes, so the Commit is refused.
 func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
-	a, err := e.loadOneOf(r.Stream)
+	a, err := e.loadWithWindow(r.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -235,7 +235,7 @@ func (a *appender) checkRoom(count int) error {
 // the tail block get Env.Now instead. A cached Window is matched to the stream by the head's version, so that version
 // must be unique to this evaluation. The commit timestamp is not unique, because a retry of the command uses it again.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
-	a, err := e.loadOneOf(streamName(prefix))
+	a, err := e.loadWithWindow(streamName(prefix))
 	if err != nil || a.h.lastVersion >= commit { // already committed; see commitIntent
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 
 // Request is an unvalidated command for one range.
 type Request struct {
-	// Message is what the client has sent, such as a *vipkvpb.PutRequest, or an internal message. Its keys have no tenant
-	// prefix.
+	// Message is the client's request, such as a *vipkvpb.PutRequest, or an internal message. Its keys have no
+	// tenant prefix.
 	Message gproto.Message
 	Tenant  proto.TenantID // the authenticated tenant
 	// Range is the range that gets the command. Epoch is the version of the range's epoch that the sender knows; it
@@ -35,8 +35,9 @@ type Request struct {
 type Response struct {
 	Message gproto.Message // for the client, such as a *vipkvpb.PutResponse
 	// ResumeKey is where the next command of a plan continues; empty: the plan is done. For a forward Scan it is the
-	// first unread key, and for a reverse Scan the exclusive end of the unread span, both without the tenant prefix.
-	// For an EraseTenant it is a replicated key.
+	// first unread key, and for a reverse Scan the exclusive end of the unread span, both as the client's keys. For a
+	// Read or Truncate it is a sequence number (see the package comment), for a List a key in routing form, and for an
+	// EraseTenant or EraseHistory a replicated key.
 	ResumeKey []byte
 	// LimitReached is true if a Scan stopped early because it reached maxScanVisits or maxScanBytes. The page then ends
 	// even if it is not full.
@@ -80,7 +81,8 @@ type Command struct {
 	Settles bool
 	// TxnStep is true for the writes that a transaction's coordinator sends: prewrite, settle and forget.
 	TxnStep bool
-	// PointRead is true for a read of one value, which is exempt from the limit on a tenant's concurrent evaluations.
+	// PointRead is true for a cheap read: a Get, a Head, or the closing of a timestamp. Such a read is exempt from the
+	// limit on a tenant's concurrent evaluations.
 	PointRead bool
 	// Spans are the spans that the command latches: the written spans in key order, then the read spans in key order.
 	// The slice must not be changed, because earlier attempts of the command may still use it. All writes to one stream
@@ -96,9 +98,9 @@ type Command struct {
 	Oversized bool
 	// Newest is the replicated key of a Get that reads the newest version. It is nil for all other commands.
 	Newest []byte
-	// Window is the name of the Window that an evaluation uses: the prefix of a stream, or the plain key whose new
-	// version will store the request id. It is nil if the command uses none. That includes a continued Truncate, which
-	// runs in ranges without the stream's tail.
+	// Window identifies the cache of recent ids (type Window) that an evaluation uses. It is the prefix of a stream, or
+	// the plain key whose new version will store the request id. It is nil if the command uses none. That includes a
+	// continued Truncate, which runs in ranges without the stream's tail.
 	Window []byte
 	// Streams are the prefixes of the streams that a transaction or a batch appends to. The evaluation uses the Window
 	// of each of these streams.

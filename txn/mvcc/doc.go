@@ -9,8 +9,9 @@
 //   - A plain key is a key of the KV API. A stream is an append-only sequence of records, numbered from 1.
 //   - A stream's head is the row that holds its state. The stream's floor is the first sequence number that has not
 //     been truncated. The stream's epoch is a random id chosen when the stream is created.
-//   - A replicated key is a key with its tenant prefix, as shown below. The routing form of a key omits the tenant. An
-//     engine key is the encoding of a replicated key on disk, usually with a timestamp.
+//   - A replicated key is a key with its tenant prefix, as shown below. The routing form of a key omits the tenant, but
+//     keeps the byte 'k' or 's'. The client's key omits both. An engine key is the encoding of a replicated key on
+//     disk, usually with a timestamp.
 //   - To seal a value is to encrypt and authenticate it. The result is an envelope.
 //   - A request id lets a range recognise a retried write. It contains the time at which the client issued it.
 //   - A client id does the same for one record of a stream. The application chooses it.
@@ -40,9 +41,10 @@
 //	P | 'z' | 'h'                                       head row
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
 //
-// Each byte 0x00 in a stream's name is stored as 0x00 0xFF. The rows under P|'z' are the stream's tail block. The open
-// records are the stream's newest records, whose ids have not been saved in an id block yet. A range is never split
-// between the first open record and the end of the tail block (SplitPoint).
+// Each byte 0x00 in a stream's name is stored as 0x00 0xFF. The rows under P|'z', that is, the head row and the id
+// blocks, are together called the stream's tail block. The open records are the stream's newest records, whose ids have
+// not been saved in an id block yet. A range is never split between the first open record and the end of the tail block
+// (SplitPoint).
 //
 // # Stored values
 //

@@ -56,8 +56,8 @@ type Env struct {
 	// HistoryMillis is how long old versions are kept: without barriers, a tenant's safe point lies this far in the
 	// past.
 	HistoryMillis int64
-	// Applied is a log index at or above the entry of every write that had released its latches when Reader was
-	// created.
+	// Applied is a log index that covers the finished writes: if a write released its latches before Reader was
+	// created, its log entry is at or below Applied.
 	Applied uint64
 	// RequestWindow says how old, and how far in the future, an accepted request id may be. The versions that hold the
 	// ids are kept for longer than the ids are accepted.
@@ -72,8 +72,9 @@ type Env struct {
 	Streams map[string]*Window
 	// Queues, if not nil, is asked before a prewrite writes an intent.
 	Queues Queues
-	// IntentCutoff, if not 0, is a timestamp that was taken while the read was in progress. The read ignores intents
-	// written after this timestamp, and is thus ordered before their transactions.
+	// IntentCutoff, if not 0, is a timestamp that a read of the newest state took after it began. The read ignores
+	// intents written after this timestamp, and is thus ordered before their transactions. That keeps new transactions
+	// from starving the read.
 	IntentCutoff proto.Timestamp
 	// Pushed lists, by start timestamp, transactions that can only commit after the read timestamp (or after
 	// IntentCutoff, if that is set). The read ignores their intents.
@@ -131,7 +132,7 @@ type eval struct {
 	delta        int64               // Result.DeltaBytes
 	txnStart     proto.Timestamp     // start timestamp of the command's transaction; 0: none
 	expires      int64               // earliest expiry passed to trackExpiry, in Unix ms; 0: none
-	block        []byte              // memory for alloc; its length is the part that is in use
+	chunk        []byte              // memory for alloc; its length is the part that is in use
 	dropped      map[string]struct{} // engine keys that the batch deletes
 	checked      int                 // number of keys that checkUnchanged has visited
 	wasted       int                 // bytes of decrypted bodies that differed from the request

@@ -61,7 +61,7 @@ type Walk struct {
 	expiring     expiring        // see Past.expiring
 	versionsSeen int             // versions visited, in all steps
 	removed      int64           // bytes removed, in all steps
-	changed      bool            // the last step must update RangeState.Past even without garbage
+	changed      bool            // the final step must update RangeState.Past even without garbage
 	unsettled    []*LockedError  // see UnsettledTxns
 	streams      []*TruncatePlan // see Truncations
 	// cleanUpTo is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
@@ -75,7 +75,7 @@ func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, stepLimit: s
 // Removed returns the total length of the engine keys and values that the steps have removed so far.
 func (w *Walk) Removed() int64 { return w.removed }
 
-// UnsettledTxns returns the unfinished transactions that the last step found at or below the safe point. Their
+// UnsettledTxns returns the unfinished transactions that the most recent step found at or below the safe point. Their
 // coordinators have presumably failed. The caller must start their recovery, or their intents and marks could remain
 // forever.
 func (w *Walk) UnsettledTxns() []*LockedError { return w.unsettled }
@@ -108,7 +108,7 @@ func (w *Walk) Step(
 		return nil, false, fmt.Errorf("look for garbage: %w", err)
 	}
 	w.removed -= s.delta
-	done = done && len(w.streams) == 0 // the caller must run the Truncations before the last step
+	done = done && len(w.streams) == 0 // the caller must run the Truncations before the final step
 	return s.command(state.Past, done), done, nil
 }
 

@@ -8,8 +8,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Truncations returns a plan for each stream in which the last step has found garbage. The plans only delete garbage
-// and leave the floor unchanged. The caller runs them before the next step, and calls DiscardProgress if one fails.
+// Truncations returns a plan for each stream in which the most recent step has found garbage. The plans only delete
+// garbage and leave the floor unchanged. The caller runs them before the next step, and calls DiscardProgress if one
+// fails.
 func (w *Walk) Truncations() []*TruncatePlan { return w.streams }
 
 // DiscardProgress discards this walk's progress, so that the range's next walk revisits the same keys.

@@ -27,7 +27,7 @@ type intent struct {
 	large       bool            // the transaction writes its intents in several batches
 	lockOnly    bool            // the transaction has only read the key, and version is empty
 	// keys holds just the transaction's primary key, except in the primary key's own intent, where it lists all the
-	// other keys. The keys have no tenant prefix.
+	// other keys. The keys are in routing form.
 	keys [][]byte
 	// version is the version to write on commit, with header.ahead unset. For a stream, it is the encoding of a pending
 	// append (pendingAppend).
@@ -50,7 +50,7 @@ const (
 // (Env.Queues).
 type LockedError struct {
 	Key         []byte          // the locked key, as a replicated key
-	Primary     []byte          // the transaction's primary key, without the tenant prefix
+	Primary     []byte          // the transaction's primary key, in routing form
 	Start       proto.Timestamp // the transaction's start timestamp
 	UntilMillis int64           // the transaction's time limit, in milliseconds since 1970
 	Large       bool            // the transaction may take seconds; reads try a PushRequest first
@@ -300,6 +300,7 @@ func (e *eval) prewrite(
 		resp.Written = max(resp.Written, uint64(written))
 	}
 	resp.ExpiresMs = e.expires
+	// A value on which the prewrite depends may expire before the commit. Abort, unless the coordinator checks that.
 	if resp.Expiring = e.expires != 0 && e.expires <= r.UntilMs && !r.ChecksExpiry; resp.Expiring {
 		return resp, errEnded
 	}

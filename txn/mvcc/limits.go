@@ -32,7 +32,7 @@ const (
 	// settleBytes is the size of the write batch at which a SettleRequest stops. The coordinator sends the remaining
 	// keys in another request.
 	settleBytes = 1 << 20
-	// RequestWindowMillis is how long a request id or client id is remembered.
+	// RequestWindowMillis is how long a request id or client id is accepted after it was issued (I7).
 	RequestWindowMillis = reqid.WindowMillis
 	// RequestAheadMillis is how far in the future a request id may have been issued.
 	RequestAheadMillis = reqid.AheadMillis
@@ -180,11 +180,12 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 	return validRequestID(r.RequestId)
 }
 
-// fitsOneEntry reports whether a valid Commit is small enough to be one log entry. It also returns false if the length
-// of the first key times the number of mutations is over the coordinator's limit. Such a Commit then goes to the
-// coordinator and is refused, even if its keys lie in one range. Otherwise one attempt could succeed, and a retry after
-// a split could fail with a TooLargeError. That error would wrongly tell the client that no attempt has taken effect
-// (rpcerr.Settles).
+// fitsOneEntry reports whether a valid Commit is small enough to be one log entry.
+//
+// Each intent holds a copy of the primary key, which is the first key. The coordinator refuses a Commit if these copies
+// are too large in total. fitsOneEntry returns false for such a Commit too, so that the coordinator refuses it even if
+// its keys lie in one range. Otherwise one attempt could succeed, and a retry after a split could fail with a
+// TooLargeError. That error would wrongly tell the client that no attempt has taken effect (rpcerr.Settles).
 func fitsOneEntry(r *vipkvpb.CommitRequest) bool {
 	if n := len(r.Mutations); n > 0 && n*len(r.Mutations[0].Key) > maxBatchBytes {
 		return false
@@ -255,7 +256,7 @@ func validAppend(r *vipkvpb.AppendRequest) error {
 		return rpcerr.TooLarge("request", bytes, maxRequestBytes)
 	}
 	sent := len(r.Stream) + bytes + recordFraming*len(r.Records)
-	limit := min(appendRatioMax*sent, maxAppendBytes+2*bytes)
+	limit := min(appendRatioMax*sent, appendSlackBytes+2*bytes)
 	if price := priceAppend(r); price > limit {
 		return rpcerr.TooLarge("stored size of the records and their stream names", price, limit)
 	}

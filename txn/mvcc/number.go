@@ -21,7 +21,7 @@ type numberChange struct {
 	digest []byte
 	// change returns the new number. ok is false if it does not fit into 64 bits.
 	change func(was int64) (next int64, ok bool)
-	// isSetMax is true for a SetMax. Unlike an Add of 0, it can have no effect now, but have one later.
+	// isSetMax is true for a SetMax. Its request id is recorded even if the number stays the same; see eval.number.
 	isSetMax bool
 }
 

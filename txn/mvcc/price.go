@@ -9,9 +9,10 @@ import (
 // versionOverhead is the approximate size of a stored version without its key and value.
 const versionOverhead = 80
 
-// An Append is refused if its stored size would exceed twice the size of its records plus maxAppendBytes. The key of
-// each stored record repeats the stream's name, so small records can take much more space than they do in the request.
-const maxAppendBytes = 2 << 20
+// appendSlackBytes is how far the stored size of an Append may exceed twice the size of its records. A larger Append is
+// refused. The key of each stored record repeats the stream's name, so small records can take much more space than they
+// do in the request.
+const appendSlackBytes = 2 << 20
 
 const (
 	// appendRatioMax limits the bytes that the records of an Append write, as a multiple of the bytes that were sent.

@@ -13,9 +13,10 @@ import (
 // stepsBeforeSeek is the number of versions of a key to step over one by one before seeking.
 const stepsBeforeSeek = 4
 
-// span is the part of a request's span that lies in the range.
+// span is an interval [lo, hi) of replicated keys.
 type span struct{ lo, hi []byte }
 
+// clip returns the part of [lo, hi) that lies in the range.
 func (e *eval) clip(lo, hi []byte) span {
 	if bytes.Compare(lo, e.Start) < 0 {
 		lo = e.Start
@@ -263,7 +264,7 @@ func (s *scanner) page(r *vipkvpb.ScanRequest, resp *vipkvpb.ScanResponse) (done
 	}
 }
 
-// scanResume returns the key from which the scan continues, without the tenant prefix. This is the first unread key in
+// scanResume returns the key from which the scan continues, as the client's key. This is the first unread key in
 // a forward scan, and the exclusive end of the unread span in a reverse scan. It is nil if the request's span has been
 // read.
 func (e *eval) scanResume(s *scanner, r *vipkvpb.ScanRequest, part span, done bool) []byte {

@@ -81,7 +81,9 @@ func (e *eval) settleMissing(
 		return err
 	}
 	if o.settled && r.Step == internalpb.SettleRequest_STEP_CHECK {
-		o.committed = 0 // report an abort: any intent that is left is from a late prewrite
+		// The transaction is committed and all its intents were settled. Any intent that the caller has met since comes
+		// from a late prewrite. Report an abort, so that the caller removes that intent.
+		o.committed = 0
 	}
 	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
 	if !marked {

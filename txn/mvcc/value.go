@@ -161,21 +161,21 @@ func (e *eval) seal(b []byte, h *header, key, digest, value []byte) ([]byte, err
 	return b, nil
 }
 
-// blockBytesMax is the maximum size of the blocks from which alloc hands out slices.
-const blockBytesMax = 8 << 10
+// chunkBytesMax is the maximum size of the chunks of memory from which alloc hands out slices.
+const chunkBytesMax = 8 << 10
 
-// alloc returns an empty slice with a capacity of n bytes. The slices of one evaluation are parts of larger blocks,
+// alloc returns an empty slice with a capacity of n bytes. The slices of one evaluation are parts of larger chunks,
 // because a page would otherwise need two allocations for each item.
 func (e *eval) alloc(n int) []byte {
-	if n > blockBytesMax/8 {
+	if n > chunkBytesMax/8 {
 		return make([]byte, 0, n)
 	}
-	if cap(e.block)-len(e.block) < n {
-		e.block = make([]byte, 0, max(n, min(2*cap(e.block), blockBytesMax)))
+	if cap(e.chunk)-len(e.chunk) < n {
+		e.chunk = make([]byte, 0, max(n, min(2*cap(e.chunk), chunkBytesMax)))
 	}
-	at := len(e.block)
-	e.block = e.block[:at+n]
-	return e.block[at : at : at+n]
+	at := len(e.chunk)
+	e.chunk = e.chunk[:at+n]
+	return e.chunk[at : at : at+n]
 }
 
 // open is the inverse of seal.
