@@ -50,7 +50,7 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 
 // warmCaches reads each key once from both systems before a workload that consists mostly of gets. The windows are too
 // short to reach the steady state by themselves. It does nothing if the previous cell has left the caches warm, or if
-// there are more keys than the default number, which fits into memory.
+// -keys is above its default, because the keys may then not fit into memory.
 func (b *bench) warmCaches(ctx context.Context, c cell) error {
 	wasWarm := b.isWarm
 	b.isWarm = c.name == "get" || c.name == "95/5"

@@ -110,8 +110,9 @@ func (b *bench) killOne(ctx context.Context) error {
 	return nil
 }
 
-// split cuts the span of key(0) to key(keys) into n parts. It halves the parts round by round, because a range can run
-// only one split at a time.
+// split cuts a span of VIPKV's keys into n ranges. The function key returns the key at a position in the
+// span, from 0 up to the constant keys. split halves the parts round by round, because a range can run only one split
+// at a time.
 func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 	admin, err := b.nodes.Admin(ctx)
 	if err != nil {
@@ -164,6 +165,8 @@ func (b *bench) saturate(ctx context.Context, dir string) error {
 	go countStalls(ctx, &stalls) // ends with ctx
 	m := meter{dir: filepath.Dir(dir)}
 	began, before := time.Now(), m.read()
+	// The metric of withdrawals only grows. A withdrawal is excused if the machine stalled in the same window, and
+	// counted otherwise, so counted+excused equals the metric.
 	var counted, excused, failed int
 	for time.Since(began) < b.saturateFor {
 		f, errLoad := b.cells[0].measure(ctx, b.vipkv, m, b.window)

@@ -24,8 +24,8 @@ const (
 	sampleEvery     = (32 << 20) / largeValueBytes // one key in this many is read after a restart
 )
 
-// restart fills a cluster of one node, and then kills and starts the node once for each window. It fails if a start
-// takes longer than readyWithin.
+// restart fills a cluster of one node, and then kills and starts the node as many times as -windows says. It fails if a
+// start takes longer than readyWithin.
 func (b *bench) restart(ctx context.Context, dir string) (err error) {
 	if b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 1); err != nil {
 		return err

@@ -44,7 +44,7 @@ type cluster struct {
 	name    string
 	caveat  string   // how the guarantees are weaker than those of VIPKV; empty if they are not
 	clients []string // addresses for clients
-	peers   []string // addresses for the other nodes
+	peers   []string // addresses at which the nodes reach each other; unrelated to -peer
 	metrics []string // URLs
 	syncs   string   // the metric that counts the syncs of a node's log
 	data    []string // directories

@@ -65,7 +65,7 @@ func cells(all bool) (out []cell) {
 // noise is the relative distance from a target within which a run cannot tell whether it is met.
 const noise = 0.1
 
-// verdict compares a ratio with the target.
+// verdict compares a ratio with the target. It returns "level" if they differ by no more than the noise.
 func (t target) verdict(ratio float64) string {
 	reached := ratio / t.ratio
 	if t.figure != rate { // less is better

@@ -125,8 +125,7 @@ func (s *vipkv) Transfer(ctx context.Context, from, to string) error {
 	}
 }
 
-// moved returns an account's balance after a transfer: 1 less for the sender (i == 0), 1 more for the receiver (i ==
-// 1).
+// moved returns an account's balance after a transfer: 1 less if i is 0 (the sender), 1 more if i is 1.
 func moved(value []byte, i int) ([]byte, error) {
 	n, err := strconv.Atoi(string(value))
 	if err != nil {
