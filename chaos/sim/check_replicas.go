@@ -202,7 +202,7 @@ func (t *checkedSpans) hold(id proto.RangeID, start, end []byte) {
 // and the full number of replicas, each replica has applied the whole log, and stores hold no other replicas.
 func (o *replicaChecker) whyNotConverged() string {
 	var led []*internalpb.Descriptor
-	surplus := 0
+	surplus := 0 // replicas on the stores, minus replicas in the leaders' descriptors
 	for _, l := range o.c.leaders() {
 		if why := o.whyRangeNotConverged(l); why != "" {
 			return fmt.Sprintf("range %d: %s", l.Range, why)

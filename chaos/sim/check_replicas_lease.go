@@ -40,9 +40,9 @@ func (o *replicaChecker) checkRenewedLeases(s *store) {
 	}
 }
 
-// checkLease fails the run if holder has a lease on range id although a newer leader exists. st is the status of a
-// leading replica on another store, leader. That replica is newer if it leads the same range in a later term, or an
-// overlapping range that results from a later split.
+// checkLease fails the run if a lease has outlived its leadership. holder is the store that may have a lease on range
+// id. leader is another store, and st is the status of a leading replica there. That replica supersedes the lease if it
+// leads the same range in a later term, or an overlapping range that results from a later split.
 func (o *replicaChecker) checkLease(holder, leader *store, id proto.RangeID, st *replica.Status) {
 	term, ok := holder.front.calls.Lease(id)
 	if !ok || st.Descriptor == nil {
@@ -83,7 +83,7 @@ func (o *replicaChecker) checkLeaseIndex(s *store, st *replica.Status) {
 const firstProbeReadID = 1 << 62
 
 // probeRead asks a leader to confirm a read by a quorum round. Leaders answer most reads of clients under a lease, so
-// quorum rounds would otherwise rarely be tested.
+// quorum rounds would otherwise rarely be tested. These reads are unrelated to the probes of package fault.
 func (o *replicaChecker) probeRead(s *store, id proto.RangeID) {
 	read := firstProbeReadID + uint64(len(o.probeCommits))
 	o.probeCommits = append(o.probeCommits, o.committed[id])

@@ -37,8 +37,8 @@
 //  4. nemesis injects a plan of faults until Options.Duration (faults_*.go: processes and clocks, network, disks,
 //     ranges). A simulated operator splits and moves ranges. Each fault of the plan has its own random seed. A fault is
 //     skipped if it would destroy the data of a majority of a range's replicas (cluster.whyCannotLose).
-//  5. The liveness phase: all faults are undone, and the cluster must converge within healMax
-//     (replicaChecker.whyNotConverged, clusterChecker.whyNotConverged).
+//  5. The liveness phase: all faults are undone, except for jumps of clocks and lost stores. The cluster must converge
+//     within healMax (replicaChecker.whyNotConverged, clusterChecker.whyNotConverged).
 //  6. Clients read all data, and the cluster converges again. replicaChecker.checkFinal compares all replicas,
 //     clusterChecker.checkFinal searches the disks, and cluster.judge checks the history.
 //

@@ -202,7 +202,8 @@ func (p *process) WithTimeout(
 }
 
 // virtualContext is a context with a deadline in virtual time. It needs no Done channel, because code that may run in a
-// simulation blocks only through its wait.Scheduler, which checks the deadline.
+// simulation blocks only through its wait.Scheduler, which checks the deadline. Cancelling the context does not wake a
+// waiting fiber: the fiber sees the cancellation only when its wait ends.
 type virtualContext struct {
 	context.Context
 	k         *kernel

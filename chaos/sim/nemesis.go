@@ -10,7 +10,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// nemesis injects the faults of the plan. Each fault is undone after a while.
+// nemesis injects the faults of the plan. Most faults are undone after a while.
 type nemesis struct {
 	c           *cluster
 	stopped     bool           // the phase with faults is over

@@ -130,9 +130,9 @@ func (h *operator) splitAt(l leaderStatus, key []byte) {
 // splitCandidatesMax is the number of keys among which pickSplitKey chooses.
 const splitCandidatesMax = 3000
 
-// pickSplitKey draws a split key among the range's first splitCandidatesMax keys that begin with prefix after the
-// tenant's id (keys.Routing). It never returns the first of these keys, so that the left half is not empty. It returns
-// nil if there is no other key.
+// pickSplitKey draws a split key, or returns nil if there is no candidate. The candidates are the range's keys whose
+// routing form (keys.Routing) begins with prefix. The first such key is left out, so that the left half is not empty.
+// Only the first splitCandidatesMax candidates are considered.
 func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 	n, first := 0, []byte(nil)
 	for row := range l.store.rows(keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)) {

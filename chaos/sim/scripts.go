@@ -105,7 +105,9 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	if err != nil {
 		return err
 	}
-	t.Conditions = []client.Condition{{Key: keys[n%2*2]}} // a key that t writes, or only reads
+	// In even rounds the condition is on keys[0], which t writes and the deletion removes. In odd rounds it is on
+	// keys[2], which t only reads and the deletion spares.
+	t.Conditions = []client.Condition{{Key: keys[n%2*2]}}
 	_, err = s.Commit(ctx, t)
 	s.expect(err != nil, "%q exists, but a commit that requires its absence succeeded",
 		t.Conditions[0].Key)

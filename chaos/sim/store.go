@@ -134,8 +134,9 @@ func (s *store) boot() {
 	s.after(between(s.r, 0, s.c.o.TickNS), "tick", s.tick)
 }
 
-// crash stops the process. Its disk keeps all synced data and the first keep bytes of the unsynced data. If reordered
-// is true, the writes after the torn one are kept too (see MemDisk.CrashTorn).
+// crash stops the process. Its disk keeps all synced data and the first keep bytes of the unsynced data. The write in
+// which these bytes end may be torn. If reordered is true, the writes after that one are kept too (see
+// MemDisk.CrashTorn).
 func (s *store) crash(keep int, reordered bool) {
 	s.c.k.logf("crash store %d, keep %d of %d bytes", s.id, keep, s.disk.UnsyncedBytes())
 	s.disk.CrashTorn(keep, reordered)
