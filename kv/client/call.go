@@ -149,7 +149,7 @@ func (c *Client) endpointsFor(ctx context.Context, op call, p *callState) []stri
 		return nil
 	}
 	r := c.routes.find(op.key)
-	if !r.fresh(c.opts.World.Now()) {
+	if c.routes.needsLocate(r, c.opts.World.Now()) {
 		c.locate(ctx, op.key)
 		r = c.routes.find(op.key)
 	}

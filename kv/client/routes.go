@@ -17,6 +17,9 @@ const (
 	// routeTTL is how long a cached route is used before it is refreshed. Errors alone would not reveal a stale route,
 	// because a former leader silently forwards calls to the new leader.
 	routeTTL = 10 * time.Second
+	// refreshInterval is the least time between two refreshes of routes that are merely old. Without it, a client of
+	// thousands of ranges would fetch routes all the time.
+	refreshInterval = 250 * time.Millisecond
 )
 
 // routeOfKey returns the routing key of a key. A routing key is a key or a stream name with a prefix that tells the two
@@ -55,8 +58,9 @@ type routeCache struct {
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		routes     []*route  // I4: sorted by start, no overlaps
-		nextLocate time.Time // no Locate begins before this time
+		routes      []*route  // I4: sorted by start, no overlaps
+		nextLocate  time.Time // no Locate begins before this time
+		nextRefresh time.Time // no old route is refreshed before this time
 	}
 }
 
@@ -132,6 +136,24 @@ func (c *routeCache) setLeaderWhere(which func(*route) bool, leader string) {
 			c.mu.routes[i] = &changed
 		}
 	}
+}
+
+// needsLocate reports whether a call with the route r should ask for routes first. That is so if r is nil or names no
+// leader. If r is only old, needsLocate returns true at most once in each refreshInterval.
+func (c *routeCache) needsLocate(r *route, now time.Time) bool {
+	switch {
+	case r == nil || r.leader == "":
+		return true
+	case r.fresh(now):
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now.Before(c.mu.nextRefresh) {
+		return false
+	}
+	c.mu.nextRefresh = now.Add(refreshInterval)
+	return true
 }
 
 // startLocate reports whether the caller should ask for routes now. If so, the caller must call endLocate. Only one

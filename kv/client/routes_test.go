@@ -24,6 +24,23 @@ func TestStreamRoutes(t *testing.T) {
 	}
 }
 
+func TestOldRoutesAreNotRefreshedAllTheTime(t *testing.T) {
+	c, learned := newRouteCache(), time.Unix(1, 0)
+	old, refreshes := &route{leader: "a", learnedAt: learned}, 0
+	for after := time.Duration(0); after < routeTTL+time.Second; after += time.Millisecond {
+		now := learned.Add(after)
+		if c.needsLocate(old, now) {
+			refreshes++
+		}
+		if !c.needsLocate(nil, now) || !c.needsLocate(&route{learnedAt: now}, now) {
+			t.Fatal("a call without a known leader does not ask for routes")
+		}
+	}
+	if want := int(time.Second / refreshInterval); refreshes != want {
+		t.Errorf("%d refreshes, want %d", refreshes, want)
+	}
+}
+
 // After any answers in any order, routes are sorted and do not overlap, and find returns the newest.
 func TestRouteCacheHoldsNoOverlaps(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {

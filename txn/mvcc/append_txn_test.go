@@ -89,12 +89,12 @@ func TestLimitsOfAppendsInACommit(t *testing.T) {
 		large[i].Records[0].Body = make([]byte, mvcc.MaxValueBytes)
 	}
 	for want, appends := range map[string][]*vipkvpb.AppendRequest{
-		"appends":  many,
-		"request":  large,
-		"records":  {records("s", 6000), records("t", 6000)},
-		"twice":    {records("s", 1), records("s", 1)},
-		"empty":    {nil},
-		"unset":    mvcc.WithID(many[:1], requestID(1, baseMillis)),
+		"appends": many,
+		"request": large,
+		"records": {records("s", 6000), records("t", 6000)},
+		"twice":   {records("s", 1), records("s", 1)},
+		"empty":   {nil},
+		"unset":   mvcc.WithID(many[:1], requestID(1, baseMillis)),
 	} {
 		_, err := mvcc.Parse(mvcc.Request{Message: &vipkvpb.CommitRequest{Appends: appends}})
 		if err == nil || !strings.Contains(err.Error(), want) {
