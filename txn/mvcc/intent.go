@@ -226,8 +226,11 @@ func (e *eval) readMark(key []byte) (o txnMark, ok bool, err error) {
 		return txnMark{}, false, nil
 	}
 	h, rest, err := parseVersion(bytes.Clone(v))
-	if err != nil || h.kind != kindMark {
+	if err != nil {
 		return txnMark{}, false, err
+	}
+	if h.kind != kindMark {
+		return txnMark{}, false, badVersion(v)
 	}
 	o.size = len(v)
 	if len(rest) == 0 {
