@@ -69,8 +69,12 @@ func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 				return err
 			}
 			many, one := median(r.VIPKV, rate), median(r.Peer, rate)
+			failed := 0.0
+			for _, f := range r.VIPKV {
+				failed += f[failures]
+			}
 			fmt.Printf("%-10s %6.0f ops/s, %.2f of the %.0f of a cluster with one range; %.0f errors\n",
-				c, many, many/one, one, median(r.VIPKV, failures))
+				c, many, many/one, one, failed)
 		}
 	}
 	if err := b.settle(ctx); err != nil {
