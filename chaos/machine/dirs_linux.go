@@ -17,7 +17,8 @@ import (
 const readyTimeout = 5 * time.Minute
 
 // unmount restarts a node with --init while its disk is not mounted, so that it finds an empty directory. In
-// production, this happens if a mount fails and the operator has never removed --init from the command line.
+// production, this happens if a mount fails and the operator has never removed --init from the command line. The
+// fault is effective if the node then runs as a member of another cluster, or logs that it waits for its disk.
 func unmount(_ context.Context, in *injection) error {
 	n, d := in.node, in.disk
 	if err := in.c.Kill(n); err != nil {

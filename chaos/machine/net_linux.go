@@ -41,12 +41,12 @@ func pairs(from, to []int) (out []direction) {
 // cut cuts links and holds the fault. The parameter need is the number of links that must drop packets for the fault to
 // count as effective.
 func (in *injection) cut(links []direction, need int) error {
-	for _, w := range links {
-		in.c.Net.Cut(w.from, w.to)
+	for _, link := range links {
+		in.c.Net.Cut(link.from, link.to)
 	}
 	return in.holdForEffect(func() error {
-		used := slices.DeleteFunc(slices.Clone(links), func(w direction) bool {
-			return in.c.Net.Counters(w.from, w.to).Cut == 0
+		used := slices.DeleteFunc(slices.Clone(links), func(link direction) bool {
+			return in.c.Net.Counters(link.from, link.to).Cut == 0
 		})
 		in.setEffect(len(used) >= need, "%d packets dropped on %d of %d links",
 			in.c.Net.Total(nil).Cut, len(used), len(links))
@@ -105,8 +105,8 @@ func swizzle(ctx context.Context, in *injection) error {
 	held, stop := context.WithCancel(ctx)
 	var cutting sync.WaitGroup
 	cutting.Go(func() {
-		for _, w := range all {
-			in.c.Net.Cut(w.from, w.to)
+		for _, link := range all {
+			in.c.Net.Cut(link.from, link.to)
 			if (wait.Real{}).Sleep(held, swizzleStep) != nil {
 				return
 			}

@@ -78,7 +78,7 @@ func restartEach(ctx context.Context, in *injection) error {
 		if err := cmp.Or(in.c.Stop(n), in.c.Start(n)); err != nil {
 			return err
 		}
-		time.Sleep(observe.ReportAgeMax)
+		time.Sleep(observe.ReportAgeMax) // until then, the cluster may report an outdated state
 		if err := in.c.WaitReady(ctx); err != nil {
 			return err
 		}

@@ -40,8 +40,8 @@ type Scenario struct {
 	Pace time.Duration
 	// Name is the prefix of the scenario's tenants and keys. Required.
 	Name string
-	// Canary is the tenant name that is embedded in written values, so that leaks can be found (see check.CanaryValue).
-	// Required.
+	// Canary is the workloads' name for their tenant; in the cluster, that tenant is called Name-Canary. Each value
+	// written there contains Canary, so that a search can find leaked values (see check.CanaryValue). Required.
 	Canary string
 }
 
@@ -59,6 +59,7 @@ func (c *Cluster) Run(ctx context.Context, s Scenario) (*report.Run, error) {
 			if err == nil {
 				context.AfterFunc(ctx, func() { cl.Close() })
 			}
+			// Split the workloads' tenant, so that their transactions involve several ranges.
 			if err == nil && name == s.Name+"-"+s.Canary {
 				_, err = c.Split(ctx, name, workload.SplitKeys(s.Name+"/")...)
 			}
@@ -102,7 +103,7 @@ func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Se
 	}
 	f.Start, f.End = start, work.Now()
 	r.Faults = []history.Fault{f}
-	time.Sleep(observe.ReportAgeMax)
+	time.Sleep(observe.ReportAgeMax) // until then, the cluster may report an outdated state
 	reported := time.Now()
 	err = c.WaitReady(ctx)
 	r.AddFact("healthy after", "%v", time.Since(reported).Round(time.Second))
