@@ -24,7 +24,7 @@ type Trial struct {
 	Errors map[string]int `json:"errors,omitempty"`
 }
 
-// Row holds all trials of one kind of failure. Mode and Text are the Name and Text of its Mode.
+// Row holds all trials of one kind of failure. Row.Mode is Mode.Name, and Row.Text is Mode.Text.
 type Row struct {
 	Mode   string  `json:"mode"`
 	Text   string  `json:"text"`

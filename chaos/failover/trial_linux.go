@@ -18,7 +18,7 @@ const (
 	tenant      = "failover"
 	ranges      = 6               // number of ranges under load
 	warmUp      = 2 * time.Second // duration of the load before the fault
-	holdAtLeast = 6 * time.Second // minimum duration of a fault, so that a second gap is seen too
+	holdAtLeast = 6 * time.Second // minimum duration of a fault; writes may resume and stall again
 	// Writes count as steady when, during the last steadyFor, no key waited longer than steadyGap for an
 	// acknowledgement.
 	steadyFor, steadyGap = 3 * time.Second, 500 * time.Millisecond
