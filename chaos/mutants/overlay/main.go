@@ -1,5 +1,6 @@
-// Command overlay writes the source files with all mutants, and prints the path of the file for the flag -overlay of
-// the go command. Run it in the root of the repository. Package mutants describes its use.
+// Command overlay writes copies of source files, with all mutants (deliberate bugs) applied, to bin/_mutants. It prints
+// the path to pass to the go command's flag -overlay. Run it in the root of the repository. Package mutants describes
+// its use.
 package main
 
 import (
