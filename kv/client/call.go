@@ -50,14 +50,14 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 // callState is the state of one operation across its attempts.
 type callState struct {
 	tried        map[string]int // failed attempts by endpoint; pool.pick prefers the lowest count
-	hint         string         // if set, the endpoint to try next, such as the leader from NotLeader
+	hint         string         // if set, replaces the cached route in the next attempt (see NotLeader)
 	maybeDone    bool           // an attempt may have been executed (I2)
 	generatedID  bool           // the client made the request id, not the caller
 	lastErr      error          // error of the newest attempt
 	backoffs     int            // pauses so far; each one doubles the backoff
 	reroutes     int            // immediate retries since the last pause
 	internalErrs int            // errors with verdict.internal so far
-	timeouts     int            // weighted count of timeouts; see attemptTimeout
+	timeouts     int            // timeouts so far, plus extra rounds; see attemptTimeout
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the call times out.
@@ -128,7 +128,8 @@ func (c *Client) attempt(ctx context.Context, op call, p *callState) (addr strin
 }
 
 // attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. The timeout
-// doubles, up to six times, whenever p.timeouts has grown by the number of endpoints.
+// doubles, up to six times, after each round of timeouts. A round has as many timeouts as there are endpoints. A
+// timeout at a node that still answers other calls adds a whole extra round (see handleError).
 //
 // An operation that must not be sent twice gets at least half of Options.Timeout. It cannot be retried after a timeout,
 // so a short timeout would often leave its outcome unknown.
@@ -183,6 +184,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	}
 	res, err := vipkvpb.NewKVClient(conn).Locate(ctx, &vipkvpb.LocateRequest{Start: key, Limit: locateRanges})
 	if err != nil {
+		// A failure under the shortened limit does not show that the node is down.
 		if limit == c.opts.AttemptTimeout && classify(rpcerr.Decode(err)).noAnswer {
 			c.pool.setResponsive(addr, false)
 			c.routes.dropLeader(addr)
@@ -193,7 +195,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	c.clock.observe(res.NowMs)
 	c.routes.update(res.Ranges, c.opts.World.Now())
 	if c.routes.find(key).fresh(c.opts.World.Now()) {
-		nextLocate = time.Time{}
+		nextLocate = time.Time{} // the key has a leader now, so the next Locate need not back off
 	}
 }
 

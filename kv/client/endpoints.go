@@ -23,7 +23,7 @@ const (
 	endpointsMax    = 256              // limit on open connections; evicted in LRU order
 	messageBytesMax = 32 << 20         // enough for a 16 MiB Commit with its framing
 	avoidFor        = time.Second      // how long an endpoint that did not answer is tried last
-	keepaliveTime   = 10 * time.Second // also sets TCP_USER_TIMEOUT, which ends dead connections
+	keepaliveTime   = 10 * time.Second // idle time until a ping; also turns on TCP_USER_TIMEOUT
 )
 
 var errClosed = errors.New("the client is closed")

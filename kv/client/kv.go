@@ -272,6 +272,7 @@ func (t *Transaction) extraTime() time.Duration {
 	for _, m := range t.Mutations {
 		bytes += len(m.Key) + len(m.Value)
 	}
+	// One second for each full MiB, plus one for each 4,096 changes.
 	return time.Duration(bytes>>20+(len(t.Mutations)+len(t.Numbers))>>12) * time.Second
 }
 

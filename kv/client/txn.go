@@ -58,7 +58,8 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // Txn runs a transaction. f reads and writes keys with tx. When f returns nil, Txn commits the writes. If another
 // client has changed a key that f has read, the commit fails, and Txn calls f again, up to 100 times in all. So the
 // result is as if transactions ran one after the other. f may run several times, so it should have no effects except
-// through tx. If f returns an error, Txn writes nothing and returns that error.
+// through tx. If f returns an error, Txn writes nothing and returns that error, except that it runs f again after a
+// *rpcerr.DeadlockError (see Tx.Lock).
 //
 // After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
 // (see TxnOptions.Lock). Txn also switches to locks without a conflict: if other transactions of this client are
@@ -273,6 +274,7 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 		var seen []byte // the end of the part that the caller has seen
 		complete := false
 		defer func() {
+			// An empty seen means "no upper bound" after a complete scan, and "nothing was seen" otherwise.
 			if complete && len(seen) == 0 || bytes.Compare(o.Start, seen) < 0 {
 				tx.scanned = append(tx.scanned, Unchanged{Start: o.Start, End: seen, Since: tx.at})
 			}

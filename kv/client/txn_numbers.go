@@ -68,7 +68,8 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 		case written:
 			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, result, 10), false
 		case result >= was:
-			// Use a NumberChange here and below, because a put would clear the key's time to live.
+			// The key was just read, so the commit checks that it still holds the old number. Reach the result with a
+			// SetMax here, or with a negative Add below, because a put would clear the key's time to live.
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result, SetMax: true})
 		case result-was < 0: // the number decreases, and the difference does not overflow
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result - was})
@@ -111,7 +112,7 @@ func changeNumber(n int64, changes []NumberChange) (_ int64, ok bool) {
 		switch {
 		case c.SetMax:
 			n = max(n, c.N)
-		case (n+c.N >= n) != (c.N >= 0):
+		case (n+c.N >= n) != (c.N >= 0): // the sum overflows
 			return 0, false
 		default:
 			n += c.N
