@@ -21,9 +21,9 @@ func (c *Clock) At(mono int64) int64 {
 	return c.baseTime + elapsed + min(max(c.gap, -slewMax), slewMax)
 }
 
-// Aim sets the target: from now on the time runs faster while it is below low, and slower while it is above high. Both
-// limits are given as of mono, and advance with the monotonic clock. Between them, the time runs as fast as the
-// monotonic clock.
+// Aim sets the target, which is the interval [low, high] at the monotonic reading mono. The interval then moves forward
+// with the monotonic clock. The cluster's time runs faster than the monotonic clock while it is below the interval,
+// slower while it is above, and equally fast inside.
 func (c *Clock) Aim(mono, low, high int64) {
 	elapsed := max(0, mono-c.baseMono)
 	// Clock.At divides the elapsed time by slewDivisor and rounds down. Carry the remainder over to the next period, or

@@ -106,11 +106,11 @@ type Oracle struct {
 
 	mu struct { // never held across calls of Saver or of Config's functions, except MonotonicMs
 		sync.Mutex
-		core    *Core
-		time    timekeeper
-		saved   []proto.NodeID // members in the saved bound
-		waiters int            // requests that wait for a higher bound
-		changed chan struct{}  // closed and replaced when waiters should try again
+		core         *Core
+		time         timekeeper
+		savedMembers []proto.NodeID // members in the saved bound
+		waiters      int            // requests that wait for a higher bound
+		changed      chan struct{}  // closed and replaced when waiters should try again
 	}
 }
 
@@ -179,7 +179,7 @@ func (o *Oracle) savedLocked(s PendingSave, members []proto.NodeID) error {
 	if err := o.mu.core.Saved(s); err != nil {
 		return err
 	}
-	o.mu.saved = members
+	o.mu.savedMembers = members
 	o.signalLocked()
 	return nil
 }
@@ -196,6 +196,7 @@ func (o *Oracle) begin(generation uint64, bound Bound) (PendingSave, []proto.Nod
 		return PendingSave{}, nil, ErrSuperseded
 	}
 	mono := o.mono()
+	// A bound is normally saved one window ahead, so the previous oracle's time had reached the bound minus the window.
 	o.mu.time.begin(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, self, members)
 	s, err := o.mu.core.Loaded(generation, int64(bound.Ms), o.nowLocked(mono))
 	return s, members, err
@@ -308,7 +309,7 @@ func (o *Oracle) Run(ctx context.Context) error {
 func (o *Oracle) extend(ctx context.Context) (failed bool) {
 	o.mu.Lock()
 	members := o.mu.time.members
-	s, due := o.mu.core.Extend(o.nowLocked(o.mono()), !slices.Equal(members, o.mu.saved))
+	s, due := o.mu.core.Extend(o.nowLocked(o.mono()), !slices.Equal(members, o.mu.savedMembers))
 	o.mu.Unlock()
 	if !due {
 		return false

@@ -500,8 +500,8 @@ func TestLateSaveDoesNotChangeTheSavedMembers(t *testing.T) {
 			err := o.Start(t.Context(), 3)
 			close(gate)
 			synctest.Wait()
-			if err != nil || !slices.Equal(o.mu.saved, want) {
-				t.Errorf("first save %v: members %v, %v", first, o.mu.saved, err)
+			if err != nil || !slices.Equal(o.mu.savedMembers, want) {
+				t.Errorf("first save %v: members %v, %v", first, o.mu.savedMembers, err)
 			}
 		})
 	}

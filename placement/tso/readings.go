@@ -44,19 +44,19 @@ func (r *readings) expired(s clockSample, mono int64) bool { return mono-s.recei
 
 // put stores a reading that arrived at the monotonic time mono, and deletes expired ones.
 func (r *readings) put(x Reading, mono int64) {
-	for node, h := range r.byNode {
-		if r.expired(h, mono) {
+	for node, sample := range r.byNode {
+		if r.expired(sample, mono) {
 			delete(r.byNode, node)
 		}
 	}
 	if x.WallMs <= 0 {
 		return
 	}
-	h := clockSample{receivedAt: mono, wall: min(x.WallMs, timeMaxMs)*usPerMs - mono}
+	sample := clockSample{receivedAt: mono, wall: min(x.WallMs, timeMaxMs)*usPerMs - mono}
 	if x.ClusterMs > 0 {
-		h.cluster, h.hasCluster = min(x.ClusterMs, timeMaxMs)*usPerMs-mono, true
+		sample.cluster, sample.hasCluster = min(x.ClusterMs, timeMaxMs)*usPerMs-mono, true
 	}
-	r.byNode[x.Node] = h
+	r.byNode[x.Node] = sample
 }
 
 // rememberedTime returns the median of the times that members remember from an oracle, and how many members remember
@@ -64,8 +64,8 @@ func (r *readings) put(x Reading, mono int64) {
 func (r *readings) rememberedTime(members []proto.NodeID, mono int64) (time int64, count int) {
 	var times []int64
 	for _, node := range members {
-		if h, ok := r.byNode[node]; ok && h.hasCluster && !r.expired(h, mono) {
-			times = append(times, h.cluster+mono)
+		if sample, ok := r.byNode[node]; ok && sample.hasCluster && !r.expired(sample, mono) {
+			times = append(times, sample.cluster+mono)
 		}
 	}
 	if len(times) == 0 {
@@ -91,8 +91,8 @@ type estimate struct {
 func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok bool) {
 	var clocks []int64
 	for _, node := range members {
-		if h, ok := r.byNode[node]; ok && !r.expired(h, mono) {
-			clocks = append(clocks, h.wall+mono)
+		if sample, ok := r.byNode[node]; ok && !r.expired(sample, mono) {
+			clocks = append(clocks, sample.wall+mono)
 		}
 	}
 	n, wrongMax := len(clocks), (len(members)-1)/2
@@ -101,9 +101,9 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	}
 	slices.Sort(clocks)
 	middle := (n - 1) / 2
-	// A jump forward cannot be undone, so low is a time that the clocks of a strict majority of the members have
-	// reached. Then fast clocks cannot cause a jump even if they are exactly half of all clocks. That case arises when
-	// a correct member is dropped from the list: two wrong clocks out of five become two out of four.
+	// The time may jump forward to low, and a jump cannot be undone. So low ignores the aheadMax fastest clocks, which
+	// may be half of the members rather than a minority. Half of the clocks can be wrong after a correct member is
+	// removed: two wrong clocks out of five become two out of four. high ignores the wrongMax slowest clocks.
 	aheadMax := len(members) / 2
 	return estimate{
 		low: clocks[min(middle, n-aheadMax-1)], high: clocks[max(n/2, wrongMax)],

@@ -91,8 +91,8 @@ func (o *Oracle) TrueTimeUpperBound() int64 {
 	if e, ok := o.mu.time.readings.estimate(o.mu.time.members, mono); ok {
 		latest = e.high
 	} else { // without a majority any of the clocks may be the correct one
-		for _, h := range o.mu.time.readings.byNode {
-			latest = max(latest, h.wall+mono)
+		for _, sample := range o.mu.time.readings.byNode {
+			latest = max(latest, sample.wall+mono)
 		}
 	}
 	return min(max(now, latest/usPerMs), now+upperBoundAheadMaxMs)

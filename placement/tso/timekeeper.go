@@ -70,8 +70,8 @@ func (t *timekeeper) jumpToMedian(mono int64) (ahead int64, ok bool) {
 func (t *timekeeper) offsets(mono int64) (offsets map[proto.NodeID]int64, lag int64) {
 	now := t.clock.At(mono)
 	offsets = make(map[proto.NodeID]int64, len(t.readings.byNode))
-	for node, h := range t.readings.byNode {
-		offsets[node] = h.wall + mono - now
+	for node, sample := range t.readings.byNode {
+		offsets[node] = sample.wall + mono - now
 	}
 	if e, ok := t.readings.estimate(t.members, mono); ok {
 		lag = min(max(now, e.low), e.high) - now
