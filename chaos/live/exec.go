@@ -27,6 +27,8 @@ type Exec struct {
 	Faults map[string]Template `yaml:"faults"` // by the name of the fault
 	// Wrapper is a command line to which each fault command is appended. Each of its words is a template. If Wrapper is
 	// empty, the commands run locally. For example, ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them on the node's host.
+	// The fault command is appended as a single argument, "sh -c '...'", so the wrapper must pass it to a shell, as ssh
+	// does.
 	Wrapper []string `yaml:"command"`
 }
 

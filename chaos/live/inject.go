@@ -39,7 +39,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		f.Nodes = append(f.Nodes, n.ID)
 	}
 	var active []*activeFault
-	hold := time.Duration(0)
+	hold := time.Duration(0) // stays 0 if every injection fails, so that the undo follows at once
 	f.Effective = true
 	targets := nodes
 	if len(nodes) == 0 { // a fault of a range or of the clients
@@ -64,7 +64,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		return
 	}
 	r.logf("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
-	until := time.Now().Add(hold) // undo at once if every injection failed
+	until := time.Now().Add(hold)
 	for _, i := range active {
 		observe.Poll(ctx, min(effectTimeout, hold), func() bool {
 			i.effective, i.evidence = i.Effective(ctx)
@@ -176,8 +176,9 @@ func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	r.mu.recovering = r.mu.recovering || !recovered // carryOut then completes the measurement
 }
 
-// measureRecovery waits until the cluster is healthy and settleTime has passed. took is the time from the call until
-// the last poll that found a problem. ok is false if ctx ended first.
+// measureRecovery polls until the cluster is healthy. It ignores healthy reports during the first settleTime, because
+// they may be outdated. took is the time from the call until the last poll that found a problem. ok is false if ctx
+// ended first.
 func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool) {
 	begin := time.Now()
 	for {
@@ -195,25 +196,26 @@ func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool)
 // begin prepares an injection, journals its undo, and injects the fault. If the injection fails after the journal
 // entry, begin returns the fault together with the error, because a part of it may have taken effect.
 func (r *run) begin(ctx context.Context, s *planned, a Aim) (*activeFault, error) {
-	j, err := s.driver.Prepare(ctx, a)
+	injection, err := s.driver.Prepare(ctx, a)
 	if err != nil {
 		return nil, err
 	}
-	if j.Target == "" {
-		j.Target = a.Node.String()
+	if injection.Target == "" {
+		injection.Target = a.Node.String()
 	}
-	if j.Effective == nil {
-		j.Effective = r.checkSilent(a.Node, s.target.Kind == nemesis.All)
+	if injection.Effective == nil {
+		injection.Effective = r.checkSilent(a.Node, s.target.Kind == nemesis.All)
 	}
-	i := &activeFault{Injection: j}
-	o := OpenFault{Fault: s.fault.Name, Target: j.Target, Until: time.Now().Add(s.Hold), Undo: j.Undo}
-	if i.id, err = r.journal.Begin(o); err != nil {
+	active := &activeFault{Injection: injection}
+	entry := OpenFault{Fault: s.fault.Name, Target: injection.Target,
+		Until: time.Now().Add(s.Hold), Undo: injection.Undo}
+	if active.id, err = r.journal.Begin(entry); err != nil {
 		return nil, err // not journaled, so not injected
 	}
-	if err := j.Inject(ctx); err != nil {
-		return i, fmt.Errorf("inject: %w", err)
+	if err := injection.Inject(ctx); err != nil {
+		return active, fmt.Errorf("inject: %w", err)
 	}
-	return i, nil
+	return active, nil
 }
 
 // checkSilent returns the default for Injection.Effective: a check that node n does not answer although other nodes do.

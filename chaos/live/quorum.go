@@ -48,9 +48,9 @@ func (v *view) rangeQuorumLoss(r *vipkvpb.RangeInfo, away map[uint64]bool) strin
 	return ""
 }
 
-// toleratedFailures returns how many arbitrary nodes may be down at once without any range losing its quorum. The range
-// with the fewest voters decides. The result is at least 1, even if that range tolerates no failure.
-func (v *view) toleratedFailures() int {
+// minoritySize returns how many nodes a fault with the target nemesis.Minority hits. That is the number of failures
+// that the range with the fewest voters tolerates, but at least 1.
+func (v *view) minoritySize() int {
 	fewest := 0
 	for _, r := range v.ranges {
 		n := 0

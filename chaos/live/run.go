@@ -60,7 +60,7 @@ const (
 	healTimeout      = 2 * time.Minute        // for the cluster to become healthy after the last fault
 	finalTimeout     = time.Minute            // for the final reads
 	pollInterval     = 500 * time.Millisecond // between two reads of the cluster's state
-	reserveTimeout   = 20 * time.Second       // to wait until a fault endangers no quorum
+	reserveTimeout   = 20 * time.Second       // to wait for nodes that a fault may safely hit
 	settleTime       = 3 * time.Second        // for the cluster's status to reflect an undo
 	effectTimeout    = 3 * time.Second        // for a fault to show its effect
 	stopIfInterval   = time.Second            // between two checks of Plan.StopIf

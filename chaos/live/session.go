@@ -66,8 +66,8 @@ func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
 	return s, err
 }
 
-// Await waits until enough operations have succeeded since from, a time returned by Now. The parameter ok is the
-// minimum number of all operations, and writes is the minimum number of writes.
+// Await waits until enough operations have succeeded since from, a time returned by Now. It needs at least ok
+// successful operations of any kind, and at least writes acknowledged writes.
 func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
 	enough := func() bool { return s.Since(from).OK >= ok && s.Since(from).Writes >= writes }
 	if !observe.Poll(ctx, s.cfg.Timeout, enough) {

@@ -25,7 +25,7 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 	case nemesis.Minority:
 		some := slices.Clone(v.nodes)
 		r.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
-		return some[:min(v.toleratedFailures(), len(some))], nil
+		return some[:min(v.minoritySize(), len(some))], nil
 	case nemesis.All:
 		return v.nodes, nil
 	case nemesis.Numbered:
