@@ -162,8 +162,10 @@ func (a *advisory) release(key advisoryKey, owner string) {
 }
 
 // ownerWait returns the lock that the owner of key was last known to be waiting for, or nil. The gateway follows these
-// waits to detect deadlocks. The parameter reported may name an owner and the key that this owner waits for. If it
-// names the current owner of key, ownerWait first records that wait.
+// waits to detect deadlocks.
+//
+// ownerWait also records waits. reported, if not nil, says that a transaction is waiting for another key. If that
+// transaction owns key, reported replaces the stored wait before the lookup.
 func (a *advisory) ownerWait(
 	tenant proto.TenantID, key advisoryKey, reported *vipkvpb.LockWait,
 ) *vipkvpb.LockWait {

@@ -63,9 +63,11 @@ func (l *lane) leave(w *write) (dropped bool) {
 	return true
 }
 
-// answer delivers the outcomes of writes to their callers. If the whole group failed, err is non-nil and replaces each
-// write's result. A write keeps its own error only if that error leads to another attempt anyway (see revealsState). A
-// retry that arrives after answer runs as a new write, and is recognised as a duplicate by the stored request id.
+// answer delivers the outcomes of writes to their callers. err is non-nil if the whole group failed. The results of
+// the evaluation are then unconfirmed, so err replaces each result that reveals stored state (I4, revealsState). Other
+// results are errors that only make a node run the command again, and are kept.
+//
+// A retry that arrives after answer runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()

@@ -145,7 +145,7 @@ type Executor struct {
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	evalSlots *wait.Turns[slotPoolID]
 
-	followers closedTSCache
+	closedTimestamps closedTSCache
 
 	mu struct {
 		sync.Mutex
@@ -186,7 +186,8 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {
-			if locked.LockOnly || c.Kind != mvcc.KindWrite { // no later attempt would wait and recover it
+			// If a write meets an ordinary intent, its next attempt waits and starts recovery. Otherwise start it here.
+			if locked.LockOnly || c.Kind != mvcc.KindWrite {
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
@@ -250,8 +251,7 @@ func (c *command) timestamps(ctx context.Context, count int) (first proto.Timest
 	}
 }
 
-// laneSweepSlack delays the removal of idle lanes. They are removed when the number of lanes reaches laneSweepSlack
-// plus twice the number that remained after the previous removal.
+// laneSweepSlack delays the removal of idle lanes: after a sweep that leaves n lanes, the next is at 2n+laneSweepSlack.
 const laneSweepSlack = 64
 
 // lane returns a tenant's lane on a range. The caller must call releaseLane afterwards.

@@ -14,7 +14,7 @@ import (
 func LatchedKeys(l *Latches) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.points.Len() + len(l.mu.spans) + l.mu.waiters + l.mu.waitingSpans
+	return l.mu.points.Len() + len(l.mu.multiKey) + l.mu.waiters + l.mu.waitingSpans
 }
 
 // CountComparisons counts the comparisons of latched keys from now on. l must be empty.

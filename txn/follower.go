@@ -62,7 +62,7 @@ type closedTS struct {
 // FollowerReads returns how many follower reads this store's replicas have answered, and how many they have refused. A
 // refused read goes to the leader.
 func (e *Executor) FollowerReads() (answered, refused uint64) {
-	return e.followers.answered.Load(), e.followers.refused.Load()
+	return e.closedTimestamps.answered.Load(), e.closedTimestamps.refused.Load()
 }
 
 // readLocal answers a read from this store's replica, whether it leads or not. After any error the caller asks the
@@ -72,9 +72,9 @@ func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error
 	defer func() {
 		if err == nil {
 			fault.Reached("follower-read")
-			c.e.followers.answered.Add(1)
+			c.e.closedTimestamps.answered.Add(1)
 		} else {
-			c.e.followers.refused.Add(1)
+			c.e.closedTimestamps.refused.Add(1)
 		}
 	}()
 	if c.sealer, err = c.e.cfg.SealerFor(ctx, c.Tenant); err != nil {
@@ -97,7 +97,7 @@ func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error
 // closedTimestamp returns a closed timestamp that is new enough for the read. If none is known, it asks the leader.
 // Concurrent reads share one request to the leader.
 func (c *command) closedTimestamp(ctx context.Context) (closedTS, error) {
-	f, began := &c.e.followers, c.e.cfg.Clock()
+	f, began := &c.e.closedTimestamps, c.e.cfg.Clock()
 	for {
 		f.mu.Lock()
 		k := f.entryLocked(closedTSKey{laneID{c.Range, c.Tenant}, c.Epoch})
@@ -149,10 +149,10 @@ func (c *command) askLeader(
 	ctx context.Context, k *closedTSEntry, known closedTS,
 ) (closedTS, error) {
 	defer func() {
-		c.e.followers.mu.Lock()
-		defer c.e.followers.mu.Unlock()
+		c.e.closedTimestamps.mu.Lock()
+		defer c.e.closedTimestamps.mu.Unlock()
 		close(k.requestDone)
-		k.newest, k.requestDone = known, nil
+		k.newest, k.requestDone = known, nil // known is the leader's answer if one was accepted
 	}()
 	if err := c.whenApplied(ctx, known, func(storage.View) error { return nil }); err != nil {
 		return closedTS{}, err

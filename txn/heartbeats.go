@@ -7,9 +7,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// heartbeatKeepMillis controls the cleanup of heartbeats.deadlines: a heartbeat removes the deadlines that lie more
-// than this far before its own. A heartbeat's deadline is less than this far in the future, so only deadlines that have
-// passed are removed.
+// heartbeatKeepMillis is the interval between cleanups of heartbeats.deadlines. keepAlive has no clock, so it uses the
+// new heartbeat's deadline minus heartbeatKeepMillis as the cutoff. No heartbeat extends a time limit that far into the
+// future, so the cutoff lies in the past, and only expired deadlines are removed.
 const heartbeatKeepMillis = 10_000
 
 // heartbeats records how far transactions have extended their time limits. It covers the transactions whose primary key

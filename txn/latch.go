@@ -26,7 +26,7 @@ type Latches struct {
 	mu struct { // never held while waiting
 		sync.Mutex
 		points       *btree.BTreeG[*point] // latches on single keys, sorted by key
-		spans        []*Guard              // guards with multi-key spans, in order of arrival
+		multiKey     []*Guard              // guards with multi-key spans, in order of arrival
 		holders      []*Guard              // guards that hold write latches, in any order
 		waiters      int                   // number of waiting guards and callers of Wait
 		waitingSpans int                   // total number of spans of all waiting guards
@@ -225,7 +225,7 @@ func (l *Latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
 		} else if p, ok := l.mu.points.Get(&point{key: s.Start}); ok && p.holder != nil {
 			add(p.holder)
 		}
-		for _, o := range l.mu.spans {
+		for _, o := range l.mu.multiKey {
 			if o.held && o.conflicts(s) {
 				add(o)
 			}
@@ -242,7 +242,7 @@ func (l *Latches) blockedLocked(spans []mvcc.Span) bool {
 			blocked = p.writer != nil || s.Write
 			return !blocked
 		})
-		for _, o := range l.mu.spans {
+		for _, o := range l.mu.multiKey {
 			blocked = blocked || o.conflicts(s)
 		}
 		if blocked {
@@ -262,14 +262,14 @@ func (l *Latches) enterLocked(g *Guard) {
 			g.multiKey = true
 			l.queueBehindPointsLocked(g, s)
 		}
-		for _, o := range l.mu.spans {
+		for _, o := range l.mu.multiKey {
 			if o.conflicts(s) {
 				g.queueBehind(o)
 			}
 		}
 	}
 	if g.multiKey {
-		l.mu.spans = append(l.mu.spans, g)
+		l.mu.multiKey = append(l.mu.multiKey, g)
 	}
 }
 
@@ -367,7 +367,7 @@ func (l *Latches) holdLocked(g *Guard) {
 func (l *Latches) dropLocked(g *Guard) {
 	l.leavePointsLocked(g, 0)
 	if g.multiKey {
-		l.mu.spans = slices.DeleteFunc(l.mu.spans, func(o *Guard) bool { return o == g })
+		l.mu.multiKey = slices.DeleteFunc(l.mu.multiKey, func(o *Guard) bool { return o == g })
 	}
 	if g.released != nil {
 		close(g.released)

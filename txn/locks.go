@@ -45,7 +45,7 @@ type waiter struct {
 	// other commands without an id.
 	issuedMs   int64
 	txnStart   proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
-	locked     bool            // the prewrite has locked its keys; leave must not wake the queue
+	prewritten bool            // the prewrite has locked its keys; leave must not wake the queue
 	writes     bool            // the command is a write
 	lastPushed proto.Timestamp // start timestamp of the last transaction passed to Config.Push
 	wake       chan struct{}   // signalled when the command should try again
@@ -137,7 +137,9 @@ func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 			continue
 		}
 		l.byKey[key] = q
-		if !w.locked && (w.txnStart != 0 || q[0].txnStart != 0) && at < len(q.front()) {
+		// The front can gain a command only if w was a prewrite, or a prewrite is first now. If w has written its
+		// intents, the key is locked again, and waking the front is useless.
+		if !w.prewritten && (w.txnStart != 0 || q[0].txnStart != 0) && at < len(q.front()) {
 			q.wakeFront()
 		}
 	}
@@ -190,7 +192,7 @@ func (c *command) retry(
 			}
 		}
 		if resp, err := c.execute(ctx); !errors.As(err, &locked) {
-			w.locked = mvcc.AnswerOf[*internalpb.PrewriteResponse](resp).GetWritten() != 0
+			w.prewritten = mvcc.AnswerOf[*internalpb.PrewriteResponse](resp).GetWritten() != 0
 			return resp, err
 		}
 	}

@@ -129,7 +129,9 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	var batch *storage.Batch
 	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		if c.NeedsNoSealer { // such a write erases versions, and has a log entry of its own
+		// The only writes that need no sealer are those that erase versions. Each has a log entry of its own, which
+		// takes the next number in the range's count of removals.
+		if c.NeedsNoSealer {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
