@@ -148,11 +148,14 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 	}
 }
 
-// appendOnce makes one attempt to append the records, in the way that op.With selects. If op.With selects a
-// transaction, the transaction also involves the plain key with the same name as the stream. With PartRead, it requires
-// that this key does not exist, and the store records the transaction's outcome with the stream. With PartWrite, it
-// deletes the key, and the store records the outcome with the key. Neither variant leaves a value that the checkers
-// would see.
+// appendOnce makes one attempt to append the records, in the way that op.With selects:
+//   - Empty: a plain Append.
+//   - PartAppend: a BatchAppend that also appends to a second stream, which is not checked.
+//   - PartRead: a Commit that also requires that the plain key with the stream's name does not exist.
+//   - PartWrite: a Commit that also deletes that key.
+//
+// The two Commits differ in where the store keeps the transaction's outcome: with the stream for PartRead, and with the
+// key for PartWrite. Neither leaves a value that the checkers would see.
 func appendOnce(
 	ctx context.Context, s Store, op *history.Op, records []client.Record,
 ) (client.Appended, error) {

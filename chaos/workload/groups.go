@@ -96,6 +96,7 @@ func newStreams(o Options) Workload {
 // drawSendMode draws how an append is sent: a third of the appends go in transactions, a sixth in batches, and the
 // others alone.
 func drawSendMode(r *rand.Rand, op history.Op) history.Op {
+	// The last three elements are empty, which selects a plain Append (see appendOnce).
 	op.With = [6]history.Part{history.PartRead, history.PartWrite, history.PartAppend}[r.IntN(6)]
 	return op
 }

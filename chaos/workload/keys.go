@@ -86,12 +86,12 @@ func (b *base) write(kind history.Kind, key string, slot int) history.Op {
 // In one out of readerWriteOneIn operations, a reader (see mustRead) acts like the other clients, and so may write.
 const readerWriteOneIn = 16
 
-// mustRead reports whether the client with index slot must read this time. group is the number of clients that share a
+// mustRead reports whether the client with index slot must read this time. size is the number of clients that share a
 // key. In a group of three or more, the last client is a reader: it almost always reads. Readers are needed to detect
 // stale reads. A writing client quickly notices that a deposed leader cannot commit, and moves to another node. A
 // reader stays with the deposed leader for as long as that leader answers.
-func mustRead(r *rand.Rand, slot, group int) bool {
-	return group > 2 && slot%group == group-1 && r.IntN(readerWriteOneIn) > 0
+func mustRead(r *rand.Rand, slot, size int) bool {
+	return size > 2 && slot%size == size-1 && r.IntN(readerWriteOneIn) > 0
 }
 
 // rotating is a key that is replaced by a new one after a number of operations. This bounds the work of checkers and

@@ -124,8 +124,8 @@ func (w *messenger) inbox(user int) history.Op {
 }
 
 // edit returns a transaction that either changes a message and appends to the conversation's change log, or reads both.
-func (w *messenger) edit(r *rand.Rand, log string) history.Op {
-	keys := []string{log + "/log", fmt.Sprintf("%s/%d", log, r.IntN(editKeys))}
+func (w *messenger) edit(r *rand.Rand, prefix string) history.Op {
+	keys := []string{prefix + "/log", fmt.Sprintf("%s/%d", prefix, r.IntN(editKeys))}
 	if r.IntN(2) == 0 {
 		return w.readTxn(keys)
 	}
