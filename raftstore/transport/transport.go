@@ -49,12 +49,12 @@ type peer struct {
 	id    proto.StoreID
 	queue chan *internalpb.RaftMessage
 	bytes atomic.Int64 // the size of the messages in queue
-	// support holds the heartbeats between the stores, which may be sent ahead of the messages in queue. If the channel
-	// is full, they are dropped.
+	// support is a second queue, for the heartbeats between stores and their answers (package support). They may
+	// overtake the messages in queue (I3). If the channel is full, Send drops them.
 	support chan *internalpb.RaftMessage
 }
 
-// supportQueueMax bounds the heartbeats and answers that wait for one peer.
+// supportQueueMax is the capacity of peer.support.
 const supportQueueMax = 8
 
 // messageBytes estimates the size of a message: raft's part, plus 64 bytes for the other fields.
