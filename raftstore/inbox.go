@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"math"
+	"runtime"
 	"sync"
 
 	"github.com/vipkv/vipkv/proto/wait"
@@ -34,7 +35,11 @@ func (b *inbox[T]) put(limit int, item T) bool {
 
 // take empties the inbox and returns its items. The inbox stores its next items in spare, a slice that the caller no
 // longer needs.
+//
+// take first lets other runnable goroutines add their items. Go runs a goroutine right after the one that woke it, so
+// batches would otherwise stay small even on busy processors. On idle processors there is no delay.
 func (b *inbox[T]) take(spare []T) []T {
+	runtime.Gosched()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	items := b.items

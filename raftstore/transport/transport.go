@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -185,6 +186,7 @@ func (p *peer) stream(ctx context.Context) {
 		case m := <-p.support:
 			b = &internalpb.RaftBatch{Messages: []*internalpb.RaftMessage{m}}
 		case m := <-p.queue:
+			runtime.Gosched() // let runnable workers add their messages to this batch
 			b = p.batch(m)
 		}
 		for len(p.support) > 0 {
