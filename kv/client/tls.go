@@ -188,7 +188,7 @@ func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
-	for limit := c.opts.AttemptTimeout; ; limit *= 2 {
+	for limit := c.opts.AttemptTimeout; ; limit = min(2*limit, c.opts.Timeout) {
 		var errs []error
 		for _, addr := range c.opts.Endpoints {
 			root, err := t.fetch(ctx, addr, limit, c.opts.Dial)
