@@ -74,7 +74,11 @@ func (w *wire) readSingle() (encoded mem.Buffer, err error) {
 	if err := w.transport.ReadMessageHeader(header[:]); err != nil {
 		return nil, notReceived(err)
 	}
-	if encoded, err = w.readBody(header); err != nil {
+	n, err := w.charge(header)
+	if err != nil {
+		return nil, err
+	}
+	if encoded, err = w.readBody(n); err != nil {
 		return nil, err
 	}
 	switch err = w.transport.ReadMessageHeader(header[:]); {
@@ -89,7 +93,7 @@ func (w *wire) readSingle() (encoded mem.Buffer, err error) {
 	return nil, err
 }
 
-// RecvMsg implements grpc.ServerStream. Once the header of a message has arrived, the rest must arrive within
+// RecvMsg implements grpc.ServerStream. Once a message has been charged, its body must arrive within
 // admission.ReceiveTimeout. On a pipe, the header must arrive within admission.PipeIdleMax; other streams have no such
 // limit. RecvMsg first releases the charge of the previous message, so the handler must be done with that message.
 func (w *wire) RecvMsg(into any) error {
@@ -103,8 +107,12 @@ func (w *wire) RecvMsg(into any) error {
 	} else if err != nil {
 		return notReceived(err)
 	}
+	n, err := w.charge(header)
+	if err != nil {
+		return err
+	}
 	timer := w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
-	encoded, err := w.readBody(header)
+	encoded, err := w.readBody(n)
 	timer.Stop()
 	if err != nil {
 		return err
@@ -117,21 +125,20 @@ func (w *wire) RecvMsg(into any) error {
 // four bytes with its length.
 const headerLength = 5
 
-// readBody charges a message and reads it.
-func (w *wire) readBody(header [headerLength]byte) (mem.Buffer, error) {
+// charge charges the message that has the given header, and returns the length of its body. On a pipe, it may wait.
+func (w *wire) charge(header [headerLength]byte) (n int, err error) {
 	if header[0] != 0 {
-		return nil, status.Error(codes.Unimplemented, "compressed requests are not supported")
+		return 0, status.Error(codes.Unimplemented, "compressed requests are not supported")
 	}
-	n := int(binary.BigEndian.Uint32(header[1:]))
-	err := error(nil)
+	n = int(binary.BigEndian.Uint32(header[1:]))
 	if w.share.Rule.OpensPipe {
-		err = w.share.ReceiveCalls(w.ctx, n)
-	} else {
-		err = w.share.Receive(n)
+		return n, w.share.ReceiveCalls(w.ctx, n)
 	}
-	if err != nil {
-		return nil, err
-	}
+	return n, w.share.Receive(n)
+}
+
+// readBody reads the n bytes of a message that has been charged.
+func (w *wire) readBody(n int) (mem.Buffer, error) {
 	data, err := w.transport.Read(n)
 	if err != nil {
 		return nil, notReceived(err)
@@ -166,7 +173,9 @@ func decode(
 	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
 	}
-	s.Request = message
+	if s.Rule.Manages { // for the audit log; on a pipe, the message would outlive its charge
+		s.Request = message
+	}
 	return nil
 }
 

@@ -381,6 +381,7 @@ func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last boo
 		if size += n + len(o.status); size > answerBatchBytes && len(parts) > 0 {
 			break
 		}
+		p.mu.queue[0] = nil // otherwise the array would keep the answer in memory
 		p.mu.queue = p.mu.queue[1:]
 		a := &vipkvpb.Answer{Id: o.id, Response: o.Bytes[:n], Status: o.status}
 		if o.Bytes = o.Bytes[n:]; len(o.Bytes) > 0 {

@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -31,6 +34,8 @@ type Share struct {
 	answerCharge int64 // bytes charged by Expect, until the answer is ready
 
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
+
+	lookup chan error // gets the result of the lookup that recheckCredential began; nil: none
 }
 
 // enter authenticates the caller, checks that it may call the method, and takes a slot for the call.
@@ -164,8 +169,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if n > RequestBytesMax {
 		return rpcerr.TooLarge("request", n, RequestBytesMax)
 	}
-	_, err, known := s.control.cfg.Authenticator.AuthenticateCached(s.call.Credential)
-	if known && err != nil {
+	if err := s.recheckCredential(ctx); err != nil {
 		return err
 	}
 	charge := int64(n) + int64(min(n/2, pipeCallsMax))*partBytes // a call takes at least 2 bytes
@@ -176,6 +180,30 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	}
 	s.requestCharge = charge
 	return nil
+}
+
+// recheckCredential fails if the credential of a pipe is known to be no longer valid. If the credential is not cached,
+// a lookup begins in the background, and a later message gets its result. The messages themselves may cause no lookup,
+// for example if they hold only cancellations.
+func (s *Share) recheckCredential(ctx context.Context) error {
+	select {
+	case err := <-s.lookup:
+		s.lookup = nil
+		if status.Code(err) == codes.Unauthenticated {
+			return err
+		}
+	default:
+	}
+	_, err, known := s.control.cfg.Authenticator.AuthenticateCached(s.call.Credential)
+	if !known && s.lookup == nil {
+		control, call, result := s.control, s.call, make(chan error, 1)
+		s.lookup = result
+		control.cfg.Wait.Go(func() { // ends with ctx at the latest
+			_, err := control.lookUp(ctx, call)
+			result <- err
+		})
+	}
+	return err
 }
 
 // WaitForTurn must be called before a message is processed. Each party may have only largeRequestsMax large messages in
