@@ -223,6 +223,10 @@ func (c *command) await(ctx context.Context, w *waiter, locked *mvcc.LockedError
 		timeout = min(lockWaitMin<<c.waitTimeouts, timeout)
 	}
 	if w.timer == nil || w.blockerStart != locked.Start {
+		// A failed coordinator leaves many transactions. After one timeout, do not wait for each.
+		if c.waitTimeouts > 0 && locked.Start != 0 && w.blockerStart != locked.Start {
+			c.e.cfg.Recover(ctx, c.Tenant, locked)
+		}
 		w.stopTimer()
 		w.timer, w.stopTimer = c.e.cfg.Wait.WithTimeout(ctx, timeout)
 		w.blockerStart = locked.Start

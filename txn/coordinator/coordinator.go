@@ -173,6 +173,11 @@ func (c *Coordinator) Commit(
 			}
 			pause = c.cfg.BackoffMax
 		}
+		if attempt > 1 {
+			// The check within an attempt cannot wait, so it meets only one abandoned transaction.
+			// This one waits, and thereby recovers them all. The next attempt repeats the check.
+			_ = t.check(ctx, start, false)
+		}
 		deferChecks = deferChecks || t.answers.expiring
 		if c.cfg.Wait.Sleep(ctx, pause/2+c.cfg.Jitter(pause)) != nil {
 			return nil, again.cause
