@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"encoding/binary"
+	"strings"
 	"testing"
 
 	"github.com/vipkv/vipkv/kv/route"
@@ -120,10 +121,11 @@ func TestLateRetainIsWithoutEffect(t *testing.T) {
 		req.Message.(*vipkvpb.RetainRequest).RequestId = &vipkvpb.RequestId{Id: id[:]}
 	}
 	oracle.Advance(10)
-	for _, req := range []*mvcc.Request{newest, late} {
-		if _, err := sendTo(t, r, req); err != nil {
-			t.Fatal(err)
-		}
+	if _, err := sendTo(t, r, newest); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := sendTo(t, r, late); err == nil || !strings.Contains(err.Error(), "newer id") {
+		t.Errorf("the late request: %v", err)
 	}
 	if h := floorOf(t, r, "s"); h.KeepMs != 0 {
 		t.Errorf("got %v", h)

@@ -140,6 +140,8 @@ func (e *RequestOutsideWindowError) Error() string {
 	issued := fmt.Sprintf("issued %d s %s the cluster's time, %s", age/1000, side, now)
 	details := fmt.Sprintf("%s; the limit is %d s", issued, limit/1000)
 	switch {
+	case !e.ClientId && side == "before" && limit == 0:
+		return "not executed: a request with a newer id came first; send it again with a new id"
 	case !e.ClientId:
 		return "not executed: the request id was " + details
 	case side == "after":

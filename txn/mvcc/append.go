@@ -328,7 +328,8 @@ func (a *appender) tailFullError(blocks []idBlock) error {
 }
 
 // retain sets how long the stream keeps its records. If the current setting comes from a request that was issued later
-// than r, retain does nothing.
+// than r, retain changes nothing. It then refuses r's id, unless the setting is the same. A caller that still waits
+// makes a newer id and tries again.
 func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error) {
 	a, err := e.load(r.Stream)
 	if err != nil {
@@ -345,6 +346,9 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 		issued = reqid.ID(r.RequestId.Id).Millis()
 	}
 	if issued < a.h.keepIssuedMs { // a newer request came first
+		if r.KeepMs != a.h.keepMs {
+			return nil, reqid.OutsideWindow(issued, max(a.Now.Physical(), a.h.keepIssuedMs), 0)
+		}
 		return &vipkvpb.RetainResponse{}, nil
 	}
 	a.h.keepMs, a.h.keepIssuedMs = r.KeepMs, issued
