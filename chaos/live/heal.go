@@ -103,3 +103,16 @@ func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.W
 	}
 	return errors.Join(errs...)
 }
+
+// startGuarding starts the guard, if the run has one. release closes the run's journal and then waits for the guard.
+// The order matters: if an undo has failed, the guard waits for the journal's lock to try it again.
+func (r *run) startGuarding() (release func() error, err error) {
+	if len(r.o.Guard) == 0 {
+		return r.journal.Close, nil
+	}
+	releaseGuard, err := startGuard(r.o.Guard)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("start the guard: %w", err), r.journal.Close())
+	}
+	return func() error { return errors.Join(r.journal.Close(), releaseGuard()) }, nil
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -217,5 +218,22 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 		if pause(ctx, 20*time.Millisecond) != nil {
 			t.Fatal(what + ": not after 30 s")
 		}
+	}
+}
+
+// After a failed undo, the run waited for its guard, and the guard waited for the run to unlock the journal.
+func TestRunUnlocksItsJournalBeforeItWaitsForTheGuard(t *testing.T) {
+	if _, err := exec.LookPath("flock"); err != nil {
+		t.Skip("needs flock")
+	}
+	path := filepath.Join(t.TempDir(), "journal")
+	r := &run{journal: openJournal(t, path)}
+	r.o.Guard = []string{"sh", "-c", `cat; flock -n "$0" true`, path}
+	release, err := r.startGuarding()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := release(); err != nil {
+		t.Error(err)
 	}
 }

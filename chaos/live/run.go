@@ -202,14 +202,11 @@ func (r *run) runWithGuard(ctx context.Context, v *view) (rep *report.Run, err e
 	if r.journal, err = OpenJournal(r.o.Journal); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.journal.Close()) }()
-	if len(r.o.Guard) > 0 {
-		release, guardErr := startGuard(r.o.Guard)
-		if guardErr != nil {
-			return nil, fmt.Errorf("start the guard: %w", guardErr)
-		}
-		defer func() { err = errors.Join(err, release()) }()
+	release, err := r.startGuarding()
+	if err != nil {
+		return nil, err
 	}
+	defer func() { err = errors.Join(err, release()) }()
 	r.id = time.Now().UTC().Format("20060102-150405") + fmt.Sprintf("-%04x", rand.IntN(1<<16))
 	r.prefix, r.tenantName = "chaos/"+r.id+"/", cmp.Or(r.p.Tenant.Name, "chaos-"+r.id)
 	defer func() {
