@@ -45,7 +45,7 @@ func Faults() []Fault {
 		{Name: "bad-network", aim: allNodes, run: badNetwork},
 		{Name: "cut-pair", aim: leaderAndOracle, run: cutPair},
 		{Name: "cut", aim: leaderAndOracle, run: cutOneWay},
-		{Name: "disk-stall", aim: leader, run: stallDisk, mayStall: true}, // chaos/failover times the stall
+		{Name: "disk-stall", aim: leader, run: stallDisk, mayStall: true},
 		{Name: "disk-slow", aim: leader, run: slowDisk},
 		{Name: "disk-full", aim: fillLeader, run: fillDisk, mayExit: true},
 		{Name: "cpu", aim: leader, run: starveCPU},

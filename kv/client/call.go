@@ -50,7 +50,7 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 // callState is the state of one operation across its attempts.
 type callState struct {
 	tried        map[string]int // failed attempts by endpoint; pool.pick prefers the lowest count
-	hint         string         // if set, replaces the cached route in the next attempt (see NotLeader)
+	hint         string         // if set, the endpoint for the next attempt (see NotLeader)
 	maybeDone    bool           // an attempt may have been executed (I2)
 	generatedID  bool           // the client made the request id, not the caller
 	lastErr      error          // error of the newest attempt
@@ -112,7 +112,8 @@ func (c *Client) attempt(ctx context.Context, op call, p *callState) (addr strin
 		ctx = limited
 	}
 	if p.generatedID && len(op.request.GetRequestId().Id) == 0 {
-		id, _ := c.clock.newID() // only now, because endpointsFor may have learned the cluster's time
+		// The id is made only now, because endpointsFor may have learned the cluster's time.
+		id, _ := c.clock.newID()
 		op.request.GetRequestId().Id = id[:]
 	}
 	var to peer.Peer

@@ -312,7 +312,7 @@ func (s *sweep) mark(p *keyHistory, k []byte, f *foundVersion) (ok bool) {
 	if f.mayHaveIntents() {
 		primary := intent{start: keys.TimeOf(f.ts), primary: true}
 		s.unsettled = append(s.unsettled, primary.lockedError(p.key))
-		s.cleanUpTo = min(s.cleanUpTo, primary.start-1) // if the recovery fails, the next walk tries again
+		s.cleanUpTo = min(s.cleanUpTo, primary.start-1) // the recovery may fail
 	} else {
 		s.count++
 		s.versionsSeen++
