@@ -146,12 +146,6 @@ func (s *store) crash(keep int, reordered bool) {
 	s.c.count("crashes")
 }
 
-// reboot ends the process without losing a write, and starts it again.
-func (s *store) reboot() {
-	s.crash(s.disk.UnsyncedBytes(), false)
-	s.boot()
-}
-
 // exit ends a process whose disk has failed a write, and schedules its restart.
 func (s *store) exit(err error) {
 	if !s.up {
