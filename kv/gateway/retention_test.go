@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"strings"
 	"testing"
 
@@ -156,5 +157,34 @@ func TestBadRecordStopsItsOwnStreamOnly(t *testing.T) {
 	sweep := Retention{Router: r, NowMs: func() int64 { return at + 3_600_000 }}
 	if n, err := sweep.Sweep(t.Context(), 7); n != 1 || err == nil || floorOf(t, r, "b").FloorSeq != 2 {
 		t.Errorf("%d truncated, %v", n, err)
+	}
+}
+
+// A renewed id must be newer than the id that it lost to, not equally new.
+func TestLateRetainDoesNotUndoARenewedOne(t *testing.T) {
+	r, _, _ := hookedRouter()
+	if _, err := sendTo(t, r, appendTo("s", "x")); err != nil {
+		t.Fatal(err)
+	}
+	send := func(keep, issued int64, random byte) error {
+		req, id := retain("s", keep), reqid.New(issued, [reqid.Length]byte{15: random})
+		req.Message.(*vipkvpb.RetainRequest).RequestId = &vipkvpb.RequestId{Id: id[:]}
+		_, err := sendTo(t, r, req)
+		return err
+	}
+	const now = 1_800_000_000_000
+	if err := send(60_000, now+500, 1); err != nil {
+		t.Fatal(err)
+	}
+	outside, ok := errors.AsType[*rpcerr.RequestOutsideWindowError](send(0, now, 2))
+	if !ok {
+		t.Fatal("not refused")
+	}
+	if err := send(0, outside.NowMs, 3); err != nil { // as gateway.execute and the client renew the id
+		t.Fatal(err)
+	}
+	_ = send(60_000, now+500, 1) // a delayed attempt of the first
+	if h := floorOf(t, r, "s"); h.KeepMs != 0 {
+		t.Errorf("the stream keeps records for %d ms, though for ever was acknowledged last", h.KeepMs)
 	}
 }

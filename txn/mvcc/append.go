@@ -347,7 +347,7 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	}
 	if issued < a.h.keepIssuedMs { // a newer request came first
 		if r.KeepMs != a.h.keepMs {
-			return nil, reqid.OutsideWindow(issued, max(a.Now.Physical(), a.h.keepIssuedMs), 0)
+			return nil, reqid.OutsideWindow(issued, max(a.Now.Physical(), a.h.keepIssuedMs+1), 0)
 		}
 		return &vipkvpb.RetainResponse{}, nil
 	}
