@@ -220,7 +220,17 @@ func (w *wire) SendMsg(m any) error {
 		answer.Release()
 		return fmt.Errorf("encode an answer: %w", err)
 	}
+	// The messages of a pipe are never refused. So while the party is over its quota, a pipe sends one at a time.
+	if w.share.Rule.OpensPipe && answer.OverQuota() {
+		out.sent = make(chan struct{})
+	}
 	err = w.ServerStream.SendMsg(out.split(encoded))
+	if err == nil && out.sent != nil {
+		select {
+		case <-out.sent:
+		case <-w.ServerStream.Context().Done():
+		}
+	}
 	if err != nil || w.ServerStream.Context().Err() != nil {
 		// The stream has ended. gRPC drops the message, but may not release its buffers.
 		answer.Release()
@@ -238,6 +248,8 @@ type outgoing struct {
 	*admission.Answer
 	whole        *[]byte      // the buffer that holds all pieces; it comes from gRPC's pool
 	unsentPieces atomic.Int32 // pieces that gRPC has not given back yet
+
+	sent chan struct{} // unless nil, closed when gRPC has given back all pieces
 }
 
 // split returns the answer as pieces that share its bytes.
@@ -265,6 +277,9 @@ func (o *outgoing) Put(*[]byte) {
 		return
 	}
 	o.Release()
+	if o.sent != nil {
+		close(o.sent)
+	}
 	mem.DefaultBufferPool().Put(o.whole)
 }
 

@@ -23,6 +23,9 @@ func (a *Answer) register() {
 	}
 }
 
+// OverQuota reports whether the unsent answers of the party have used up its quota.
+func (a *Answer) OverQuota() bool { return a.pool.room(a.party, unsent) == 0 }
+
 // PartSent records that a part of the answer was sent.
 func (a *Answer) PartSent() {
 	a.conn.mu.Lock()
