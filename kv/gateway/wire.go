@@ -26,10 +26,8 @@ import (
 // these methods.
 type transport interface {
 	// ReadMessageHeader fills header with the next bytes from the client, or returns io.EOF if the client sends no
-	// more.
+	// more. It enlarges the stream's flow control window so that the client can send them.
 	ReadMessageHeader(header []byte) error
-	// Read returns the next n bytes. It enlarges the stream's flow control window so that the client can send them.
-	Read(n int) (mem.BufferSlice, error)
 	// WriteStatus ends the stream and unblocks pending reads.
 	WriteStatus(*status.Status) error
 }
@@ -139,12 +137,14 @@ func (w *wire) charge(header [headerLength]byte) (n int, err error) {
 
 // readBody reads the n bytes of a message that has been charged.
 func (w *wire) readBody(n int) (mem.Buffer, error) {
-	data, err := w.transport.Read(n)
-	if err != nil {
+	// ReadMessageHeader copies into one buffer. gRPC's Read would keep each frame separately, and a
+	// frame of one byte takes about 40 bytes of memory.
+	body := buffers{}.Get(n)
+	if err := w.transport.ReadMessageHeader(*body); err != nil {
+		buffers{}.Put(body)
 		return nil, notReceived(err)
 	}
-	defer data.Free()
-	return data.MaterializeToBuffer(mem.DefaultBufferPool()), nil
+	return mem.NewBuffer(body, buffers{}), nil
 }
 
 // decode decodes a message that is charged to s. A large message first waits for its turn (Share.WaitForTurn).
@@ -213,7 +213,7 @@ func (w *wire) SendMsg(m any) error {
 	if err != nil {
 		return err
 	}
-	out := &outgoing{Answer: answer, whole: mem.DefaultBufferPool().Get(max(size, bufferBytesMin))}
+	out := &outgoing{Answer: answer, whole: buffers{}.Get(max(size, bufferBytesMin))}
 	options := gproto.MarshalOptions{UseCachedSize: true}
 	encoded, err := options.MarshalAppend((*out.whole)[:0], message)
 	if err != nil {
@@ -236,6 +236,29 @@ func (w *wire) SendMsg(m any) error {
 		answer.Release()
 	}
 	return err
+}
+
+// pooledBytesMax is the largest size class of gRPC's pool. Above it, the pool returns any buffer that is large enough,
+// which may be many times what is charged.
+const pooledBytesMax = 1 << 20
+
+// buffers is gRPC's pool for sizes up to pooledBytesMax. Larger buffers are not pooled.
+type buffers struct{}
+
+// Get implements mem.BufferPool.
+func (buffers) Get(n int) *[]byte {
+	if n > pooledBytesMax {
+		b := make([]byte, n)
+		return &b
+	}
+	return mem.DefaultBufferPool().Get(n)
+}
+
+// Put implements mem.BufferPool.
+func (buffers) Put(b *[]byte) {
+	if cap(*b) <= pooledBytesMax {
+		mem.DefaultBufferPool().Put(b)
+	}
 }
 
 // bufferBytesMin is the minimum capacity of an answer's buffer. gRPC does not return smaller buffers to their pool, so
@@ -280,7 +303,7 @@ func (o *outgoing) Put(*[]byte) {
 	if o.sent != nil {
 		close(o.sent)
 	}
-	mem.DefaultBufferPool().Put(o.whole)
+	buffers{}.Put(o.whole)
 }
 
 // encodedMessage is a message that SendMsg has already encoded.
