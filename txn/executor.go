@@ -187,7 +187,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	if errors.As(err, &locked) {
 		if c.NoWait {
 			// If a write meets an ordinary intent, its next attempt waits and starts recovery. Otherwise start it here.
-			if locked.LockOnly || c.Kind != mvcc.KindWrite {
+			if locked.LockOnly || c.Kind == mvcc.KindSnapshot {
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
