@@ -29,7 +29,7 @@ func TestRemovedNodeIsNoProblemAndStaysOut(t *testing.T) {
 	for range 15 {
 		c.second(1, 2, 3)
 	}
-	c.refuses(2, "it runs")
+	c.refuses(2, "it is running")
 	var invalid *rpcerr.InvalidArgumentError
 	if _, err := c.driver.Remove(t.Context(), 9); !errors.As(err, &invalid) {
 		t.Fatalf("remove an unknown node: %v", err)

@@ -61,8 +61,8 @@ func TestBarriers(t *testing.T) {
 	for i := range 254 {
 		step(250, release(fmt.Sprint(i), at), "0, safe")
 	}
-	step(10*minute, set("more", at, day), "has released")
-	step(1, set("overtaken", at, day), "has released")
+	step(10*minute, set("more", at, day), "already released")
+	step(1, set("overtaken", at, day), "already released")
 	step(1, set("more", at+1, day), "1, safe")
 	step(250, release("more", at+1), "0, safe") // displaces the oldest release
 	step(250, set("more", at, day), "1, safe")
