@@ -19,7 +19,7 @@ func TestPlanRefuses(t *testing.T) {
 		says string
 	}{
 		"suite":            {Plan{Suite: "jepsen"}, "smoke, failover"},
-		"workload":         {Plan{Workloads: []string{"chess"}}, "no workload"},
+		"workload":         {Plan{Workloads: []string{"chess"}}, "unknown workload"},
 		"workload twice":   {Plan{Workloads: []string{"set", "set"}}, "twice"},
 		"fault":            {Plan{Faults: FaultPlan{Script: []Step{{Fault: "earthquake"}}}}, "step 1"},
 		"other name":       {Plan{Faults: FaultPlan{Script: []Step{{Fault: "crash"}}}}, "use the name kill"},
