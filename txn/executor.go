@@ -186,7 +186,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {
-			// If a write meets an ordinary intent, its next attempt waits and starts recovery. Otherwise start it here.
+			// Start recovery here unless a later attempt will wait for the intent, as a prewrite does for an ordinary one.
 			if locked.LockOnly || c.Kind == mvcc.KindSnapshot {
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
@@ -251,7 +251,7 @@ func (c *command) timestamps(ctx context.Context, count int) (first proto.Timest
 	}
 }
 
-// laneSweepSlack delays the removal of idle lanes: after a sweep that leaves n lanes, the next is at 2n+laneSweepSlack.
+// If a removal of idle lanes leaves n lanes, the next removal happens when there are 2n+laneSweepSlack lanes.
 const laneSweepSlack = 64
 
 // lane returns a tenant's lane on a range. The caller must call releaseLane afterwards.

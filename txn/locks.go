@@ -223,7 +223,8 @@ func (c *command) await(ctx context.Context, w *waiter, locked *mvcc.LockedError
 		timeout = min(lockWaitMin<<c.waitTimeouts, timeout)
 	}
 	if w.timer == nil || w.blockerStart != locked.Start {
-		// A failed coordinator leaves many transactions. After one timeout, do not wait for each.
+		// A failed coordinator leaves many transactions. Once the command has had one timeout, it starts
+		// the recovery of each further transaction at once. Recover checks the time limit.
 		if c.waitTimeouts > 0 && locked.Start != 0 && w.blockerStart != locked.Start {
 			c.e.cfg.Recover(ctx, c.Tenant, locked)
 		}

@@ -14,8 +14,8 @@ import (
 // killTimeout is how long a process may take to end after SIGKILL.
 const killTimeout = time.Minute
 
-// Process is one process of the product. On Linux, it is killed when the program that started it ends, for whatever
-// reason.
+// Process is one process of the product. On Linux, it is killed when the program that started it exits or
+// crashes.
 type Process struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended

@@ -1,5 +1,5 @@
 // Package sandbox runs a program, such as a test binary, in network and mount namespaces of its own. Changes to
-// networks and mounts then affect no other process, and disappear when the program ends, for whatever reason. Main
+// networks and mounts then affect no other process, and disappear when the program exits or crashes. Main
 // starts the program again inside the namespaces. The outer process waits for it and then removes the inner process's
 // temporary files and control groups.
 //

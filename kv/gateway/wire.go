@@ -239,7 +239,7 @@ func (w *wire) SendMsg(m any) error {
 }
 
 // pooledBytesMax is the largest size class of gRPC's pool. Above it, the pool returns any buffer that is large enough,
-// which may be many times what is charged.
+// so a message could hold a buffer many times larger than the message's charge.
 const pooledBytesMax = 1 << 20
 
 // buffers is gRPC's pool for sizes up to pooledBytesMax. Larger buffers are not pooled.
