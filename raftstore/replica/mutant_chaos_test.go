@@ -41,7 +41,7 @@ func TestMutants(t *testing.T) {
 		"lease-before-apply":      "TestStories/lease_of_new_leader",
 		"lease-of-other-epoch":    "TestStories/lease_needs_new_promise",
 		"campaign-during-promise": "TestStories/vote_after_promise",
-		"follow-without-support":  "TestStories/leader_without_answers",
+		"follow-without-support":  "TestStories/late_heartbeats_of_leader",
 		"campaign-before-sync":    "TestStories/same_term_twice",
 		"drop-delayed-commit":     "TestStories/busy_range",
 		"never-release":           "TestStories/leader_steps_down",
