@@ -19,8 +19,8 @@ type Config struct {
 	ElectionTicks int
 	// HeartbeatTicks is the time between the heartbeats of a leader that is not idle. Default 2.
 	HeartbeatTicks int
-	// OverdueTicks is how long a committed entry may be missing from this store's own disk. Then the entry is overdue,
-	// and a leader transfers leadership to a follower that has stored it. 0: no limit. Default 7.
+	// OverdueTicks is how long an entry that the other replicas have stored may be missing from this store's own disk.
+	// Then the entry is overdue, and a leader transfers leadership to a follower that has it. 0: no limit. Default 7.
 	OverdueTicks int
 	// MessageBytesMax bounds the entries in one append message. Default 1 MiB.
 	MessageBytesMax uint64

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -13,9 +14,11 @@ import (
 
 // logWrite is one replica's part of a LogStep in flight.
 type logWrite struct {
-	bytes      int    // the size of its entries in memory
-	last       uint64 // the index of its last entry; 0: it has no entries, or is an installation
-	commitTick int    // replica.ticks when that entry was first seen committed; 0: not yet
+	bytes int    // the size of its entries in memory
+	last  uint64 // the index of its last entry; 0: it has no entries, or is an installation
+	// behindTick is the value of replica.ticks when the other replicas were first seen to have that entry
+	// (storedElsewhere). 0: not yet.
+	behindTick int
 }
 
 // beginLogWrite records a log write that was put into a LogStep. Log writes end in the order in which they began.
@@ -33,17 +36,39 @@ func (r *replica) endLogWrite() {
 	r.logWrites = r.logWrites[1:]
 }
 
-// lastOverdueIndex returns the index of the last entry that was committed at least OverdueTicks ago and is still not on
-// this store's disk; 0 if there is none. The wait is counted from the commit, so it measures how much slower this store
-// is than a quorum. If all disks are equally slow, no entry is overdue.
-func (r *replica) lastOverdueIndex(commit uint64) (last uint64) {
+// storedElsewhere returns the index up to which the other replicas have stored the log. Normally that is the commit
+// index. But if a voter does not answer the leader, a commit may need the leader's own disk. The result is then the
+// index that all answering voters have stored, if that is higher. Those voters may still reach the silent one, and
+// could form a quorum without this leader.
+func (r *replica) storedElsewhere(commit uint64) uint64 {
+	var matches []uint64 // of the answering voters
+	silent := false
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		switch {
+		case id == uint64(r.replicaID) || !r.mayLead(id):
+		case r.c.pair(replicaByID(r.state.Desc, id).StoreId).Silent:
+			silent = true
+		default:
+			matches = append(matches, pr.Match)
+		}
+	})
+	if !r.leads() || !silent || len(matches) == 0 {
+		return commit
+	}
+	return max(commit, slices.Min(matches))
+}
+
+// lastOverdueIndex returns the index of the last entry that the other replicas have had for at least OverdueTicks and
+// that is still not on this store's disk; 0 if there is none. stored is the result of storedElsewhere. The wait
+// measures how much slower this store is than the others. If all disks are equally slow, no entry is overdue.
+func (r *replica) lastOverdueIndex(stored uint64) (last uint64) {
 	for i := range r.logWrites {
 		w := &r.logWrites[i]
 		switch {
-		case w.last == 0 || w.last > commit:
-		case w.commitTick == 0:
-			w.commitTick = r.ticks
-		case r.ticks-w.commitTick >= r.c.cfg.OverdueTicks:
+		case w.last == 0 || w.last > stored:
+		case w.behindTick == 0:
+			w.behindTick = r.ticks
+		case r.ticks-w.behindTick >= r.c.cfg.OverdueTicks:
 			last = max(last, w.last)
 		}
 	}
@@ -52,13 +77,13 @@ func (r *replica) lastOverdueIndex(commit uint64) (last uint64) {
 
 // watchDisk sets Effects.SlowDisk if entries are overdue on this store's disk. If this replica leads the range,
 // watchDisk then also transfers leadership to a follower: a leader cannot apply an entry before it is on its own disk,
-// so its clients would wait although the other replicas have committed the entry.
+// so its clients would wait although the other replicas have stored the entry.
 func (r *replica) watchDisk() {
 	if len(r.logWrites) == 0 || r.c.cfg.OverdueTicks == 0 {
 		return
 	}
 	st := r.node.BasicStatus()
-	last := r.lastOverdueIndex(st.HardState.GetCommit())
+	last := r.lastOverdueIndex(r.storedElsewhere(st.HardState.GetCommit()))
 	if last == 0 {
 		return
 	}
