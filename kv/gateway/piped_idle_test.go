@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/tenanttest"
+	"github.com/vipkv/vipkv/proto/pipe"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -170,6 +172,47 @@ func TestShareThatStaysFullDoesNotEndPipes(t *testing.T) {
 		free()
 		if _, err := p.Recv(); status.Code(err) != codes.OK {
 			t.Errorf("the pipe ended, with a call in progress: %v", err)
+		}
+	})
+}
+
+// While the share is full, the node reads nothing from a pipe. That time must count towards the timeouts of the message
+// that waits for memory, and of the messages behind it.
+func TestWriteOnAPipeDoesNotBeginAfterItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, conn := serveInBubble(t, func(*admission.Config) {})
+		s.kv.read = make(chan uint32)
+		var commits atomic.Int64
+		s.kv.committing = func() { commits.Add(1) }
+		piped := pipe.New(conn)
+		defer func() { _ = piped.Close() }() // nothing is in progress
+		kv := vipkvpb.NewKVClient(piped)
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer tenant1")
+		if _, err := kv.Put(ctx, &vipkvpb.PutRequest{}); err != nil { // opens the pipe
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		commit := func() error {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, err := kv.Commit(ctx, &vipkvpb.CommitRequest{})
+			return err
+		}
+		busy, free := context.WithCancel(ctx)
+		defer free()
+		s.fillShare(busy, conn)
+		time.AfterFunc(15500*time.Millisecond, free)
+		for range 15 {
+			if err := commit(); status.Code(err) != codes.DeadlineExceeded {
+				t.Fatalf("while the share is full: %v", err)
+			}
+		}
+		if err := commit(); err != nil {
+			t.Errorf("the Commit that was sent 0.5 s before the share had room: %v", err)
+		}
+		synctest.Wait()
+		if late := commits.Load() - 1; late != 0 {
+			t.Errorf("%d Commits began after their deadline", late)
 		}
 	})
 }

@@ -18,6 +18,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/pipe"
 )
 
 // transport is gRPC's low-level stream. Unlike grpc.ServerStream, it can read a message's length before the body
@@ -40,6 +41,7 @@ type wire struct {
 	transport transport
 	share     *admission.Share
 	shapes    *shapes
+	arrived   time.Time // when RecvMsg read the newest header; see pipe.WithArrival
 }
 
 func newWire(
@@ -49,7 +51,11 @@ func newWire(
 	if !ok {
 		return nil, errors.New("this version of gRPC cannot report a message's length in advance")
 	}
-	return &wire{ss, ctx, t, s, known}, nil
+	w := &wire{ServerStream: ss, ctx: ctx, transport: t, share: s, shapes: known}
+	if s.Rule.OpensPipe {
+		w.ctx = pipe.WithArrival(ctx, &w.arrived)
+	}
+	return w, nil
 }
 
 // Context implements grpc.ServerStream.
@@ -105,6 +111,7 @@ func (w *wire) RecvMsg(into any) error {
 	} else if err != nil {
 		return notReceived(err)
 	}
+	w.arrived = time.Now()
 	n, err := w.charge(header)
 	if err != nil {
 		return err

@@ -381,7 +381,7 @@ func FuzzClient(f *testing.F) {
 		l.opened(t.Context())
 		c := &call{done: make(chan struct{})}
 		l.begin(&vipkvpb.Call{Method: "x"}, c, new(peer.Peer))
-		l.take()
+		l.take(time.Now())
 		err := l.receive(in)
 		l.end(io.EOF)
 		<-c.done

@@ -226,6 +226,7 @@ func (p *clientPipe) abandon(id uint64, sendCancel bool) {
 
 // write sends the queued calls, many in one message, until the pipe ends.
 func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClient) {
+	previous := time.Now() // when the timeouts of the previous message were computed
 	for {
 		select {
 		case <-ctx.Done():
@@ -233,17 +234,19 @@ func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 		case <-p.wake:
 		}
 		runtime.Gosched() // let runnable callers add their calls to this batch
-		batch, last := p.take()
+		now := time.Now()
+		batch, last := p.take(now)
 		for len(batch) > 0 {
 			n, size := 0, 0
 			for n < len(batch) && size < callBatchBytes {
 				size += len(batch[n].Request)
 				n++
 			}
-			if stream.Send(&vipkvpb.Calls{Calls: batch[:n]}) != nil {
+			gap := max(1, now.Sub(previous))
+			if stream.Send(&vipkvpb.Calls{Calls: batch[:n], GapNs: uint64(gap)}) != nil {
 				return // run gets the stream's error from Recv
 			}
-			batch = batch[n:]
+			batch, previous = batch[n:], now
 		}
 		if last {
 			_ = stream.CloseSend() // always nil
@@ -252,13 +255,13 @@ func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 	}
 }
 
-// take empties the queue and returns the calls to send, leaving out abandoned calls. last is true if the pipe is
-// closing and all its calls are answered, so that neither calls nor cancellations will follow.
-func (p *clientPipe) take() (batch []*vipkvpb.Call, last bool) {
+// take empties the queue and returns the calls to send, leaving out abandoned calls. Their timeouts count from now.
+// last is true if the pipe is closing and all its calls are answered, so that neither calls nor cancellations will
+// follow.
+func (p *clientPipe) take(now time.Time) (batch []*vipkvpb.Call, last bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	batch, p.mu.queue = p.mu.queue, nil
-	now := time.Now()
 	batch = slices.DeleteFunc(batch, func(out *vipkvpb.Call) bool {
 		c, running := p.mu.calls[out.Id]
 		if isCancellation(out) {

@@ -37,6 +37,11 @@
 //     answers (NewPeerServer).
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged. A Get also
 //     waits for the earlier Gets of the same message, but only as long as they are answered from memory.
+//   - I7. The time in which the server delays a message counts towards the timeouts of its calls, and of the calls that
+//     are queued behind it. A call whose time is used up gets the code DeadlineExceeded and is not begun. The server
+//     compares no clocks: it estimates when a message was sent from the gaps between messages (sendTime). The estimate
+//     errs on the late side, so a call does not expire before its caller's deadline. Time in the network is not
+//     counted.
 //
 // Goroutines and locks. Each pipe has two goroutines on each side. The client's goroutines exit by the time Conn.Close
 // returns, and the server's goroutines exit when the stream ends. Handlers run on reused worker goroutines; the idle

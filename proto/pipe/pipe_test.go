@@ -439,7 +439,7 @@ func TestCallsOfAPipeThatEnds(t *testing.T) {
 			go func() {
 				synctest.Wait()
 				if c.written {
-					l.take()
+					l.take(time.Now())
 				}
 				l.end(c.end)
 			}()
@@ -462,7 +462,7 @@ func TestTimeInTheClientCounts(t *testing.T) {
 		defer cancel()
 		go l.invoke(ctx, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{}, new(peer.Peer)) // ends with ctx
 		time.Sleep(2 * time.Second)
-		if batch, _ := l.take(); len(batch) != 1 || batch[0].TimeoutMs > 1001 {
+		if batch, _ := l.take(time.Now()); len(batch) != 1 || batch[0].TimeoutMs > 1001 {
 			t.Errorf("after 2 of 3 s, the client sends %v", batch)
 		}
 	})

@@ -44,6 +44,8 @@ type Request struct {
 	// groupPending is shared by the requests that serverPipe.startCalls began together. It counts the requests in this
 	// group for which MarkCharged has not been called yet. Guarded by pipe.mu.
 	groupPending *int
+	// expired is true if the call's deadline passed before the call could begin. The handler is then not called.
+	expired bool
 }
 
 // MarkCharged tells the pipe that the handler has charged the request, or will not read it. Until then the pipe reads
@@ -180,13 +182,21 @@ func (o *outgoing) updateCharge(finished bool) {
 // was revoked. The calls in progress then continue, and the client gets their answers. But if the client has violated
 // the protocol, read cancels those calls.
 func (p *serverPipe) read(ctx context.Context, cancel func()) error {
+	arrival, _ := ctx.Value(arrivalKey{}).(*time.Time)
+	var sent time.Time // of the newest message
 	for {
+		ready := time.Now()
 		in, err := p.stream.Recv()
 		if err != nil {
 			return err
 		}
+		if arrival != nil {
+			sent = sendTime(sent, in.GapNs, ready, *arrival)
+		} else {
+			sent = sendTime(sent, in.GapNs, ready, time.Now())
+		}
 		for calls := range slices.Chunk(in.Calls, backlogMax) {
-			if err := p.startCalls(ctx, calls); err != nil {
+			if err := p.startCalls(ctx, calls, sent); err != nil {
 				cancel()
 				return err
 			}
@@ -196,8 +206,9 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 }
 
 // startCalls starts the given calls, and carries out the cancellations among them. It returns when more calls may begin
-// (hasRoom).
-func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call) error {
+// (hasRoom). The timeouts of the calls count from sent.
+func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent time.Time) error {
+	age := time.Since(sent)
 	groupPending := new(int) // see Request.groupPending
 	var gets []*getCall
 	var err error
@@ -208,7 +219,7 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call) erro
 		}
 		r := &Request{Call: c, pipe: p, size: len(c.Request), groupPending: groupPending}
 		var callCtx context.Context
-		if callCtx, err = p.register(ctx, r); err != nil {
+		if callCtx, err = p.register(ctx, r, sent, age); err != nil {
 			break
 		}
 		if g, ok := callCtx.(*getCall); ok {
@@ -251,17 +262,22 @@ func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 		(*groupPending == 0 || timedOut && p.mu.unchargedBytes <= unchargedBytesMax)
 }
 
-// register records a call, counts its request as uncharged, and returns the call's context.
-func (p *serverPipe) register(ctx context.Context, c *Request) (context.Context, error) {
+// register records a call, counts its request as uncharged, and returns the call's context. The call's timeout counts
+// from sent, and age is the time that has passed since then.
+func (p *serverPipe) register(
+	ctx context.Context, c *Request, sent time.Time, age time.Duration,
+) (context.Context, error) {
 	var cancel context.CancelFunc
 	switch timeout := time.Duration(c.TimeoutMs) * time.Millisecond; {
 	case timeout == 0:
 		ctx, cancel = context.WithCancel(ctx)
+	case timeout <= age:
+		c.expired, cancel = true, func() {}
 	case c.Method == vipkvpb.KV_Get_FullMethodName:
-		g := &getCall{pipe: p, parent: ctx, request: c, deadline: time.Now().Add(timeout)}
+		g := &getCall{pipe: p, parent: ctx, request: c, deadline: sent.Add(timeout)}
 		ctx, cancel = g, g.cancel
 	default:
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = context.WithDeadline(ctx, sent.Add(timeout))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -290,7 +306,10 @@ func (p *serverPipe) cancel(id uint64) {
 func (p *serverPipe) call(ctx context.Context, r *Request) {
 	defer p.calls.Done()
 	defer r.MarkCharged() // runs after the answer is queued, so that hasRoom counts the answer
-	response, err := p.server.handle(ctx, r)
+	response, err := Response{}, context.DeadlineExceeded
+	if !r.expired {
+		response, err = p.server.handle(ctx, r)
+	}
 	o := &outgoing{id: r.Id, Response: response}
 	if err != nil {
 		converted, ok := status.FromError(err)

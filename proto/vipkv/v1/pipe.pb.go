@@ -22,8 +22,12 @@ const (
 )
 
 type Calls struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Calls         []*Call                `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Calls []*Call                `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	// The time since the client's previous message, by its monotonic clock; at least 1. It is measured between the moments
+	// at which the client computed the timeouts of the two messages. If this message has to wait behind earlier ones, the
+	// server uses the gap to count that wait towards the timeouts. 0: unknown; that wait is then not counted.
+	GapNs         uint64 `protobuf:"varint,2,opt,name=gap_ns,json=gapNs,proto3" json:"gap_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -65,6 +69,13 @@ func (x *Calls) GetCalls() []*Call {
 	return nil
 }
 
+func (x *Calls) GetGapNs() uint64 {
+	if x != nil {
+		return x.GapNs
+	}
+	return 0
+}
+
 // Call begins a call, or cancels one.
 type Call struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -72,7 +83,7 @@ type Call struct {
 	// server ends the pipe otherwise. A call is in progress until its last Answer, also if it was cancelled.
 	Id            uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Method        string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`                         // full name, such as "/vipkv.v1.KV/Get"; empty: cancel the call with this id
-	TimeoutMs     uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // the server gives the call up after this time; 0: after its own limit
+	TimeoutMs     uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // the server gives the call up this long after it was sent; 0: after its own limit
 	Request       []byte `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`                       // the method's request, encoded; send large ones as unary calls
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -261,9 +272,10 @@ var File_vipkv_v1_pipe_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\n" +
-	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"-\n" +
+	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"D\n" +
 	"\x05Calls\x12$\n" +
-	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\"g\n" +
+	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\x12\x15\n" +
+	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"g\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
