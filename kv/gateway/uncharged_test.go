@@ -146,3 +146,30 @@ type plainCodec struct{}
 func (plainCodec) Name() string                    { return "proto" }
 func (plainCodec) Marshal(v any) ([]byte, error)   { return gproto.Marshal(v.(gproto.Message)) }
 func (plainCodec) Unmarshal(b []byte, v any) error { return gproto.Unmarshal(b, v.(gproto.Message)) }
+
+// The smallest buffer of an answer has 4 KiB, even if the message in it has only a few bytes.
+func TestSmallMessagesOnUnreadPipesHoldNoMoreThanIsCharged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, conn := serveInBubble(t, func(*admission.Config) {})
+		var pipes []*rawPipe
+		for range 8 {
+			p := s.pipe(conn, "tenant1")
+			for range 2 { // fills the client's window
+				p.send(800, "/x", &vipkvpb.PutRequest{})
+				synctest.Wait()
+			}
+			pipes = append(pipes, p)
+		}
+		before := heap()
+		for range 500 {
+			for _, p := range pipes {
+				p.send(1, "/x", &vipkvpb.PutRequest{})
+			}
+			synctest.Wait()
+		}
+		grown := int64(heap()) - int64(before)
+		if _, charged := s.control.Held(); grown > charged*3/2 {
+			t.Errorf("%d KiB are held, %d KiB are charged", grown>>10, charged>>10)
+		}
+	})
+}

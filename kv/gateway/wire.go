@@ -215,12 +215,11 @@ func (w *wire) SendMsg(m any) error {
 	if !ok {
 		return fmt.Errorf("an answer is a %T, not a message", m)
 	}
-	size := gproto.Size(message)
-	answer, err := w.share.Answer(size)
+	out, err := w.newOutgoing(gproto.Size(message))
 	if err != nil {
 		return err
 	}
-	out := &outgoing{Answer: answer, whole: buffers{}.Get(max(size, bufferBytesMin))}
+	answer := out.Answer
 	options := gproto.MarshalOptions{UseCachedSize: true}
 	encoded, err := options.MarshalAppend((*out.whole)[:0], message)
 	if err != nil {
@@ -243,6 +242,28 @@ func (w *wire) SendMsg(m any) error {
 		answer.Release()
 	}
 	return err
+}
+
+// newOutgoing charges an answer of size bytes, and gets a buffer for it. A pipe is charged for the whole buffer: it can
+// queue over a thousand small messages, and each of their buffers has at least 4 KiB. Other answers may be refused, so
+// they are charged before they get a buffer.
+func (w *wire) newOutgoing(size int) (*outgoing, error) {
+	if !w.share.Rule.OpensPipe {
+		answer, err := w.share.Answer(size)
+		if err != nil {
+			return nil, err
+		}
+		return &outgoing{Answer: answer, whole: buffers{}.Get(max(size, bufferBytesMin))}, nil
+	}
+	var whole *[]byte
+	if size > 32<<10 {
+		// The pool's next size class is 1 MiB, and that charge could throttle the tenant.
+		whole = new(make([]byte, size))
+	} else {
+		whole = buffers{}.Get(max(size, bufferBytesMin))
+	}
+	answer, err := w.share.Answer(cap(*whole))
+	return &outgoing{Answer: answer, whole: whole}, err
 }
 
 // pooledBytesMax is the largest size class of gRPC's pool. Above it, the pool returns any buffer that is large enough,
