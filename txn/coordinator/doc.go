@@ -57,7 +57,9 @@
 //	C2. The outcome is decided on the primary key, and never changes. A single log entry removes that key's intent and
 //	    writes the mark. While the primary key has its intent, no other intent of the transaction has become a version.
 //	C3. A committed transaction keeps its mark until all its intents are gone. So if the primary key has neither an
-//	    intent nor a commit mark, any other intent of the transaction can be aborted.
+//	    intent nor a commit mark, any other intent of the transaction can be aborted. But a missing mark proves an
+//	    abort only if the transaction started above the safe point. Otherwise it may have committed, and its coordinator
+//	    reports an unknown outcome.
 //	C4. Other nodes recover a transaction only after its time limit (lockMillis). Ranges reject the prewrites of a
 //	    one-round transaction after that limit, so an intent that is missing during recovery can never appear later.
 //	    The prewrites of a two-round transaction are accepted even after the limit. So if recovery finds neither an

@@ -80,6 +80,10 @@ func (e *eval) settleMissing(
 	if err != nil {
 		return err
 	}
+	if !marked && e.txnStart <= e.SafePoint && r.Step == internalpb.SettleRequest_STEP_ABORT {
+		// Garbage collection may have removed the mark of a commit, so the outcome is unknown.
+		return belowSafePoint(e.txnStart, e.SafePoint)
+	}
 	if o.settled && r.Step == internalpb.SettleRequest_STEP_CHECK {
 		// The transaction is committed and all its intents were settled. Any intent that the caller has met since comes
 		// from a late prewrite. Report an abort, so that the caller removes that intent.

@@ -1,0 +1,55 @@
+package coordinator_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// A coordinator gets no answer to a prewrite. Meanwhile others commit the transaction, and garbage
+// collection removes the mark. The coordinator reported that the request was not executed.
+func TestCollectedMarkIsNoAbort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := w.coordinator(&resending{world: w, meanwhile: func() {
+			w.readAll()
+			time.Sleep(20 * time.Minute)
+			id := proto.RangeID(w.engine.RangeOf(keys.Plain(tenant, []byte("a"))).RangeId)
+			safe := proto.MakeTimestamp(time.Now().Add(-15*time.Minute).UnixMilli(), 0)
+			if _, err := w.exec.Collect(t.Context(), id, mvcc.NewWalk(safe)); err != nil {
+				t.Error(err)
+			}
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, err := c.Commit(ctx, tenant, write(1, "abc", "1"))
+		_, unknown := errors.AsType[*rpcerr.AmbiguousError](err)
+		if got := w.readAll(); got != "111" || !unknown {
+			t.Errorf("%v, and the keys have %q", err, got)
+		}
+	})
+}
+
+// resending loses the answer to the first command, calls meanwhile, and sends the command again.
+type resending struct {
+	*world
+	meanwhile func()
+	sent      atomic.Bool
+}
+
+func (c *resending) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
+	if !c.sent.Swap(true) {
+		_, _ = c.world.Send(ctx, cmd)
+		time.Sleep(time.Second) // the other prewrites arrive
+		c.meanwhile()
+	}
+	return c.world.Send(ctx, cmd)
+}
