@@ -11,15 +11,28 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// A coordinator gets no answer to a prewrite. Meanwhile others commit the transaction, and garbage
-// collection removes the mark. The coordinator reported that the request was not executed.
+// A coordinator gets no answer to a command. Meanwhile others finish the transaction, and garbage collection removes
+// the mark. The coordinator reported that the request was not executed.
 func TestCollectedMarkIsNoAbort(t *testing.T) {
+	t.Run("prewrite in one round", func(t *testing.T) {
+		collectMarkDuring[*internalpb.PrewriteRequest](t, nil)
+	})
+	t.Run("commit in two rounds", func(t *testing.T) {
+		collectMarkDuring[*internalpb.SettleRequest](t,
+			[]*vipkvpb.Unchanged{{Start: []byte("x"), End: []byte("y"), Since: 1}})
+	})
+}
+
+// collectMarkDuring has the mark of a transaction collected before its first command of type M is sent again.
+func collectMarkDuring[M any](t *testing.T, unchanged []*vipkvpb.Unchanged) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		c := w.coordinator(&resending{world: w, meanwhile: func() {
+		c := w.coordinator(&resending[M]{world: w, meanwhile: func() {
 			w.readAll()
 			time.Sleep(20 * time.Minute)
 			id := proto.RangeID(w.engine.RangeOf(keys.Plain(tenant, []byte("a"))).RangeId)
@@ -30,7 +43,9 @@ func TestCollectedMarkIsNoAbort(t *testing.T) {
 		}})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		_, err := c.Commit(ctx, tenant, write(1, "abc", "1"))
+		req := write(1, "abc", "1")
+		req.Unchanged = unchanged
+		_, err := c.Commit(ctx, tenant, req)
 		_, unknown := errors.AsType[*rpcerr.AmbiguousError](err)
 		if got := w.readAll(); got != "111" || !unknown {
 			t.Errorf("%v, and the keys have %q", err, got)
@@ -38,15 +53,15 @@ func TestCollectedMarkIsNoAbort(t *testing.T) {
 	})
 }
 
-// resending loses the answer to the first command, calls meanwhile, and sends the command again.
-type resending struct {
+// resending loses the answer to the first command of type M, calls meanwhile, and sends the command again.
+type resending[M any] struct {
 	*world
 	meanwhile func()
 	sent      atomic.Bool
 }
 
-func (c *resending) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
-	if !c.sent.Swap(true) {
+func (c *resending[M]) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
+	if _, ok := cmd.Message.(M); ok && !c.sent.Swap(true) {
 		_, _ = c.world.Send(ctx, cmd)
 		time.Sleep(time.Second) // the other prewrites arrive
 		c.meanwhile()
