@@ -44,9 +44,9 @@ func (r *replica) storedElsewhere(commit uint64) uint64 {
 	var matches []uint64 // of the answering voters
 	silent := false
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		switch {
-		case id == uint64(r.replicaID) || !r.mayLead(id):
-		case r.c.pair(replicaByID(r.state.Desc, id).StoreId).Silent:
+		switch p := replicaByID(r.state.Desc, id); {
+		case id == uint64(r.replicaID) || p.GetRole() == internalpb.ReplicaRole_LEARNER:
+		case r.c.pair(p.GetStoreId()).Silent:
 			silent = true
 		default:
 			matches = append(matches, pr.Match)
