@@ -78,7 +78,6 @@ type Node struct {
 	transport *transport.Transport
 	store     *raftstore.Store
 	member    *member.Member
-	sealers   *sealers
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
 	gateway   *gateway.Gateway
@@ -248,7 +247,7 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	if n.bootCount, err = nextBoot(n.engine); err != nil {
 		return err
 	}
-	n.conns, n.sealers = newConnections(n.cfg.Net), &sealers{system: n.system}
+	n.conns = newConnections(n.cfg.Net)
 	if n.member, err = member.Open(n.memberConfig()); err != nil {
 		return err
 	}
@@ -305,7 +304,6 @@ func (n *Node) assemble() (err error) {
 		Load: n.registry.KeysOf, Service: n.keyfile, System: n.system}); err != nil {
 		return err
 	}
-	n.sealers.keyring = n.keyring
 	return n.openGateway(router)
 }
 
@@ -322,7 +320,7 @@ func (n *Node) memberConfig() member.Config {
 		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
 		NewestBytes: min(newestBytesMax, n.cfg.cacheBytes()/4),
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
-		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealers.forTenant,
+		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: 100, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer}

@@ -3,22 +3,17 @@ package node
 import (
 	"context"
 
-	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// sealers finds each tenant's sealer, which encrypts and decrypts the tenant's values.
-type sealers struct {
-	system  *encryption.Domain
-	keyring *encryption.Keyring
-}
-
-func (s *sealers) forTenant(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error) {
+// sealerFor returns the sealer that encrypts and decrypts a tenant's values. For the system tenant it also works before
+// assemble has created the keyring.
+func (n *Node) sealerFor(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error) {
 	if t == proto.SystemTenant {
-		return s.system, nil
+		return n.system, nil
 	}
-	d, err := s.keyring.Domain(ctx, t)
+	d, err := n.keyring.Domain(ctx, t)
 	if err != nil {
 		return nil, err
 	}
