@@ -48,34 +48,44 @@ func newShape(of protoreflect.MessageDescriptor) shape {
 
 // countParts counts the messages and the elements of lists in an encoded message. Decoding allocates memory for each of
 // these parts, however short the part is on the wire. Like the decoder, countParts stops at the first malformed field.
-func countParts(encoded []byte, of shape) (n int) {
+//
+// ok is false if the message has a group, a wire type that proto3 does not use. Such a message must not be decoded.
+// The decoder skips nested groups by recursion, so each byte could add over a hundred bytes to the goroutine's stack.
+func countParts(encoded []byte, of shape) (n int, ok bool) {
 	for len(encoded) > 0 {
 		number, kind, tag := protowire.ConsumeTag(encoded)
 		if tag < 0 {
-			return n
+			return n, true
+		}
+		if kind == protowire.StartGroupType {
+			return n, false
 		}
 		encoded = encoded[tag:]
 		if kind != protowire.BytesType {
 			size := protowire.ConsumeFieldValue(number, kind, encoded)
 			if size < 0 {
-				return n
+				return n, true
 			}
 			encoded = encoded[size:]
 			continue
 		}
 		value, size := protowire.ConsumeBytes(encoded)
 		if size < 0 {
-			return n
+			return n, true
 		}
 		encoded = encoded[size:]
 		if int(number) >= len(of) {
 			continue
 		}
 		if inner := of[number].inner; inner != nil {
-			n += 1 + countParts(value, inner)
+			nested, ok := countParts(value, inner)
+			if !ok {
+				return n, false
+			}
+			n += 1 + nested
 		} else if of[number].list {
 			n++
 		}
 	}
-	return n
+	return n, true
 }

@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"runtime"
 	"slices"
 	"testing"
 
+	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/encoding/protowire"
 	gproto "google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -59,6 +63,54 @@ func TestEmptyPartsAreCharged(t *testing.T) {
 	})
 }
 
+// nestedGroups returns an unknown field that consists of groups, nested to the given depth.
+func nestedGroups(depth int) []byte {
+	return append(bytes.Repeat(protowire.AppendTag(nil, 15, protowire.StartGroupType), depth),
+		bytes.Repeat(protowire.AppendTag(nil, 15, protowire.EndGroupType), depth)...)
+}
+
+// The decoder skips nested groups by recursion. The stack stays large until several garbage collections have run.
+func TestNestedGroupsGrowNoStacks(t *testing.T) {
+	const streams = 200
+	stacks := func() int64 {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.StackInuse)
+	}
+	for name, attack := range map[string]func(*served, *grpc.ClientConn){
+		"on a pipe": func(s *served, conn *grpc.ClientConn) {
+			calls := &vipkvpb.Calls{Calls: []*vipkvpb.Call{{Id: 1, Method: "/x"}}}
+			calls.Calls[0].ProtoReflect().SetUnknown(nestedGroups(9900))
+			p := s.pipe(conn, "tenant1")
+			_ = p.Send(calls) // may be refused
+			_, _ = p.Recv()
+		},
+		"without a credential": func(s *served, conn *grpc.ClientConn) {
+			request := &healthpb.HealthCheckRequest{}
+			request.ProtoReflect().SetUnknown(nestedGroups(2040))
+			if w, err := healthpb.NewHealthClient(conn).Watch(s.t.Context(), request); err == nil {
+				_, _ = w.Recv() // may be refused
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := serve(t)
+			heap()
+			before := stacks()
+			var conn *grpc.ClientConn
+			for i := range streams {
+				if i%14 == 0 { // stays within the bytes that an anonymous connection may send at once
+					conn = s.dial()
+				}
+				attack(s, conn)
+			}
+			if grown := stacks() - before; grown > streams*64<<10 {
+				t.Errorf("%d small requests hold %d MiB of stacks", streams, grown>>20)
+			}
+		})
+	}
+}
+
 func TestCountParts(t *testing.T) {
 	key := []byte("k")
 	for _, c := range []struct {
@@ -76,10 +128,10 @@ func TestCountParts(t *testing.T) {
 			t.Fatal(err)
 		}
 		of := newShape(c.message.ProtoReflect().Descriptor())
-		if n := countParts(encoded, of); n != c.want {
+		if n, ok := countParts(encoded, of); n != c.want || !ok {
 			t.Errorf("%v has %d parts, want %d", c.message, n, c.want)
 		}
-		if n := countParts(append(encoded, 0xff), of); n != c.want {
+		if n, _ := countParts(append(encoded, 0xff), of); n != c.want {
 			t.Errorf("%v with a broken end has %d parts, want %d", c.message, n, c.want)
 		}
 		if n := testing.AllocsPerRun(10, func() { countParts(encoded, of) }); n != 0 {

@@ -166,7 +166,10 @@ func decode(
 	if err := s.WaitForTurn(ctx, 0); err != nil {
 		return err
 	}
-	parts := countParts(encoded, known.of(message.ProtoReflect().Descriptor()))
+	parts, ok := countParts(encoded, known.of(message.ProtoReflect().Descriptor()))
+	if !ok {
+		return status.Error(codes.InvalidArgument, "the request has a group; proto3 has no groups")
+	}
 	if err := s.WaitForTurn(ctx, parts); err != nil {
 		return err
 	}
