@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"net"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
@@ -30,6 +32,10 @@ func (s *served) raw() *rawConn {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	return s.rawOn(conn)
+}
+
+func (s *served) rawOn(conn net.Conn) *rawConn {
 	s.t.Cleanup(func() { _ = conn.Close() })
 	c := &rawConn{t: s.t, conn: conn}
 	c.out.WriteString(http2.ClientPreface)
@@ -83,6 +89,66 @@ func TestUnreadPipesDoNotLockOutOtherTenants(t *testing.T) {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer tenant2")
 		if _, err := vipkvpb.NewKVClient(conn).Put(ctx, &vipkvpb.PutRequest{}); err != nil {
 			t.Errorf("a Put of another tenant: %v", err)
+		}
+	})
+}
+
+// Each pipe may send one message beyond its tenant's quota. Together, these messages can be larger than the other half
+// of the pool.
+func TestMessagesBeyondTheQuotaDoNotLockOutOtherTenants(t *testing.T) {
+	const eighths = 1 // of the default limits
+	const pipes = 128 * eighths
+	synctest.Test(t, func(t *testing.T) {
+		l := bufconn.Listen(1 << 20)
+		s := serveOn(t, l, func(c *admission.Config) {
+			c.RequestsMax, c.UnsentBytesMax, c.ConnectionsMax = 4096, eighths*8<<20, 2*pipes
+		})
+		conn, err := l.Dial()
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := s.rawOn(conn)
+		_ = c.WriteWindowUpdate(0, 1<<20) // of the connection
+		id := uint64(1 << 63)             // long ids make long answers
+		send := func(stream uint32, n int, method string) {
+			calls := &vipkvpb.Calls{}
+			for range n {
+				id++
+				calls.Calls = append(calls.Calls, &vipkvpb.Call{Id: id, Method: method})
+			}
+			encoded, _ := gproto.Marshal(calls)
+			_ = c.WriteData(stream, false, append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(encoded))), encoded...))
+			c.flush()
+			synctest.Wait()
+		}
+		for i := range uint32(pipes) {
+			c.open(2*i+1, vipkvpb.Pipe_Connect_FullMethodName)
+			c.flush()
+			synctest.Wait()
+		}
+		for i := range uint32(eighths) {
+			for range 830 { // uses up the quota
+				send(2*i+1, 1, "/x")
+			}
+		}
+		for i := uint32(eighths); i < pipes; i++ {
+			send(2*i+1, 1, "/x") // blocks the pipe's writer, so that the next 127 refusals share a message
+			send(2*i+1, 63, vipkvpb.KV_Put_FullMethodName)
+			send(2*i+1, 64, vipkvpb.KV_Put_FullMethodName)
+			_ = c.WriteWindowUpdate(2*i+1, 100)
+		}
+		c.flush()
+		synctest.Wait()
+		_, held := s.control.Held()
+		if held < eighths*8<<20 {
+			t.Errorf("only %d KiB of answers are charged", held>>10)
+		}
+		other := admission.Call{Method: vipkvpb.KV_Get_FullMethodName, Credential: "tenant2"}
+		err = s.control.Do(t.Context(), other, func(_ context.Context, s *admission.Share) error {
+			return s.ExpectPredicted()
+		})
+		if err != nil {
+			t.Errorf("a Get of another tenant, while %d KiB of answers are charged: %v", held>>10, err)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import "time"
 type Answer struct {
 	owner
 	bytes        int64
+	resource     resource // unsent or overdraft
 	conn         *Connection
 	lastProgress time.Time // when a part of it was last sent; guarded by conn.mu
 }
@@ -23,8 +24,9 @@ func (a *Answer) register() {
 	}
 }
 
-// OverQuota reports whether the unsent answers of the party have used up its quota.
-func (a *Answer) OverQuota() bool { return a.pool.room(a.party, unsent) == 0 }
+// OverQuota reports whether the answer is a pipe's message that did not fit into its party's quota. The pipe must then
+// send no other message until this one is sent.
+func (a *Answer) OverQuota() bool { return a.resource == overdraft }
 
 // PartSent records that a part of the answer was sent.
 func (a *Answer) PartSent() {
@@ -40,6 +42,6 @@ func (a *Answer) Release() {
 	delete(a.conn.mu.answers, a)
 	a.conn.mu.Unlock()
 	if charged {
-		a.pool.add(a.party, unsent, -a.bytes)
+		a.pool.add(a.party, a.resource, -a.bytes)
 	}
 }

@@ -167,8 +167,13 @@ func (c *Control) gauge(r resource) prometheus.Collector {
 	}, func() float64 { return float64(c.held(r)) })
 }
 
+// held returns the amount of a resource that all pools hold. The amount of unsent includes the overdraft.
 func (c *Control) held(r resource) int64 {
-	return c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.anonymous.totalHeld(r)
+	n := c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.anonymous.totalHeld(r)
+	if r == unsent {
+		n += c.held(overdraft)
+	}
+	return n
 }
 
 // Held returns the bytes charged for requests in progress and for answers not yet sent.

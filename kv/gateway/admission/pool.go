@@ -23,6 +23,7 @@ const (
 	pipes                        // streams that carry other calls
 	firstLocks                   // calls that wait for the first advisory lock of a transaction
 	furtherLocks                 // calls that wait for an advisory lock while they hold other locks
+	overdraft                    // bytes of pipes' messages that did not fit into unsent; has no quota
 	resourceCount
 )
 

@@ -281,13 +281,22 @@ func (s *Share) ExpectPage(n int) (int, error) {
 
 // Answer charges an answer of n bytes. If the party's quota does not allow it, the answer to a read is refused; the
 // answer to a write is always sent (I2).
+//
+// A pipe's message is always sent too. If it does not fit into the quota, it is charged as an overdraft, which takes
+// nothing from the quotas of other parties. Each pipe has at most one such message (Answer.OverQuota).
 func (s *Share) Answer(n int) (*Answer, error) {
 	if s.predicted {
 		s.pool.observeAnswer(s.party, n)
 		s.predicted = false
 	}
-	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, conn: s.call.From}
+	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, conn: s.call.From,
+		resource: unsent}
 	switch more := a.bytes - s.answerCharge; {
+	case s.Rule.OpensPipe:
+		if !a.pool.take(a.party, unsent, more) {
+			a.resource = overdraft
+			a.pool.add(a.party, overdraft, more)
+		}
 	case s.Rule.Writes:
 		a.pool.add(a.party, unsent, more)
 	case !a.pool.take(a.party, unsent, more):
