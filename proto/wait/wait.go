@@ -106,17 +106,26 @@ func EnsureTimeout(
 // All runs all fs concurrently and returns when all have returned. If one of them panics, All panics with the same
 // value, so that the caller can recover.
 func All(s Scheduler, fs ...func()) {
+	if len(fs) == 1 {
+		fs[0]()
+		return
+	}
 	done, panics := make(chan struct{}, len(fs)), make(chan any, len(fs))
-	for _, f := range fs {
-		s.Go(func() {
-			defer func() {
-				if p := recover(); p != nil {
-					panics <- p
-				}
-				done <- struct{}{}
-			}()
-			f()
-		})
+	run := func(f func()) {
+		defer func() {
+			if p := recover(); p != nil {
+				panics <- p
+			}
+			done <- struct{}{}
+		}()
+		f()
+	}
+	for i, f := range fs {
+		if i < len(fs)-1 {
+			s.Go(func() { run(f) })
+		} else {
+			run(f) // saves a goroutine
+		}
 	}
 	for range fs {
 		_ = s.Await(context.Background(), done) // this context never ends

@@ -51,11 +51,7 @@ func PerRangeParallel[T any](
 			}
 		}
 	}
-	if len(work) == 1 {
-		work[0]() // saves a goroutine
-	} else {
-		wait.All(c.cfg.Wait, work...)
-	}
+	wait.All(c.cfg.Wait, work...)
 	return errors.Join(errs...)
 }
 
