@@ -42,8 +42,8 @@
 //
 // While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. Writes that arrive
 // meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A write that cannot
-// share a log entry (write.ownEntry) is a group by itself. On a busy store, the writes of multi-range transactions are
-// briefly held back to form larger groups (write.deferrable).
+// share a log entry (write.ownEntry) is a group by itself. On a busy store, the writes of multi-range transactions
+// start in waves, so that they form larger groups (wave.go).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
 // latches in its spans (Latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
@@ -105,15 +105,15 @@
 //	    ordered by their timestamps. If the read takes a timestamp to check whether a value has expired, it waits for
 //	    writers again, and so sees all writes below that timestamp.
 //
-// Each group runs on its own goroutine, which exits once the group's outcome is known. Executor.Drain waits for these
-// goroutines. No mutex is held while waiting. Executor.mu guards the map of lanes, and Latches.mu guards one lane's
-// latches and ready writes. The types attempts, windows, newestShard, closedTSCache and lockQueues each have a mutex
-// for their own fields.
+// Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
+// while it has waves. Executor.Drain waits for all of them. No mutex is held while waiting. Executor.mu guards the map
+// of lanes, and Latches.mu guards one lane's latches and ready writes. The types attempts, waves, windows, newestShard,
+// closedTSCache and lockQueues each have a mutex for their own fields.
 //
 // To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the
 // conformance suite for implementations of Engine.
 //
 // Decided in ADR 0018 (shared log entries), 0021 (garbage), 0029 (gets from memory), 0034 (follower reads),
-// 0040 (reads wait for writes).
+// 0037 (waves), 0040 (reads wait for writes).
 package txn

@@ -53,8 +53,8 @@ type Engine interface {
 	// *rpcerr.ThrottledError mean that it had no effect, *rpcerr.AmbiguousError that the outcome is unknown. Propose
 	// always returns in bounded time.
 	//
-	// After an AmbiguousError, Begin must fail for the range until the command has either been applied or can no longer
-	// be applied. Otherwise the next command could be evaluated without seeing its effect.
+	// After an AmbiguousError, no command may be answered without this one's effect while it can still be applied. So
+	// Begin must fail until the outcome is decided; on a stopping store, it is enough that Confirm and Propose fail.
 	Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error
 }
 
@@ -122,8 +122,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// slotPoolID identifies a pool of evaluation slots. Each tenant has one pool for reads and another for writes, so that
-// writes do not wait for reads.
+// slotPoolID names a pool of evaluation slots. A tenant's writes have their own pool, so they do not wait for reads.
 type slotPoolID struct {
 	tenant proto.TenantID
 	writes bool
@@ -138,13 +137,13 @@ type Executor struct {
 	groups     atomic.Int32   // groups in flight, in all lanes
 	runners    sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
 	windows    windows
+	waves      waves
 	newest     *newestCache
 	locks      lockQueues
 	advisory   advisory
 	heartbeats heartbeats
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
-	evalSlots *wait.Turns[slotPoolID]
-
+	evalSlots        *wait.Turns[slotPoolID]
 	closedTimestamps closedTSCache
 
 	mu struct {
@@ -165,6 +164,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.windows.bytesMax = cfg.WindowBytes
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
+	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
 	e.locks.byKey = make(map[string]queue)
 	e.heartbeats.deadlines = make(map[uint64]int64)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax

@@ -22,17 +22,23 @@ import (
 type gated struct {
 	*bench
 	gate      chan struct{}
+	mu        sync.Mutex // guards proposals while writes can start
 	proposals int
+}
+
+func (g *gated) count() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.proposals
 }
 
 func newGated(faults ...txntest.Fault) *gated {
 	g := &gated{gate: make(chan struct{})}
-	var mu sync.Mutex
 	g.bench = newBench(func(proto.RangeID, *internalpb.Command) txntest.Fault {
-		mu.Lock()
+		g.mu.Lock()
 		g.proposals++
 		n := g.proposals
-		mu.Unlock()
+		g.mu.Unlock()
 		<-g.gate
 		if n <= len(faults) {
 			return faults[n-1]

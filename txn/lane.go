@@ -18,9 +18,6 @@ const (
 	// tenant's share of the range's log; more load leads to larger groups. A lane also starts no new group while its
 	// groups in flight total groupBytesMax or more, so that large writes do not crowd out other tenants.
 	groupsMax = 4
-	// busyGroups is the threshold for write.deferrable: a store is busy if its lanes together have at least this many
-	// groups in flight.
-	busyGroups = 4
 )
 
 // write is one write in flight in a lane.
@@ -33,10 +30,9 @@ type write struct {
 	state    atomic.Int32  // writeWaiting, then writeTaken (group.evaluate) or writeDropped
 	ownEntry bool          // the write needs a log entry of its own
 	done     chan struct{} // closed when the outcome is known
-	// deferrable is set for a write of a multi-range transaction that arrives while the store is busy (busyGroups).
-	// Such a write does not start a new group while its lane has a group in flight. This delays it by up to one round
-	// of replication, but lets more writes share a log entry.
-	deferrable bool
+	// held is true while the write waits for a wave (wave.go). It then starts no group, but joins a group that another
+	// write starts. Guarded by Latches.mu.
+	held bool
 
 	callers int  // number of callers that wait for the outcome; guarded by lane.attempts
 	ended   bool // done is closed; guarded by lane.attempts
@@ -70,6 +66,8 @@ type lane struct {
 	groups int      // groups in flight, not counting those with group.ownEntry
 	bytes  int      // total write.bytes of these groups
 
+	joinedWave bool // the lane is listed for its tenant's next wave; guarded by Latches.mu
+
 	// evaluating is true from the call of nextGroup until the group is evaluated. Meanwhile ready writes gather for the
 	// next group.
 	evaluating atomic.Bool
@@ -94,15 +92,12 @@ type group struct {
 }
 
 // nextGroup forms the next group from the ready writes and any writes that are blocked only by members of the group. A
-// write that needs its own log entry forms a group by itself. nextGroup returns nil if no write is ready, another group
-// is being evaluated, or the lane is at its limit of groups in flight.
+// write that needs its own log entry forms a group by itself. nextGroup returns nil if no write is ready, all ready
+// writes wait for a wave, another group is being evaluated, or the lane is at its limit of groups in flight.
 func (l *lane) nextGroup() *group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.ready) == 0 || l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
-		return nil
-	}
-	if l.groups > 0 && !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.deferrable }) {
+	if l.allHeldLocked() || l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
 		return nil
 	}
 	if w := l.ready[0]; w.ownEntry {

@@ -29,7 +29,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	// deadlock if it were queued behind a group that is waiting for a timestamp.
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
-	w.deferrable = c.TxnStep && c.e.groups.Load() >= busyGroups
+	w.held = c.waitsForWave()
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -72,7 +72,7 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 	return w.resp, w.err
 }
 
-// startGroups starts as many groups as the lane's ready writes and limits allow.
+// startGroups starts as many groups as the lane's ready writes and limits allow, and leaves held writes to a wave.
 func (e *Executor) startGroups(ctx context.Context, l *lane) {
 	for g := l.nextGroup(); g != nil; g = l.nextGroup() {
 		e.runners.Add(1)
@@ -80,6 +80,9 @@ func (e *Executor) startGroups(ctx context.Context, l *lane) {
 			defer e.runners.Done()
 			e.runGroup(ctx, l, g)
 		})
+	}
+	if l.needsWave() {
+		e.joinWave(ctx, l)
 	}
 }
 

@@ -32,6 +32,7 @@ func Quirks() []QuirkRow {
 		{"short-time-to-live", "a transaction expires after 15 ms without a heartbeat", 0.25},
 		{"small-batches", "a transaction counts as large, and writes its intents one by one", 0.25},
 		{"settle-in-steps", "a request to check, commit or abort intents handles only some keys", 0.25},
+		{"wait-for-wave", "a step of a transaction waits for a wave as if its store were busy", 0.5},
 		{"command-again", "a coordinator's command arrives twice, and once more later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 		{"lock-hot-reads", "a transaction locks the keys that it read, even contended ones", 0.75},

@@ -1,0 +1,138 @@
+package txn
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+)
+
+// The steps of multi-range transactions are small writes that are spread over many ranges. If each started at once, it
+// would need almost a log entry, a disk sync and several messages of its own. So on a busy store they start in waves:
+// while one wave is replicated, the tenant's next steps gather, and then start together in all lanes. They share log
+// entries within a range, and syncs and messages across ranges.
+
+const (
+	// busyGroups is the number of groups in flight at which a store counts as busy.
+	busyGroups = 4
+	// waveTimeMax bounds the wait for a wave, so that a stalled range does not stop the steps in other ranges.
+	waveTimeMax = 100 * time.Millisecond
+)
+
+// waves holds the state of the tenants that have a wave in flight. A tenant waits only for its own waves.
+type waves struct {
+	mu       sync.Mutex
+	byTenant map[proto.TenantID]*tenantWaves
+}
+
+type tenantWaves struct {
+	size int     // number of lanes in the wave in flight
+	next []*lane // the lanes that wait for the next wave
+}
+
+// waitsForWave reports whether a write must wait for its tenant's next wave.
+func (c *command) waitsForWave() bool {
+	if !c.TxnStep {
+		return false
+	}
+	if c.e.groups.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
+		return true
+	}
+	// Few groups are left at the end of a large wave, but the store is still busy.
+	w := &c.e.waves
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t := w.byTenant[c.Tenant]
+	return t != nil && t.size >= busyGroups
+}
+
+// joinWave adds a lane to its tenant's next wave. If no wave is in flight, the next one starts at once.
+func (e *Executor) joinWave(ctx context.Context, l *lane) {
+	tenant := l.id.tenant
+	if inFlight := e.waves.add(l); inFlight {
+		return
+	}
+	e.runners.Add(1)
+	e.cfg.Wait.Go(func() {
+		defer e.runners.Done()
+		for lanes := e.waves.take(tenant); lanes != nil; lanes = e.waves.take(tenant) {
+			e.runWave(ctx, lanes)
+		}
+	})
+}
+
+// add adds a lane to its tenant's next wave, and reports whether the tenant already had a wave in flight.
+func (w *waves) add(l *lane) (inFlight bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t, inFlight := w.byTenant[l.id.tenant]
+	if !inFlight {
+		t = &tenantWaves{}
+		w.byTenant[l.id.tenant] = t
+	}
+	t.next = append(t.next, l)
+	return inFlight
+}
+
+// take returns the lanes of a tenant's next wave. If there are none, it returns nil and forgets the tenant.
+func (w *waves) take(tenant proto.TenantID) (lanes []*lane) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t := w.byTenant[tenant]
+	lanes, t.next, t.size = t.next, nil, len(t.next)
+	if lanes == nil {
+		delete(w.byTenant, tenant)
+	}
+	return lanes
+}
+
+// runWave starts the held writes of the lanes. It returns when each lane's first group has ended, or after waveTimeMax.
+func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
+	var started []*write
+	for _, l := range lanes {
+		if first := l.releaseHeld(); first != nil {
+			started = append(started, first)
+			e.startGroups(ctx, l)
+		}
+	}
+	ctx, cancel := e.cfg.Wait.WithTimeout(ctx, waveTimeMax)
+	defer cancel()
+	for _, w := range started {
+		_ = e.cfg.Wait.Await(ctx, w.done)
+	}
+}
+
+// allHeldLocked reports whether all ready writes wait for a wave. It is also true if no write is ready.
+func (l *lane) allHeldLocked() bool {
+	return !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.held })
+}
+
+// needsWave reports whether only a wave would start the lane's ready writes, and the lane has not joined one yet. If
+// so, the caller must call joinWave.
+func (l *lane) needsWave() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.joinedWave || len(l.ready) == 0 || !l.allHeldLocked() {
+		return false
+	}
+	l.joinedWave = true
+	return true
+}
+
+// releaseHeld allows all ready writes to start, and returns the first of them. It returns nil if another write has
+// taken them along meanwhile.
+func (l *lane) releaseHeld() (first *write) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.joinedWave = false
+	if len(l.ready) == 0 {
+		return nil
+	}
+	for _, w := range l.ready {
+		w.held = false
+	}
+	return l.ready[0]
+}

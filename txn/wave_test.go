@@ -1,0 +1,54 @@
+package txn_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// stepRequest returns a step of a transaction that writes an abort mark.
+func stepRequest(tenant proto.TenantID, key string) *mvcc.Request {
+	req := request(1)
+	req.Tenant += tenant
+	req.Message = &internalpb.SettleRequest{Step: internalpb.SettleRequest_STEP_ABORT, Start: 1,
+		Primary: true, Keys: [][]byte{keys.Routing(keys.Plain(req.Tenant, []byte(key)))}}
+	return req
+}
+
+// On a busy store, steps wait for their tenant's wave in flight, but not for long, and not for other tenants' waves.
+func TestStepsStartInWaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated()
+		var wg sync.WaitGroup
+		expect := func(n int, when string) {
+			t.Helper()
+			if synctest.Wait(); g.count() != n {
+				t.Errorf("%s: %d log entries, expected %d", when, g.count(), n)
+			}
+		}
+		g.start(t, &wg, stepRequest(1, "a"))
+		g.start(t, &wg, stepRequest(1, "b"))
+		expect(2, "on an idle store")
+		for i := range 2 {
+			g.start(t, &wg, putRequest(fmt.Sprint(i), "v"))
+		}
+		for _, key := range []string{"a", "b", "c"} {
+			g.start(t, &wg, stepRequest(2, key))
+		}
+		expect(5, "during the first wave")
+		g.start(t, &wg, stepRequest(3, "a"))
+		expect(6, "after a step of another tenant")
+		time.Sleep(100 * time.Millisecond)
+		expect(7, "after the first wave has stalled")
+		close(g.gate)
+		wg.Wait()
+		g.checkIdle(t)
+	})
+}
