@@ -43,8 +43,14 @@ func Settles(err error, request any) bool {
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
-			// Permanent, unless the stream may still grow to the expected last sequence number.
-			return r.ExpectLastSeq == nil || *r.ExpectLastSeq < conflict.LastSeq
+			if r.ExpectLastSeq != nil { // permanent, unless the stream may still grow to this number
+				return *r.ExpectLastSeq < conflict.LastSeq
+			}
+			// The stream may forget a conflicting client id at any moment. It then accepts the id again, unless the id
+			// carries its time.
+			return !slices.ContainsFunc(r.Records, func(rec *vipkvpb.Record) bool {
+				return rec.GetClientId() != "" && rec.GetClientIdMs() == 0
+			})
 		}
 	}
 	// For other writes, a failed condition does not prove that earlier attempts had no effect. For example, an earlier

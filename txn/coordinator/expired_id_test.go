@@ -1,0 +1,27 @@
+package coordinator_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// A Commit is refused because a stream has its client id. The stream forgets that id a moment later, and a delayed
+// earlier attempt commits. The refusal counted as proof that the request has no effect.
+func TestRefusedCommitTakesEffectAfterClientIDExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newStreamWorld(t)
+		w.commit(appending(write(1, "a", "1"), "s", "id", "x"))
+		time.Sleep((mvcc.RequestWindowMillis+mvcc.RequestAheadMillis)*time.Millisecond - time.Second)
+		r := appending(write(2, "a", "2"), "s", "id", "x")
+		_, refusal := w.try(r)
+		time.Sleep(2 * time.Second)
+		w.commit(r) // the earlier attempt arrives
+		if refusal == nil || rpcerr.Settles(refusal, r) {
+			t.Errorf("%v counts as final, but the key has %q and the stream %q", refusal, w.read("a"), w.bodies("s"))
+		}
+	})
+}
