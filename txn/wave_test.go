@@ -52,3 +52,23 @@ func TestStepsStartInWaves(t *testing.T) {
 		g.checkIdle(t)
 	})
 }
+
+// The caller of a held step leaves, so the step is dropped. The wave waited for it until its time was up.
+func TestWaveDoesNotWaitForADroppedStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated()
+		var wg sync.WaitGroup
+		for i := range 4 {
+			g.start(t, &wg, putRequest(fmt.Sprint(i), "v"))
+		}
+		g.start(t, &wg, stepRequest(1, "a"))
+		g.start(t, &wg, stepRequest(1, "b")).leave()
+		synctest.Wait()
+		began := time.Now()
+		close(g.gate)
+		wg.Wait()
+		if g.exec.Drain(); time.Since(began) > 0 {
+			t.Errorf("the waves took %s", time.Since(began))
+		}
+	})
+}

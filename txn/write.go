@@ -110,8 +110,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 // evaluate evaluates the group's writes one after the other, each at its own timestamp, and returns one command with
 // all their changes, or nil if there are none. It takes the timestamps under all latches of the group (I2).
 func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
-	g.writes = slices.DeleteFunc(g.writes,
-		func(w *write) bool { return !w.state.CompareAndSwap(writeWaiting, writeTaken) })
+	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool { return !w.take() })
 	if len(g.writes) == 0 {
 		return nil, nil
 	}
@@ -155,6 +154,15 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		EpochVersion: c.state.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.state.Term,
 		Kind: &internalpb.Command_Write{Write: w},
 	}, nil
+}
+
+// take claims the write for evaluation. It returns false if the write was dropped.
+func (w *write) take() bool {
+	taken := w.state.CompareAndSwap(writeWaiting, writeTaken)
+	if !taken {
+		close(w.done) // no caller is left, but a wave may wait for the write
+	}
+	return taken
 }
 
 // evaluateOn returns one batch with the changes of all writes. A write that fails or panics does not affect the others.
