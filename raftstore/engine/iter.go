@@ -13,6 +13,7 @@ import (
 // never looks like an empty value.
 type pebbleIter struct {
 	it      *pebble.Iterator
+	lender  *pebbleView // the view whose base is it; nil if it is a clone
 	valid   bool
 	value   []byte
 	err     error
@@ -59,7 +60,12 @@ func (i *pebbleIter) Item() (key, value []byte) {
 
 func (i *pebbleIter) Close() error {
 	i.valid = false
-	err := i.it.Close()
+	var err error
+	if v := i.lender; v != nil && v.base != nil {
+		v.lent, err = false, i.it.Error()
+	} else {
+		err = i.it.Close()
+	}
 	if i.err != nil {
 		err = i.err
 	}
@@ -71,8 +77,9 @@ func allKeys() pebble.KeyRange {
 	return pebble.KeyRange{Start: []byte{keys.Sentinel}, End: []byte{0xff, keys.Sentinel}}
 }
 
-// pebbleView is a storage.View. It holds an iterator, which pins the current memtables and files, and clones it for
-// each NewIter (I4).
+// pebbleView is a storage.View. It holds an iterator, which pins the current memtables and files (I4). NewIter lends
+// out this iterator if it is free, and clones it otherwise. So the writes of a group, which use one view in turn, share
+// the open tables and loaded blocks.
 //
 // Pebble's snapshots are not suitable. A plain snapshot sees later excises. An eventually-file-only snapshot does not
 // see them, and even releases the memtables after a while. But it takes Pebble's central lock when it is created and
@@ -80,6 +87,8 @@ func allKeys() pebble.KeyRange {
 type pebbleView struct {
 	e    *pebbleEngine
 	base *pebble.Iterator // nil after Close, or if the engine was closed or had failed at NewView
+	// lent is true while a pebbleIter uses base. If the view is closed meanwhile, that pebbleIter closes base.
+	lent bool
 }
 
 func (e *pebbleEngine) NewView() storage.View {
@@ -114,17 +123,22 @@ func (v *pebbleView) Get(key []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer v.e.leave()
-	if !v.base.SeekPrefixGE(key) || keys.Compare(v.base.Key(), key) != 0 {
-		if err := v.base.Error(); err != nil {
-			return nil, classify(err)
-		}
+	i, err := v.open(storage.IterOptions{})
+	if err != nil {
+		return nil, err
+	}
+	var value []byte
+	found := i.finishMove(i.it.SeekPrefixGE(key) && keys.Compare(i.it.Key(), key) == 0)
+	if found {
+		value = append(make([]byte, 0, len(i.value)), i.value...)
+	}
+	if err := i.Close(); err != nil {
+		return nil, err
+	}
+	if !found {
 		return nil, storage.ErrNotFound
 	}
-	value, err := v.base.ValueAndErr()
-	if err != nil {
-		return nil, classify(err)
-	}
-	return append(make([]byte, 0, len(value)), value...), nil
+	return value, nil
 }
 
 func (v *pebbleView) NewIter(o storage.IterOptions) (storage.Iter, error) {
@@ -132,21 +146,33 @@ func (v *pebbleView) NewIter(o storage.IterOptions) (storage.Iter, error) {
 		return nil, err
 	}
 	defer v.e.leave()
-	it, err := v.base.Clone(pebble.CloneOptions{IterOptions: iterOptions(o)})
+	i, err := v.open(o)
 	if err != nil {
-		return nil, classify(err)
+		return nil, err
 	}
-	return &pebbleIter{it: it, upper: o.Upper}, nil
+	return &i, nil
+}
+
+// open returns an iterator over the view. It lends out base, unless base is in use or has met an error, or o asks for
+// a filter of timestamps.
+func (v *pebbleView) open(o storage.IterOptions) (pebbleIter, error) {
+	if !v.lent && o.MaxTS == 0 && v.base.Error() == nil {
+		v.lent = true
+		v.base.SetBounds(o.Lower, o.Upper)
+		return pebbleIter{it: v.base, lender: v, upper: o.Upper}, nil
+	}
+	it, err := v.base.Clone(pebble.CloneOptions{IterOptions: iterOptions(o)})
+	return pebbleIter{it: it, upper: o.Upper}, classify(err)
 }
 
 // Close implements storage.View. It also works on a failed engine. A second call does nothing.
 func (v *pebbleView) Close() error {
 	v.e.closeMu.RLock()
 	defer v.e.closeMu.RUnlock()
-	if v.base == nil {
-		return nil
-	}
 	base := v.base
 	v.base = nil
+	if base == nil || v.lent {
+		return nil
+	}
 	return classify(base.Close())
 }
