@@ -188,6 +188,15 @@ func (e *eval) set(key, value []byte) int64 {
 // drop deletes an engine key with a value of valueLen bytes and returns the number of bytes freed. If the batch already
 // deletes the key, drop does nothing and returns 0.
 func (e *eval) drop(key []byte, valueLen int) int64 {
+	n := e.discount(key, valueLen)
+	if n > 0 {
+		e.batch.Delete(key)
+	}
+	return n
+}
+
+// discount is like drop, but leaves it to the caller to delete or overwrite the key.
+func (e *eval) discount(key []byte, valueLen int) int64 {
 	if _, gone := e.dropped[string(key)]; gone {
 		return 0
 	}
@@ -195,7 +204,6 @@ func (e *eval) drop(key []byte, valueLen int) int64 {
 		e.dropped = make(map[string]struct{})
 	}
 	e.dropped[string(key)] = struct{}{}
-	e.batch.Delete(key)
 	n := int64(len(key) + valueLen)
 	e.delta -= n
 	return n

@@ -133,7 +133,10 @@ func (e *eval) forget(t *internalpb.ForgetRequest_Transaction) error {
 	if err != nil || o.committed == 0 || o.settled {
 		return err
 	}
-	if e.drop(keys.Mark(key, e.txnStart), o.size) > 0 { // 0 if the request lists the transaction twice
+	mark := keys.Mark(key, e.txnStart)
+	if e.txnStart <= e.SafePoint { // no mark is needed any more (see writeMark)
+		e.drop(mark, o.size)
+	} else if e.discount(mark, o.size) > 0 { // 0 if the request lists the transaction twice
 		e.writeMark(key, txnMark{committed: o.committed, settled: true})
 	}
 	return nil
