@@ -79,8 +79,8 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 func (r *Router) startLookup(route mvcc.Route) (gap string, inProgress <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at := &location{desc: &internalpb.Descriptor{Start: route.Key}}
-	r.cache.DescendLessOrEqual(at, func(before *location) bool {
+	r.pivot.desc.Start = route.Key
+	r.cache.DescendLessOrEqual(r.pivot, func(before *location) bool {
 		gap = string(before.desc.Start)
 		return false
 	})
@@ -135,8 +135,8 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var loc *location
-	at := &location{desc: &internalpb.Descriptor{Start: route.Key}}
-	r.cache.DescendLessOrEqual(at, func(l *location) bool {
+	r.pivot.desc.Start = route.Key
+	r.cache.DescendLessOrEqual(r.pivot, func(l *location) bool {
 		if route.Before && bytes.Equal(l.desc.Start, route.Key) {
 			return true // go on to the range before it
 		}
@@ -146,6 +146,7 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 		}
 		return false
 	})
+	r.pivot.desc.Start = nil // the key may be part of a large request
 	if loc == nil {
 		return nil, 0
 	}

@@ -70,6 +70,7 @@ type Router struct {
 
 	mu    sync.Mutex
 	cache *btree.BTreeG[*location] // ordered by start key; spans do not overlap
+	pivot *location                // reused for searches in cache, to save an allocation
 	// lookups has a channel for each lookup in progress, closed when the lookup ends. It is indexed by gap (see
 	// startLookup); a gap is identified by the start key of the cached range before it.
 	lookups map[string]chan struct{}
@@ -93,7 +94,8 @@ func New(cfg Config) *Router {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}
 	byStart := func(a, b *location) bool { return bytes.Compare(a.desc.Start, b.desc.Start) < 0 }
-	return &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
+	return &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart),
+		pivot: &location{desc: &internalpb.Descriptor{}}}
 }
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
