@@ -26,7 +26,9 @@ func Settles(err error, request any) bool {
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
 			return slices.ContainsFunc(r.Appends, func(a *vipkvpb.AppendRequest) bool {
-				return bytes.Equal(a.Stream, conflict.Stream) && Settles(err, a)
+				// Without mutations, the cause of a conflict in any stream may be a client id in the first one.
+				passing := len(r.Mutations) == 0 && a.ExpectLastSeq == nil && hasUntimedID(r.Appends[0])
+				return bytes.Equal(a.Stream, conflict.Stream) && !passing && Settles(err, a)
 			})
 		}
 		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged) > 0 {
@@ -46,17 +48,21 @@ func Settles(err error, request any) bool {
 			if r.ExpectLastSeq != nil { // permanent, unless the stream may still grow to this number
 				return *r.ExpectLastSeq < conflict.LastSeq
 			}
-			// The stream may forget a conflicting client id at any moment. It then accepts the id again, unless the id
-			// carries its time.
-			return !slices.ContainsFunc(r.Records, func(rec *vipkvpb.Record) bool {
-				return rec.GetClientId() != "" && rec.GetClientIdMs() == 0
-			})
+			return !hasUntimedID(r)
 		}
 	}
 	// For other writes, a failed condition does not prove that earlier attempts had no effect. For example, an earlier
 	// attempt may have replaced a record. If a later request has replaced the record again, no trace of that attempt is
 	// left.
 	return settlesWrite(err, nil)
+}
+
+// hasUntimedID reports whether a record has a client id without a time. A stream may forget a conflicting client id at
+// any moment. It then accepts the id again, unless the id carries its time.
+func hasUntimedID(r *vipkvpb.AppendRequest) bool {
+	return slices.ContainsFunc(r.Records, func(rec *vipkvpb.Record) bool {
+		return rec.GetClientId() != "" && rec.GetClientIdMs() == 0
+	})
 }
 
 // settlesWrite implements the part of Settles that all writes share. If a condition has failed, permanent is called

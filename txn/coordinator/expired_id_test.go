@@ -25,3 +25,24 @@ func TestRefusedCommitTakesEffectAfterClientIDExpires(t *testing.T) {
 		}
 	})
 }
+
+// A Commit without mutations is refused because its first stream has the records and its second stream does not. The
+// refusal names the second stream, but it ends when the first stream forgets the client id.
+func TestRefusedCommitTakesEffectAfterFirstStreamForgets(t *testing.T) {
+	for name, newWorld := range map[string]func(*testing.T) *world{"one range": newWorld, "two": newStreamWorld} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.commit(appending(write(1, "", ""), "s", "id", "x"))
+				time.Sleep((mvcc.RequestWindowMillis+mvcc.RequestAheadMillis)*time.Millisecond - time.Second)
+				r := appending(appending(write(2, "", ""), "s", "id", "x"), "t", "", "y")
+				_, refusal := w.try(r)
+				time.Sleep(2 * time.Second)
+				w.commit(r) // the earlier attempt arrives
+				if refusal == nil || rpcerr.Settles(refusal, r) {
+					t.Errorf("%v counts as final, but the streams have %q and %q", refusal, w.bodies("s"), w.bodies("t"))
+				}
+			})
+		})
+	}
+}
