@@ -13,7 +13,7 @@ import (
 // never looks like an empty value.
 type pebbleIter struct {
 	it      *pebble.Iterator
-	lender  *pebbleView // the view whose base is it; nil if it is a clone
+	lender  *pebbleView // the view that has lent its base iterator; nil for a clone
 	valid   bool
 	value   []byte
 	err     error
@@ -59,13 +59,16 @@ func (i *pebbleIter) Item() (key, value []byte) {
 }
 
 func (i *pebbleIter) Close() error {
-	i.valid = false
+	if i.it == nil { // closed already; the view may have lent its base again
+		return nil
+	}
 	var err error
 	if v := i.lender; v != nil && v.base != nil {
 		v.lent, err = false, i.it.Error()
 	} else {
 		err = i.it.Close()
 	}
+	i.it, i.valid = nil, false
 	if i.err != nil {
 		err = i.err
 	}
@@ -78,8 +81,7 @@ func allKeys() pebble.KeyRange {
 }
 
 // pebbleView is a storage.View. It holds an iterator, which pins the current memtables and files (I4). NewIter lends
-// out this iterator if it is free, and clones it otherwise. So the writes of a group, which use one view in turn, share
-// the open tables and loaded blocks.
+// out or clones this iterator (pebbleView.open).
 //
 // Pebble's snapshots are not suitable. A plain snapshot sees later excises. An eventually-file-only snapshot does not
 // see them, and even releases the memtables after a while. But it takes Pebble's central lock when it is created and
@@ -154,7 +156,7 @@ func (v *pebbleView) NewIter(o storage.IterOptions) (storage.Iter, error) {
 }
 
 // open returns an iterator over the view. It lends out base, unless base is in use or has met an error, or o asks for
-// a filter of timestamps.
+// a filter of timestamps. So reads that use one view in turn share the open tables and loaded blocks.
 func (v *pebbleView) open(o storage.IterOptions) (pebbleIter, error) {
 	if !v.lent && o.MaxTS == 0 && v.base.Error() == nil {
 		v.lent = true

@@ -28,6 +28,7 @@ func RunConformance(t *testing.T, open func() (*Harness, error)) {
 		{"malformed keys are refused whole", testMalformed},
 		{"the caller may reuse its memory", testReuse},
 		{"a view sees nothing later", testView},
+		{"the reads of a view do not disturb each other", testViewReads},
 		{"an iterator sees nothing later", testIterPinned},
 		{"ingest replaces a span", testIngest},
 		{"ingest resets a log in the same step", testIngestLocal},
@@ -314,6 +315,31 @@ func testView(t *testing.T, h *Harness) {
 		}
 	}
 	expect(t, Model{{keys.Local(7, 'a'), []byte("2")}, {bare("b"), []byte("3")}}, h.Engine)
+}
+
+func testViewReads(t *testing.T, h *Harness) {
+	b := batch(bare("a"), []byte("1"), bare("b"), []byte("2"), bare("c"), []byte("3"))
+	all := Model{}.Apply(b)
+	commit(t, h, b, false)
+	noError(t, h.FlushOrCompact())
+	v := h.Engine.NewView()
+	window := func(lower, upper []byte) { checkWindow(t, v, all.Range(lower, upper), lower, upper) }
+	window(bare("b"), bare("c"))
+	window(bare("a"), bare("b")) // the earlier bounds no longer apply
+	it, err := v.NewIter(storage.IterOptions{})
+	noError(t, err)
+	it.SeekGE(bare("b"))
+	window(bare("c"), bare("d"))
+	_, err = v.Get(bare("a"))
+	noError(t, err)
+	if !bytes.Equal(currentKey(it), bare("b")) {
+		t.Errorf("other reads have moved the iterator to %x", currentKey(it))
+	}
+	noError(t, v.Close())
+	if d := all.diffIter(it); d != "" {
+		t.Errorf("after its view was closed: %s", d)
+	}
+	noError(t, it.Close())
 }
 
 func testIterPinned(t *testing.T, h *Harness) {
