@@ -38,7 +38,7 @@
 //  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When Propose
 //     returns, the group releases its latches and each caller gets its response. If there is nothing to write
 //     (duplicate requests, failed conditions), Engine.Confirm takes the place of Propose. A caller whose context ends
-//     first gets an AmbiguousError, unless its write could be dropped before evaluation (lane.leave).
+//     first gets an AmbiguousError, or the context's error if lane.leave drops the write before its evaluation.
 //
 // While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. Writes that arrive
 // meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A write that cannot
@@ -74,6 +74,7 @@
 //	    they belong to the same group. Within a group, they are evaluated in order.
 //	I2. A write's timestamp is taken under the latches of its group. So the timestamp is above all versions of the
 //	    write's keys. It is also above the timestamp of any read of these keys that does not wait for the write.
+//	    Writes that bring their own timestamp (mvcc.Command.At and HasTimestamp) are exempt.
 //	I3. A read at a timestamp sees all writes at or below it. A write that already has such a timestamp holds its latches
 //	    until it is applied, so the read waits for it. Later writes get a greater timestamp. A transaction commits at or
 //	    above the timestamps of its intents, so the read can ignore intents above the read timestamp.
@@ -94,8 +95,8 @@
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
 //	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A
-//	    command that waits for a key may stay queued for smaller keys but never for greater keys, so waits cannot form
-//	    a cycle.
+//	    command that waits for a key keeps its place only in the queues of keys that sort before that key, so waits
+//	    cannot form a cycle.
 //	I11. A follower read runs at or below a closed timestamp, on a view in which the corresponding log index is
 //	    applied. The leader closes a timestamp by performing a read at that timestamp, and then reports its applied
 //	    index. By I3, the follower's view therefore contains every write up to the timestamp, as a version or as an

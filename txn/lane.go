@@ -69,7 +69,7 @@ type lane struct {
 	joinedWave bool // the lane is listed for its tenant's next wave; guarded by Latches.mu
 
 	// evaluating is true from the call of nextGroup until the group is evaluated. Meanwhile ready writes gather for the
-	// next group.
+	// next group. A group with ownEntry does not set it.
 	evaluating atomic.Bool
 
 	attempts attempts
@@ -84,8 +84,8 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
 	writes   []*write
-	guards   []*Guard // guards of the writes, and any abandoned guards that joined them
-	ownEntry bool     // a single write with write.ownEntry set; exempt from the lane's limits
+	guards   []*Guard // guards of the writes, and of dropped writes that joined them (Latches.Abandon)
+	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups and lane.bytes
 	chain    bool     // some of the writes touch the same keys
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes

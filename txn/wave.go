@@ -41,7 +41,7 @@ func (c *command) waitsForWave() bool {
 	if c.e.groups.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
 		return true
 	}
-	// Few groups are left at the end of a large wave, but the store is still busy.
+	// A large wave in flight also counts as busy, even if most of its groups have ended.
 	w := &c.e.waves
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,9 +110,9 @@ func (l *lane) allHeldLocked() bool {
 	return !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.held })
 }
 
-// needsWave reports whether only a wave would start the lane's ready writes, and the lane has not joined one yet. If
-// so, the caller must call joinWave.
-func (l *lane) needsWave() bool {
+// claimWave sets joinedWave if only a wave would start the lane's ready writes, and the lane has not joined one yet. It
+// reports whether it did. If so, the caller must call joinWave.
+func (l *lane) claimWave() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.joinedWave || len(l.ready) == 0 || !l.allHeldLocked() {
@@ -122,8 +122,8 @@ func (l *lane) needsWave() bool {
 	return true
 }
 
-// releaseHeld allows all ready writes to start, and returns the first of them. It returns nil if another write has
-// taken them along meanwhile.
+// releaseHeld allows all ready writes to start, and returns the first of them. It returns nil if they have
+// already joined a group that another write started.
 func (l *lane) releaseHeld() (first *write) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -26,7 +26,8 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		return nil, err // the caller has given up and may already have sent a retry
 	}
 	// Writes of the system tenant are never grouped. The oracle persists its own state with such a write, which would
-	// deadlock if it were queued behind a group that is waiting for a timestamp.
+	// deadlock if it were queued behind a group that is waiting for a timestamp. Nor are writes that fix their
+	// timestamp or term, because a group takes both from its first write.
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
 	w.held = c.waitsForWave()
@@ -81,7 +82,7 @@ func (e *Executor) startGroups(ctx context.Context, l *lane) {
 			e.runGroup(ctx, l, g)
 		})
 	}
-	if l.needsWave() {
+	if l.claimWave() {
 		e.joinWave(ctx, l)
 	}
 }
@@ -108,7 +109,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 }
 
 // evaluate evaluates the group's writes one after the other, each at its own timestamp, and returns one command with
-// all their changes, or nil if there are none. It takes the timestamps under all latches of the group (I2).
+// all their changes, or nil if there are none. It takes any timestamps under all latches of the group (I2).
 func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool { return !w.take() })
 	if len(g.writes) == 0 {

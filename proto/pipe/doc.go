@@ -35,8 +35,8 @@
 //     cannot make the server's queue of answers grow without bound. The Handler's limits alone would not ensure this,
 //     because a call that the Handler refuses also gets an answer. Between nodes, only callsMax bounds the waiting
 //     answers (NewPeerServer).
-//   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged. A Get also
-//     waits for the earlier Gets of the same message, but only as long as they are answered from memory.
+//   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged, and for room
+//     in the backlog (I5). A Get also waits for the earlier Gets of its message, as long as memory answers them.
 //   - I7. The time in which the server delays a message counts towards the timeouts of its calls, and of the calls that
 //     are queued behind it. A call whose time is used up gets the code DeadlineExceeded and is not begun. The server
 //     compares no clocks: it estimates when a message was sent from the gaps between messages (sendTime). The estimate

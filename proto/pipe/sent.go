@@ -18,9 +18,9 @@ func WithArrival(ctx context.Context, at *time.Time) context.Context {
 // previous message, and gapNs is the message's Calls.GapNs. The server began to wait for the message at ready, and saw
 // its header at arrived.
 //
-// A message that was queued behind others arrives late, so the estimate is the previous one plus the gap. The time in
-// which the server was idle is added too. Otherwise a client's clock that is slow, or stops while its machine sleeps,
-// would move the estimates further and further into the past, until all calls failed.
+// A message that was queued behind others arrives late, so the estimate is previous + gap + idle time (arrived -
+// ready), but never later than arrived. Without the idle time, a client's clock that is slow, or stops while its
+// machine sleeps, would move the estimates further and further into the past, until all calls failed.
 func sendTime(previous time.Time, gapNs uint64, ready, arrived time.Time) time.Time {
 	behind := ready.Sub(previous)
 	if gapNs == 0 || previous.IsZero() || gapNs >= uint64(max(behind, 0)) {

@@ -10,7 +10,7 @@ import (
 
 // Settles reports whether err proves that no attempt of a request has taken effect or ever will. err is the answer to
 // the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent. The
-// request must be a write. A new kind of write needs no case here: by default, its outcome stays unknown.
+// request must be a write. A new kind of write needs no case here: its failed conditions count as not permanent.
 //
 // An earlier attempt may still be in flight and be carried out after err was returned. So Settles returns true only if
 // the reason for the refusal is permanent:
@@ -58,7 +58,7 @@ func Settles(err error, request any) bool {
 }
 
 // hasUntimedID reports whether a record has a client id without a time. A stream may forget a conflicting client id at
-// any moment. It then accepts the id again, unless the id carries its time.
+// any moment. It then accepts the id again, unless the record has ClientIdMs.
 func hasUntimedID(r *vipkvpb.AppendRequest) bool {
 	return slices.ContainsFunc(r.Records, func(rec *vipkvpb.Record) bool {
 		return rec.GetClientId() != "" && rec.GetClientIdMs() == 0

@@ -33,9 +33,9 @@ func NewOverlay(base Reader) *Overlay {
 // ErrRangeDelete is returned by Apply for a batch with a range delete.
 var ErrRangeDelete = errors.New("an overlay does not support range deletes")
 
-// Apply adds the writes of b to the overlay, which keeps references to b's memory. b must not set a key that exists in
-// the base, unless the overlay has deleted it. The reason is that the overlay assumes such a key to be new: if the key
-// is later deleted, the overlay drops both writes, and the value in the base would reappear.
+// Apply adds the writes of b to the overlay, which keeps references to b's memory. If b sets a key that exists in the
+// base and that the overlay has not deleted, no later batch may delete this key. The overlay assumes such a key to be
+// new, so it would drop both writes, and the value in the base would reappear.
 func (o *Overlay) Apply(b *Batch) error {
 	for op := range b.Ops {
 		before, changed := o.changes.Get(overlayChange{key: op.Key})

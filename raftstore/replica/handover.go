@@ -15,10 +15,10 @@ import (
 // logWrite is one replica's part of a LogStep in flight.
 type logWrite struct {
 	bytes int    // the size of its entries in memory
-	last  uint64 // the index of its last entry; 0: it has no entries, or is an installation
-	// behindTick is the value of replica.ticks when the other replicas were first seen to have that entry
+	last  uint64 // the index of its last entry; 0 if it has no entries or installs a snapshot
+	// behindSince is the value of replica.ticks when the other replicas were first seen to have that entry
 	// (storedElsewhere). 0: not yet.
-	behindTick int
+	behindSince int
 }
 
 // beginLogWrite records a log write that was put into a LogStep. Log writes end in the order in which they began.
@@ -37,9 +37,9 @@ func (r *replica) endLogWrite() {
 }
 
 // storedElsewhere returns the index up to which the other replicas have stored the log. Normally that is the commit
-// index. But if a voter does not answer the leader, a commit may need the leader's own disk. The result is then the
-// index that all answering voters have stored, if that is higher. Those voters may still reach the silent one, and
-// could form a quorum without this leader.
+// index. But while a voter is silent, the commit index may wait for this leader's disk. So the result is then at
+// least the index that all other answering voters have stored. A transfer can still help, because those voters may be
+// able to reach the silent one.
 func (r *replica) storedElsewhere(commit uint64) uint64 {
 	var matches []uint64 // of the answering voters
 	silent := false
@@ -66,9 +66,9 @@ func (r *replica) lastOverdueIndex(stored uint64) (last uint64) {
 		w := &r.logWrites[i]
 		switch {
 		case w.last == 0 || w.last > stored:
-		case w.behindTick == 0:
-			w.behindTick = r.ticks
-		case r.ticks-w.behindTick >= r.c.cfg.OverdueTicks:
+		case w.behindSince == 0:
+			w.behindSince = r.ticks
+		case r.ticks-w.behindSince >= r.c.cfg.OverdueTicks:
 			last = max(last, w.last)
 		}
 	}
@@ -107,9 +107,9 @@ func (r *replica) tryNextSuccessor(minMatch uint64) bool {
 	return to != 0
 }
 
-// handOver starts a leadership transfer and returns the chosen voter. Among the recently active voters that have the
-// log up to minMatch and are not in exclude, it chooses the one with the longest log. If there is none, it returns 0;
-// the second result is then true if a retry may succeed. A later Status shows the outcome of the transfer.
+// handOver starts a leadership transfer and returns the chosen voter. It considers the voters that are not in exclude.
+// Among those that are recently active, receive no snapshot and have the log up to minMatch, it chooses the one with
+// the longest log. If there is none, it returns 0, and retry is true if there were voters to consider.
 func (r *replica) handOver(
 	minMatch uint64, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, retry bool) {
@@ -154,9 +154,9 @@ func Voters(d *internalpb.Descriptor) (n int) {
 	return n
 }
 
-// HandOver starts to transfer the range's leadership and returns the chosen voter. Among the recently active voters
-// that are not in exclude, it chooses the one with the longest log. If there is none, it returns 0; the second result
-// is then true if a retry may succeed. A later Status shows the outcome of the transfer.
+// HandOver starts to transfer the range's leadership to the best voter that is not in exclude, and returns that voter.
+// If no voter is ready, it returns 0, and retry is true if one may be ready later. A later Status shows the outcome of
+// the transfer.
 func (c *Core) HandOver(
 	id proto.RangeID, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, retry bool) {

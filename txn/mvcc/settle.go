@@ -137,6 +137,7 @@ func (e *eval) forget(t *internalpb.ForgetRequest_Transaction) error {
 	if e.txnStart <= e.SafePoint { // no mark is needed any more (see writeMark)
 		e.drop(mark, o.size)
 	} else if e.discount(mark, o.size) > 0 { // 0 if the request lists the transaction twice
+		// Only garbage collection deletes a settled mark, never a write of the same group (see storage.Overlay.Apply).
 		e.writeMark(key, txnMark{committed: o.committed, settled: true})
 	}
 	return nil
