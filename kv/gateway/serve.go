@@ -63,8 +63,7 @@ func (r *Registrar) RegisterService(generated *grpc.ServiceDesc, server any) {
 			Handler: r.unary("/"+generated.ServiceName+"/"+m.MethodName, m.Handler)})
 	}
 	for _, s := range generated.Streams {
-		inner := s.Handler
-		s.Handler = r.stream("/"+generated.ServiceName+"/"+s.StreamName, inner)
+		s.Handler = r.stream("/"+generated.ServiceName+"/"+s.StreamName, s)
 		served.Streams = append(served.Streams, s)
 	}
 	r.server.RegisterService(&served, server)
@@ -88,13 +87,23 @@ func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamH
 	}
 }
 
-func (r *Registrar) stream(method string, handle grpc.StreamHandler) grpc.StreamHandler {
+func (r *Registrar) stream(method string, desc grpc.StreamDesc) grpc.StreamHandler {
 	return func(server any, ss grpc.ServerStream) error {
 		return r.do(ss, method, true, func(_ context.Context, w *wire) error {
-			return handle(server, w)
+			if !desc.ClientStreams {
+				return desc.Handler(server, singleRequest{w})
+			}
+			return desc.Handler(server, w)
 		})
 	}
 }
+
+// singleRequest is the stream of a call in which only the server sends many messages. The handler reads only once, so
+// gRPC would keep any further data from the client, without a charge, until the call ends.
+type singleRequest struct{ *wire }
+
+// RecvMsg implements grpc.ServerStream. It fails unless the client closes its side after the request.
+func (s singleRequest) RecvMsg(into any) error { return s.receiveSingle(into) }
 
 // errForeignListener means that the server does not use the listener of Control.Listen, which is a bug.
 var errForeignListener = errors.New("the connection does not come from admission's listener")

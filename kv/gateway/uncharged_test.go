@@ -7,10 +7,12 @@ import (
 	"net"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
 	gproto "google.golang.org/protobuf/proto"
@@ -57,12 +59,14 @@ func (c *rawConn) flush() {
 	}
 }
 
-func (c *rawConn) open(id uint32, method string) {
+func (c *rawConn) open(id uint32, method string) { c.openAs(id, method, "tenant1") }
+
+func (c *rawConn) openAs(id uint32, method, credential string) {
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
 	e.SetMaxDynamicTableSizeLimit(0)
 	for _, h := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", method}, {":authority", "x"},
-		{"content-type", "application/grpc"}, {"te", "trailers"}, {"authorization", "Bearer tenant1"}} {
+		{"content-type", "application/grpc"}, {"te", "trailers"}, {"authorization", "Bearer " + credential}} {
 		_ = e.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]})
 	}
 	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: b.Bytes(), EndHeaders: true})
@@ -177,6 +181,39 @@ func TestTinyFramesHoldNoMoreThanIsCharged(t *testing.T) {
 	if grown > charged {
 		t.Errorf("%d KiB of bodies hold %d MiB; %d MiB are charged", pipes*size>>10, grown>>20, charged>>20)
 	}
+}
+
+// gRPC keeps each unread frame together with its padding, which does not count towards the stream's window.
+func TestHealthWatchesHoldNoUnreadFrames(t *testing.T) {
+	const watches = 20
+	synctest.Test(t, func(t *testing.T) {
+		l := bufconn.Listen(4 << 10)
+		s := serveOn(t, l, func(c *admission.Config) { c.RequestsMax = 4096 })
+		conn, err := l.Dial()
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := s.rawOn(conn)
+		padding := make([]byte, 255)
+		before := heap()
+		for i := range uint32(watches) {
+			id := 2*i + 1
+			c.openAs(id, healthpb.Health_Watch_FullMethodName, "")
+			_ = c.WriteWindowUpdate(id, 100)
+			_ = c.WriteData(id, false, make([]byte, headerLength)) // an empty request
+			for range 830 {
+				_ = c.WriteDataPadded(id, false, make([]byte, 57), padding) // too long for gRPC to merge
+			}
+			for range 1000 {
+				_ = c.WriteDataPadded(id, false, []byte{0}, padding) // too few for gRPC to merge
+			}
+			c.flush()
+		}
+		time.Sleep(time.Hour)
+		if grown := int64(heap()) - int64(before); grown > watches*200<<10 {
+			t.Errorf("%d health watches without a credential hold %d KiB", watches, grown>>10)
+		}
+	})
 }
 
 func TestUnreadAnswersHoldNoLargerBuffers(t *testing.T) {

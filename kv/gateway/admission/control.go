@@ -42,7 +42,7 @@ const (
 	// pipeCallsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024
 	// calls in progress, and may cancel each once.
 	pipeCallsMax = 2 << 10
-	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers up to 64 KiB for each pipe,
+	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers unread data for each pipe,
 	// and this memory is not charged to any party. A client that is refused a pipe makes ordinary unary calls.
 	pipesMax = 2048
 	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close an idle pipe
