@@ -85,7 +85,7 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 type group struct {
 	writes   []*write
 	guards   []*Guard // guards of the writes, and of dropped writes that joined them (Latches.Abandon)
-	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups and lane.bytes
+	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups
 	chain    bool     // some of the writes touch the same keys
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
