@@ -191,7 +191,7 @@ func TestPipesOfOneTenantAreFew(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		if n := open.Load(); n != pipesMax/2 {
+		if n := open.Load(); n != tenantPipesMax {
 			t.Errorf("the tenant has %d pipes", n)
 		}
 		cancel()

@@ -42,9 +42,11 @@ const (
 	// pipeCallsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024
 	// calls in progress, and may cancel each once.
 	pipeCallsMax = 2 << 10
-	// pipesMax bounds the pipes of all tenants. The limit is needed because gRPC buffers unread data for each pipe,
-	// and this memory is not charged to any party. A client that is refused a pipe makes ordinary unary calls.
-	pipesMax = 2048
+	// pipesMax bounds the pipes of all tenants, and tenantPipesMax those of one. The limits are needed because gRPC
+	// buffers unread data for each pipe, up to 650 KiB in tiny frames, and this memory is not charged to any party. A
+	// client that is refused a pipe makes ordinary unary calls.
+	pipesMax       = 2048
+	tenantPipesMax = 256
 	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close an idle pipe
 	// before this time has passed.
 	PipeIdleMax = 5 * time.Minute
@@ -93,7 +95,8 @@ type Config struct {
 	Registerer prometheus.Registerer
 	// RequestsMax, ReceivedBytesMax, UnsentBytesMax and ConnectionsMax bound the resources of all tenants together:
 	// calls in progress, bytes of requests, bytes of answers not yet sent, and connections. ConnectionsMax also bounds
-	// the pipes, up to 2,048. One tenant gets at most half of each resource. Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
+	// the pipes, up to 2,048. One tenant gets at most half of each resource, and at most 256 pipes.
+	// Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
 	// Calls that wait for an advisory lock are counted apart from other calls, in two groups (see
 	// Share.WaitForLock). Each group may also have up to RequestsMax calls.
 	RequestsMax                      int

@@ -101,7 +101,7 @@ func (p *pool) take(by party, r resource, n int64) bool {
 	if h := p.held[by]; h != nil {
 		held = h[r]
 	}
-	if held+n > p.total[r]-p.used[r]-n {
+	if held+n > p.total[r]-p.used[r]-n || r == pipes && held+n > tenantPipesMax {
 		return false
 	}
 	p.addLocked(by, r, n)
