@@ -144,8 +144,8 @@ func (w *wire) charge(header [headerLength]byte) (n int, err error) {
 
 // readBody reads the n bytes of a message that has been charged.
 func (w *wire) readBody(n int) (mem.Buffer, error) {
-	// ReadMessageHeader copies into one buffer. gRPC's Read would keep each frame separately, and a
-	// frame of one byte takes about 40 bytes of memory.
+	// Despite its name, ReadMessageHeader reads any bytes, and into one buffer. gRPC's Read would keep each frame
+	// separately, and a frame of one byte takes about 40 bytes of memory.
 	body := buffers{}.Get(n)
 	if err := w.transport.ReadMessageHeader(*body); err != nil {
 		buffers{}.Put(body)
@@ -212,7 +212,8 @@ func notReceived(err error) error {
 // still reading the answer.
 const pieceBytes = 64 << 10
 
-// SendMsg implements grpc.ServerStream. It returns before the message is sent; the message stays charged until then.
+// SendMsg implements grpc.ServerStream. The message stays charged until it is sent. SendMsg waits for that only on a
+// pipe that is over its quota.
 func (w *wire) SendMsg(m any) error {
 	message, ok := m.(gproto.Message)
 	if !ok {
@@ -248,7 +249,7 @@ func (w *wire) SendMsg(m any) error {
 }
 
 // newOutgoing charges an answer of size bytes, and gets a buffer for it. A pipe is charged for the whole buffer: it can
-// queue over a thousand small messages, and each of their buffers has at least 4 KiB. Other answers may be refused, so
+// queue over a thousand small messages, and the pool rounds their buffers up. Other answers may be refused, so
 // they are charged before they get a buffer.
 func (w *wire) newOutgoing(size int) (*outgoing, error) {
 	if !w.share.Rule.OpensPipe {
@@ -258,16 +259,20 @@ func (w *wire) newOutgoing(size int) (*outgoing, error) {
 		}
 		return &outgoing{Answer: answer, whole: buffers{}.Get(max(size, bufferBytesMin))}, nil
 	}
-	var whole *[]byte
-	if size > 32<<10 {
-		// The pool's next size class is 1 MiB, and that charge could throttle the tenant.
-		whole = new(make([]byte, size))
+	out := &outgoing{unpooled: size > pipePooledBytesMax}
+	if out.unpooled {
+		out.whole = new(make([]byte, size))
 	} else {
-		whole = buffers{}.Get(max(size, bufferBytesMin))
+		out.whole = buffers{}.Get(max(size, bufferBytesMin))
 	}
-	answer, err := w.share.Answer(cap(*whole))
-	return &outgoing{Answer: answer, whole: whole}, err
+	var err error
+	out.Answer, err = w.share.Answer(cap(*out.whole))
+	return out, err
 }
+
+// pipePooledBytesMax is the largest message of a pipe that gets its buffer from the pool. The next size class of gRPC's
+// default pool is 1 MiB, and that charge could throttle the tenant.
+const pipePooledBytesMax = 32 << 10
 
 // pooledBytesMax is the largest size class of gRPC's pool. Above it, the pool returns any buffer that is large enough,
 // so a message could hold a buffer many times larger than the message's charge.
@@ -300,7 +305,8 @@ const bufferBytesMin = 2 << 10
 // progress: gRPC calls Put for each piece that it has written to the connection.
 type outgoing struct {
 	*admission.Answer
-	whole        *[]byte      // the buffer that holds all pieces; it comes from gRPC's pool
+	whole        *[]byte      // the buffer that holds all pieces
+	unpooled     bool         // whole is not from the pool, and must not go there
 	unsentPieces atomic.Int32 // pieces that gRPC has not given back yet
 
 	sent chan struct{} // unless nil, closed when gRPC has given back all pieces
@@ -334,7 +340,9 @@ func (o *outgoing) Put(*[]byte) {
 	if o.sent != nil {
 		close(o.sent)
 	}
-	buffers{}.Put(o.whole)
+	if !o.unpooled {
+		buffers{}.Put(o.whole)
+	}
 }
 
 // encodedMessage is a message that SendMsg has already encoded.
