@@ -66,18 +66,20 @@ func newRangeSplit(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			names := map[proto.TenantID]string{}
 			if tenant != "" {
 				t, err := cl.Admin().GetTenant(c.Context(), tenant)
 				if err != nil {
 					return err
 				}
-				key = keys.Plain(proto.TenantID(t.Id), key)
+				key, names[proto.TenantID(t.Id)] = keys.Plain(proto.TenantID(t.Id), key), tenant
 			}
 			at, err := cl.Admin().SplitRange(c.Context(), key)
 			if err != nil {
 				return err
 			}
-			return a.result(object{}.bytes("key", at), "a range begins at %s\n", quote(at))
+			return a.result(object{}.bytes("key", at), "a range begins at %s\n",
+				formatBound(at, "", names))
 		},
 	}
 	cmd.Flags().StringVar(&tenant, "tenant", "", "name of the tenant that owns the key")
