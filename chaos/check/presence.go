@@ -44,7 +44,7 @@ func checkPresence(name keyID, ops []*history.Op, c *storeClock, f *findings) {
 	sortBy(written, func(o *history.Op) uint64 { return o.Version })
 	for _, o := range ops {
 		if o.Kind == history.Peek && o.Type == history.OK {
-			p := peek{o, byValue[o.Result], lastAcknowledged(written, o.Invoke), unknown}
+			p := peek{o, byValue[o.Result], lastAcknowledged(written, o.Invoke), written, unknown}
 			p.check(name, c, f)
 		}
 	}
@@ -66,13 +66,17 @@ type peek struct {
 	read    *history.Op
 	writer  *history.Op   // the write of the value that was read; nil: none
 	newest  *history.Op   // the newest write acknowledged before the read began; nil: none
+	written []*history.Op // all acknowledged writes of the key
 	unknown []*history.Op // all writes of the key with an unknown outcome
 }
 
-// replacedByExpired tells whether a write of unknown outcome may have replaced the value and then expired before the
-// read. That would explain a read that found no value.
+// replacedByExpired tells whether another write may have replaced p.newest and then expired before the read. That would
+// explain a read that found no value. The other write has an unknown outcome, or its answer came late.
 func (p *peek) replacedByExpired(c *storeClock) bool {
-	return slices.ContainsFunc(p.unknown, func(w *history.Op) bool {
+	answeredLate := slices.ContainsFunc(p.written, func(w *history.Op) bool {
+		return w.Version > p.newest.Version && w.Invoke < p.read.Return && expiry(w) <= c.latest(p.read)
+	})
+	return answeredLate || slices.ContainsFunc(p.unknown, func(w *history.Op) bool {
 		return w.Invoke < p.read.Return && c.earliest(w)+w.TTLMs <= c.latest(p.read)
 	})
 }
