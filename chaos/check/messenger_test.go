@@ -198,6 +198,25 @@ func TestPresenceAfterUnknownWrites(t *testing.T) {
 	}
 }
 
+// A write whose answer came after a read may have replaced a value, and may have expired before that read.
+func TestPresenceDuringLateAnswer(t *testing.T) {
+	for ttl, anomaly := range map[int64]bool{10: false, 1000: true} {
+		ops := []history.Op{
+			{Kind: history.Touch, Key: "p", Arg: "a", TTLMs: 500, Version: ms(1000)},
+			{Kind: history.Touch, Key: "p", Arg: "b", TTLMs: ttl, Version: ms(1010)},
+			{Kind: history.Peek, Key: "p"},
+			{Kind: history.Write, Key: "k", Arg: "1", Version: ms(1110)},
+		}
+		for i := range ops {
+			ops[i].Invoke, ops[i].Return, ops[i].Type = int64(i)*10, int64(i)*10+9, history.OK
+		}
+		ops[1].Return = 100
+		if v := check.NewPresence().Check(ops); (v.Outcome != check.Pass) != anomaly {
+			t.Errorf("the write with the late answer lives for %d ms: %v", ttl, v.Err())
+		}
+	}
+}
+
 func TestPresence(t *testing.T) {
 	if v := check.NewPresence().Check(presences()); v.Outcome != check.Pass || v.Ops != 6 {
 		t.Fatal(v.Ops, v.Err())
