@@ -16,7 +16,7 @@ import (
 )
 
 // windowBytes is the number of bytes that a client may send on a stream before the call is admitted. For a longer
-// message, wire.readBody enlarges gRPC's flow control window.
+// message, wire.readMessage enlarges gRPC's flow control window.
 const windowBytes = 64 << 10
 
 // ServerOptions returns the options that a gRPC server needs for NewRegistrar. Its connections must come from

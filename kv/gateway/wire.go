@@ -41,7 +41,7 @@ type wire struct {
 	transport transport
 	share     *admission.Share
 	shapes    *shapes
-	arrived   time.Time // when RecvMsg read the newest header; see pipe.WithArrival
+	arrived   time.Time // when readMessage read the newest header; see pipe.WithArrival
 }
 
 func newWire(
@@ -61,64 +61,37 @@ func newWire(
 // Context implements grpc.ServerStream.
 func (w *wire) Context() context.Context { return w.ctx }
 
-// receiveSingle reads the only message of a call. It fails if another message follows.
+// receiveSingle reads the only message of a call. It fails if another message follows, or if the client has not closed
+// its side of the stream within admission.ReceiveTimeout.
 func (w *wire) receiveSingle(into any) error {
-	encoded, err := w.readSingle()
-	if err != nil {
+	timer := w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
+	defer timer.Stop()
+	encoded, err := w.readMessage()
+	if errors.Is(err, io.EOF) {
+		return notReceived(err)
+	} else if err != nil {
 		return err
 	}
 	defer encoded.Free()
+	var next [headerLength]byte
+	if err := w.transport.ReadMessageHeader(next[:]); err == nil {
+		return status.Error(codes.InvalidArgument, "the call has more than one message")
+	} else if !errors.Is(err, io.EOF) {
+		return notReceived(err)
+	}
+	timer.Stop() // decode may wait for a turn, which is not the client's delay
 	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
-// readSingle charges and reads the only message of a call, without decoding it.
-func (w *wire) readSingle() (encoded mem.Buffer, err error) {
-	defer w.endAfter(admission.ReceiveTimeout, "the request did not arrive").Stop()
-	var header [headerLength]byte
-	if err := w.transport.ReadMessageHeader(header[:]); err != nil {
-		return nil, notReceived(err)
-	}
-	n, err := w.charge(header)
-	if err != nil {
-		return nil, err
-	}
-	if encoded, err = w.readBody(n); err != nil {
-		return nil, err
-	}
-	switch err = w.transport.ReadMessageHeader(header[:]); {
-	case errors.Is(err, io.EOF):
-		return encoded, nil
-	case err == nil:
-		err = status.Error(codes.InvalidArgument, "the call has more than one message")
-	default:
-		err = notReceived(err)
-	}
-	encoded.Free()
-	return nil, err
-}
-
-// RecvMsg implements grpc.ServerStream. Once a message has been charged, its body must arrive within
-// admission.ReceiveTimeout. On a pipe, the header must arrive within admission.PipeIdleMax; other streams have no such
-// limit. RecvMsg first releases the charge of the previous message, so the handler must be done with that message.
+// RecvMsg implements grpc.ServerStream. It first releases the charge of the previous message, so the handler must be
+// done with that message. A pipe ends if RecvMsg takes longer than admission.PipeIdleMax. Other streams may stay idle
+// for any time.
 func (w *wire) RecvMsg(into any) error {
 	w.share.ReleaseRequest()
 	if w.share.Rule.OpensPipe {
 		defer w.endAfter(admission.PipeIdleMax, "no call arrived").Stop()
 	}
-	var header [headerLength]byte
-	if err := w.transport.ReadMessageHeader(header[:]); errors.Is(err, io.EOF) {
-		return io.EOF
-	} else if err != nil {
-		return notReceived(err)
-	}
-	w.arrived = time.Now()
-	n, err := w.charge(header)
-	if err != nil {
-		return err
-	}
-	timer := w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
-	encoded, err := w.readBody(n)
-	timer.Stop()
+	encoded, err := w.readMessage()
 	if err != nil {
 		return err
 	}
@@ -126,27 +99,38 @@ func (w *wire) RecvMsg(into any) error {
 	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
-// headerLength is the length of the header of a message: a byte that tells whether the message is compressed, and
-// four bytes with its length.
+// headerLength is the length of a message's header: one byte that is 0 for an uncompressed message, and four bytes with
+// the length of the body.
 const headerLength = 5
 
-// charge charges the message that has the given header, and returns the length of its body. On a pipe, it may wait.
-func (w *wire) charge(header [headerLength]byte) (n int, err error) {
+// readMessage reads the header of the next message, charges the message, and reads its body. On a pipe, it may wait for
+// the charge. Once charged, the body must arrive within admission.ReceiveTimeout. readMessage returns io.EOF if the
+// client has closed its side of the stream instead of sending a header.
+func (w *wire) readMessage() (mem.Buffer, error) {
+	var header [headerLength]byte
+	err := w.transport.ReadMessageHeader(header[:])
+	if errors.Is(err, io.EOF) {
+		return nil, io.EOF
+	} else if err != nil {
+		return nil, notReceived(err)
+	}
+	w.arrived = time.Now()
 	if header[0] != 0 {
-		return 0, status.Error(codes.Unimplemented, "compressed requests are not supported")
+		return nil, status.Error(codes.Unimplemented, "compressed requests are not supported")
 	}
-	n = int(binary.BigEndian.Uint32(header[1:]))
+	size := int(binary.BigEndian.Uint32(header[1:]))
 	if w.share.Rule.OpensPipe {
-		return n, w.share.ReceiveCalls(w.ctx, n)
+		err = w.share.ReceiveCalls(w.ctx, size)
+	} else {
+		err = w.share.Receive(size)
 	}
-	return n, w.share.Receive(n)
-}
-
-// readBody reads the n bytes of a message that has been charged.
-func (w *wire) readBody(n int) (mem.Buffer, error) {
-	// Despite its name, ReadMessageHeader reads any bytes, and into one buffer. gRPC's Read would keep each frame
-	// separately, and a frame of one byte takes about 40 bytes of memory.
-	body := buffers{}.Get(n)
+	if err != nil {
+		return nil, err
+	}
+	defer w.endAfter(admission.ReceiveTimeout, "the request did not arrive").Stop()
+	// Despite its name, ReadMessageHeader can read any bytes, and it fills a single buffer. gRPC's Read would keep each
+	// frame separately, and a frame of one byte takes about 40 bytes of memory.
+	body := buffers{}.Get(size)
 	if err := w.transport.ReadMessageHeader(*body); err != nil {
 		buffers{}.Put(body)
 		return nil, notReceived(err)
