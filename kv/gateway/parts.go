@@ -1,10 +1,13 @@
 package gateway
 
 import (
-	"sync"
-
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/vipkv/vipkv/proto/invariant"
 )
 
 // shape says which fields of a message have parts, by field number. A part is a nested message or an element of a list.
@@ -16,24 +19,28 @@ type shapeField struct {
 	inner shape // the shape of a nested message; nil for other fields
 }
 
-// shapes caches the shapes of requests, by descriptor.
-type shapes struct{ sync.Map }
+// shapes holds the shape of each request type. It does not change once all services are registered.
+type shapes map[protoreflect.MessageDescriptor]shape
 
-func (k *shapes) of(m protoreflect.MessageDescriptor) shape {
-	if known, ok := k.Load(m); ok {
-		return known.(shape)
+// addService adds the shapes of the requests of the service with this full name.
+func (s shapes) addService(name string) {
+	found, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name))
+	service, ok := found.(protoreflect.ServiceDescriptor)
+	if !ok {
+		invariant.Broken("service %s has no protobuf descriptor", name)
 	}
-	s := newShape(m)
-	k.Store(m, s)
-	return s
+	for i := range service.Methods().Len() {
+		request := service.Methods().Get(i).Input()
+		s[request] = newShape(request)
+	}
 }
 
 // newShape builds the shape of a message type. It would never return for a recursive message type. TestPartsOfRequests
 // checks that no request type is recursive.
-func newShape(of protoreflect.MessageDescriptor) shape {
+func newShape(message protoreflect.MessageDescriptor) shape {
 	s := shape{} // never nil, even for a message without fields
-	for i := range of.Fields().Len() {
-		f := of.Fields().Get(i)
+	for i := range message.Fields().Len() {
+		f := message.Fields().Get(i)
 		for len(s) <= int(f.Number()) {
 			s = append(s, shapeField{})
 		}
@@ -49,43 +56,44 @@ func newShape(of protoreflect.MessageDescriptor) shape {
 // countParts counts the messages and the elements of lists in an encoded message. Decoding allocates memory for each of
 // these parts, however short the part is on the wire. Like the decoder, countParts stops at the first malformed field.
 //
-// ok is false if the message has a group, a wire type that proto3 does not use. Such a message must not be decoded.
-// The decoder skips nested groups by recursion, so each byte could add over a hundred bytes to the goroutine's stack.
-func countParts(encoded []byte, of shape) (n int, ok bool) {
+// countParts fails if the message has a group, a wire type that proto3 does not use. Such a message must not be
+// decoded: the decoder skips nested groups by recursion, so each byte could add over a hundred bytes to the stack.
+func countParts(encoded []byte, fields shape) (n int, err error) {
 	for len(encoded) > 0 {
-		number, kind, tag := protowire.ConsumeTag(encoded)
-		if tag < 0 {
-			return n, true
+		number, kind, tagBytes := protowire.ConsumeTag(encoded)
+		if tagBytes < 0 {
+			return n, nil
 		}
 		if kind == protowire.StartGroupType {
-			return n, false
+			return n, status.Error(codes.InvalidArgument,
+				"the request has a group; proto3 has no groups")
 		}
-		encoded = encoded[tag:]
+		encoded = encoded[tagBytes:]
 		if kind != protowire.BytesType {
 			size := protowire.ConsumeFieldValue(number, kind, encoded)
 			if size < 0 {
-				return n, true
+				return n, nil
 			}
 			encoded = encoded[size:]
 			continue
 		}
 		value, size := protowire.ConsumeBytes(encoded)
 		if size < 0 {
-			return n, true
+			return n, nil
 		}
 		encoded = encoded[size:]
-		if int(number) >= len(of) {
+		if int(number) >= len(fields) {
 			continue
 		}
-		if inner := of[number].inner; inner != nil {
-			nested, ok := countParts(value, inner)
-			if !ok {
-				return n, false
+		if inner := fields[number].inner; inner != nil {
+			nested, err := countParts(value, inner)
+			if err != nil {
+				return n, err
 			}
 			n += 1 + nested
-		} else if of[number].list {
+		} else if fields[number].list {
 			n++
 		}
 	}
-	return n, true
+	return n, nil
 }

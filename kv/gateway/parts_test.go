@@ -128,7 +128,7 @@ func TestCountParts(t *testing.T) {
 			t.Fatal(err)
 		}
 		of := newShape(c.message.ProtoReflect().Descriptor())
-		if n, ok := countParts(encoded, of); n != c.want || !ok {
+		if n, err := countParts(encoded, of); n != c.want || err != nil {
 			t.Errorf("%v has %d parts, want %d", c.message, n, c.want)
 		}
 		if n, _ := countParts(append(encoded, 0xff), of); n != c.want {

@@ -31,7 +31,7 @@ func (r *Registrar) servePiped(
 			if err != nil {
 				return err
 			}
-			err = decode(ctx, s, &r.shapes, q.Request, into)
+			err = decode(ctx, s, r.shapes, q.Request, into)
 			q.Request = nil // frees its memory
 			if err != nil {
 				return err

@@ -32,7 +32,7 @@ func ServerOptions() []grpc.ServerOption {
 // message is read. NewRegistrar also adds the Pipe service, through which clients can call any unary method of these
 // services.
 func NewRegistrar(c *admission.Control, s grpc.ServiceRegistrar) *Registrar {
-	r := &Registrar{server: s, control: c}
+	r := &Registrar{server: s, control: c, shapes: shapes{}}
 	r.pipes = pipe.NewServer(r.servePiped)
 	vipkvpb.RegisterPipeServer(r, r.pipes)
 	return r
@@ -56,6 +56,7 @@ func (r *Registrar) Drain() { r.pipes.Drain() }
 // handlers read the messages themselves. Clients see no difference.
 func (r *Registrar) RegisterService(generated *grpc.ServiceDesc, server any) {
 	r.methods.RegisterService(generated, server)
+	r.shapes.addService(generated.ServiceName)
 	served := *generated
 	served.Methods, served.Streams = nil, nil
 	for _, m := range generated.Methods {
@@ -119,7 +120,7 @@ func (r *Registrar) do(
 	call.Stream = stream
 	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
-		w, err := newWire(ctx, ss, s, &r.shapes)
+		w, err := newWire(ctx, ss, s, r.shapes)
 		if err != nil {
 			return err
 		}

@@ -40,12 +40,12 @@ type wire struct {
 	ctx       context.Context
 	transport transport
 	share     *admission.Share
-	shapes    *shapes
+	shapes    shapes
 	arrived   time.Time // when readMessage read the newest header; see pipe.WithArrival
 }
 
 func newWire(
-	ctx context.Context, ss grpc.ServerStream, s *admission.Share, known *shapes,
+	ctx context.Context, ss grpc.ServerStream, s *admission.Share, known shapes,
 ) (*wire, error) {
 	t, ok := grpc.ServerTransportStreamFromContext(ctx).(transport)
 	if !ok {
@@ -138,26 +138,20 @@ func (w *wire) readMessage() (mem.Buffer, error) {
 	return mem.NewBuffer(body, buffers{}), nil
 }
 
-// decode decodes a message that is charged to s. A large message first waits for its turn (Share.WaitForTurn).
+// decode decodes a message that is charged to s. A large message may first have to wait (Share.ChargeDecoding).
 func decode(
-	ctx context.Context, s *admission.Share, known *shapes, encoded []byte, into any,
+	ctx context.Context, s *admission.Share, known shapes, encoded []byte, into any,
 ) error {
 	message, ok := into.(gproto.Message)
 	if !ok {
 		return fmt.Errorf("a request is a %T, not a message", into)
 	}
-	// Counting the parts of a large message is expensive, so wait for a turn before counting.
-	if err := s.WaitForTurn(ctx, 0); err != nil {
-		return err
-	}
-	parts, ok := countParts(encoded, known.of(message.ProtoReflect().Descriptor()))
+	requestShape, ok := known[message.ProtoReflect().Descriptor()]
 	if !ok {
-		return status.Error(codes.InvalidArgument, "the request has a group; proto3 has no groups")
+		return fmt.Errorf("%T is not a request of a registered service", into)
 	}
-	if err := s.WaitForTurn(ctx, parts); err != nil {
-		return err
-	}
-	if err := s.ChargeDecoding(parts); err != nil {
+	err := s.ChargeDecoding(ctx, func() (int, error) { return countParts(encoded, requestShape) })
+	if err != nil {
 		return err
 	}
 	// Discard unknown fields. Some decoded data outlives the charge of its message: the calls in a message on a pipe,
@@ -215,7 +209,7 @@ func (w *wire) SendMsg(m any) error {
 		return fmt.Errorf("encode an answer: %w", err)
 	}
 	// The messages of a pipe are never refused. So while the party is over its quota, a pipe sends one at a time.
-	if w.share.Rule.OpensPipe && answer.OverQuota() {
+	if w.share.Rule.OpensPipe && answer.OverQuota {
 		out.sent = make(chan struct{})
 	}
 	err = w.ServerStream.SendMsg(out.split(encoded))

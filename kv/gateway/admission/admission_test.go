@@ -456,7 +456,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 			go func() {
 				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: tenant}
 				err := c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
-					if err := errors.Join(s.Receive(size), s.WaitForTurn(ctx, 0)); err != nil {
+					if err := errors.Join(s.Receive(size), s.ChargeDecoding(ctx, parts(0))); err != nil {
 						return err
 					}
 					begun[tenant].Add(1)
@@ -494,7 +494,7 @@ func TestRequestsWithManyPartsTakeTurns(t *testing.T) {
 			go func() {
 				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: "tenant 1"}
 				_ = c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
-					err := errors.Join(s.Receive(size), s.WaitForTurn(ctx, 0), s.WaitForTurn(ctx, largeParts))
+					err := errors.Join(s.Receive(size), s.ChargeDecoding(ctx, parts(largeParts)))
 					if err == nil {
 						begun.Add(1)
 					}
@@ -512,3 +512,6 @@ func TestRequestsWithManyPartsTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+// parts returns the argument of Share.ChargeDecoding for a message with n parts.
+func parts(n int) func() (int, error) { return func() (int, error) { return n, nil } }

@@ -5,30 +5,53 @@ import "time"
 // Answer is an encoded answer that is not completely sent yet. Its bytes are charged to the party of the call until
 // it is sent or its connection ends.
 type Answer struct {
+	// OverQuota is true if the answer is a pipe's message that did not fit into its party's quota. The pipe must then
+	// send no other message until this one is sent.
+	OverQuota bool
+
 	owner
 	bytes        int64
 	resource     resource // unsent or overdraft
 	conn         *Connection
-	lastProgress time.Time // when a part of it was last sent; guarded by conn.mu
+	lastProgress time.Time // when some of its bytes were last sent; guarded by conn.mu
 }
 
-// register attaches the answer, which is already charged, to its connection. If the connection has already ended,
-// register releases the charge.
-func (a *Answer) register() {
+// Answer charges an answer of n bytes. If the party's quota does not allow it, the answer to a read is refused; the
+// answer to a write is always sent (I2).
+//
+// A pipe's message is always sent too. If it does not fit into the quota, it is charged as an overdraft, which takes
+// nothing from the quotas of other parties. Each pipe has at most one such message (Answer.OverQuota).
+func (s *Share) Answer(n int) (*Answer, error) {
+	if s.predicted {
+		s.pool.observeAnswer(s.party, n)
+		s.predicted = false
+	}
+	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, conn: s.call.From,
+		resource: unsent}
+	switch more := a.bytes - s.answerCharge; {
+	case s.Rule.OpensPipe:
+		if !a.pool.take(a.party, unsent, more) {
+			a.OverQuota, a.resource = true, overdraft
+			a.pool.add(a.party, overdraft, more)
+		}
+	case s.Rule.Writes:
+		a.pool.add(a.party, unsent, more)
+	case !a.pool.take(a.party, unsent, more):
+		return nil, s.control.throttled(unsent)
+	}
+	s.answerCharge = 0
+	s.sentBytes += n
 	a.conn.mu.Lock()
 	a.lastProgress, a.conn.mu.answers[a] = time.Now(), struct{}{}
-	ended := a.conn.mu.closed
+	closed := a.conn.mu.closed
 	a.conn.mu.Unlock()
-	if ended {
+	if closed { // Connection.Close has already released the other answers
 		a.Release()
 	}
+	return a, nil
 }
 
-// OverQuota reports whether the answer is a pipe's message that did not fit into its party's quota. The pipe must then
-// send no other message until this one is sent.
-func (a *Answer) OverQuota() bool { return a.resource == overdraft }
-
-// PartSent records that a part of the answer was sent.
+// PartSent records that some of the answer's bytes were sent.
 func (a *Answer) PartSent() {
 	a.conn.mu.Lock()
 	defer a.conn.mu.Unlock()

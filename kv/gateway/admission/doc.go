@@ -18,8 +18,8 @@
 //     cached.
 //  3. Package authz decides whether the caller's role may call the method.
 //  4. The call takes a slot in its party's pool.
-//  5. Share.Receive charges the request before it is read. If the request is large, Share.WaitForTurn waits for the
-//     party's other large requests. Share.ChargeDecoding charges the memory needed to decode it.
+//  5. Share.Receive charges the request before it is read. Share.ChargeDecoding then charges the memory needed to
+//     decode it. If the request is large, it first waits for the party's other large requests.
 //  6. After the call has executed, Share.Answer charges the answer until it is sent.
 //  7. Do releases the slot and the request's charge, logs administrative calls, and updates the metrics. It removes
 //     internal details from the error that the caller gets.

@@ -28,7 +28,7 @@ type Share struct {
 	holdsSlot     bool     // the call holds a slot
 	slot          resource // the kind of slot: slots, pipes, firstLocks or furtherLocks
 	requestCharge int64    // bytes charged for the newest message received
-	holdsTurn     bool     // the call holds one of its party's turns (see WaitForTurn)
+	holdsTurn     bool     // the call holds one of its party's turns (see takeTurn)
 
 	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
 	answerCharge int64 // bytes charged by Expect, until the answer is ready
@@ -206,28 +206,24 @@ func (s *Share) recheckCredential(ctx context.Context) error {
 	return err
 }
 
-// WaitForTurn must be called before a message is processed. Each party may have only largeRequestsMax large messages in
-// progress, so for a large message WaitForTurn blocks until the party is below that limit. The call then holds a turn
-// until the message's charge is released. Messages on a pipe need no turn.
+// ChargeDecoding charges the extra memory for decoding the newest message. countParts returns the number of the
+// message's parts (nested messages and list elements). The encoded size does not cover that memory: an empty part has
+// only two bytes on the wire. The charge is released together with the message's charge.
 //
-// parts is the number of the message's parts (see partBytes). A caller that has not counted them yet passes 0, and
-// calls WaitForTurn again once it has the count.
-func (s *Share) WaitForTurn(ctx context.Context, parts int) error {
-	large := s.requestCharge >= largeBytes || parts >= largeParts
-	if !large || s.holdsTurn || s.Rule.OpensPipe {
-		return nil
+// If the message is large, ChargeDecoding first waits for a turn (see takeTurn).
+func (s *Share) ChargeDecoding(ctx context.Context, countParts func() (int, error)) error {
+	if s.requestCharge >= largeBytes { // even counting the parts is expensive
+		if err := s.takeTurn(ctx); err != nil {
+			return err
+		}
 	}
-	if err := s.control.turns.Acquire(ctx, s.party); err != nil {
-		return fmt.Errorf("wait for other large requests of the caller: %w", err)
+	parts, err := countParts()
+	if err == nil && parts >= largeParts {
+		err = s.takeTurn(ctx)
 	}
-	s.holdsTurn = true
-	return nil
-}
-
-// ChargeDecoding charges the extra memory for decoding a message with this many parts (nested messages and list
-// elements). The encoded size does not cover that memory: an empty part has only two bytes on the wire. The charge is
-// released together with the message's charge.
-func (s *Share) ChargeDecoding(parts int) error {
+	if err != nil {
+		return err
+	}
 	if s.Rule.OpensPipe { // charged by ReceiveCalls
 		if parts > pipeCallsMax {
 			return rpcerr.TooLarge("calls of a message", parts, pipeCallsMax)
@@ -242,6 +238,19 @@ func (s *Share) ChargeDecoding(parts int) error {
 		return s.control.throttled(received)
 	}
 	s.requestCharge += n
+	return nil
+}
+
+// takeTurn blocks until fewer than largeRequestsMax large messages of the party are in progress. The call then holds a
+// turn until the message's charge is released. Messages on a pipe need no turn.
+func (s *Share) takeTurn(ctx context.Context) error {
+	if s.holdsTurn || s.Rule.OpensPipe {
+		return nil
+	}
+	if err := s.control.turns.Acquire(ctx, s.party); err != nil {
+		return fmt.Errorf("wait for other large requests of the caller: %w", err)
+	}
+	s.holdsTurn = true
 	return nil
 }
 
@@ -277,33 +286,4 @@ func (s *Share) ExpectPredicted() error {
 func (s *Share) ExpectPage(n int) (int, error) {
 	n = min(n, max(pageBytesMin, int(s.pool.room(s.party, unsent)/pagesAtATime)))
 	return n, s.Expect(n)
-}
-
-// Answer charges an answer of n bytes. If the party's quota does not allow it, the answer to a read is refused; the
-// answer to a write is always sent (I2).
-//
-// A pipe's message is always sent too. If it does not fit into the quota, it is charged as an overdraft, which takes
-// nothing from the quotas of other parties. Each pipe has at most one such message (Answer.OverQuota).
-func (s *Share) Answer(n int) (*Answer, error) {
-	if s.predicted {
-		s.pool.observeAnswer(s.party, n)
-		s.predicted = false
-	}
-	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, conn: s.call.From,
-		resource: unsent}
-	switch more := a.bytes - s.answerCharge; {
-	case s.Rule.OpensPipe:
-		if !a.pool.take(a.party, unsent, more) {
-			a.resource = overdraft
-			a.pool.add(a.party, overdraft, more)
-		}
-	case s.Rule.Writes:
-		a.pool.add(a.party, unsent, more)
-	case !a.pool.take(a.party, unsent, more):
-		return nil, s.control.throttled(unsent)
-	}
-	s.answerCharge = 0
-	a.register()
-	s.sentBytes += n
-	return a, nil
 }
