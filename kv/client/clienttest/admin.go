@@ -31,11 +31,7 @@ func (n *adminServer) CreateTenant(ctx context.Context, r *vipkvpb.CreateTenantR
 }
 
 func (n *adminServer) GetTenant(ctx context.Context, r *vipkvpb.GetTenantRequest) (res *vipkvpb.Tenant, err error) {
-	err = n.asAdmin(ctx, func(s *store) error {
-		t := s.tenants[r.Name]
-		if t == nil {
-			return status.Error(codes.NotFound, "no such tenant")
-		}
+	err = n.withTenant(ctx, r.Name, func(_ *store, t *tenant) error {
 		res = proto.CloneOf(t.pb)
 		return nil
 	})
@@ -57,8 +53,8 @@ func (n *adminServer) ListTenants(ctx context.Context, _ *vipkvpb.ListTenantsReq
 }
 
 // withTenant is like asAdmin, but also looks up the named tenant and passes it to f. It returns NotFound if there is no
-// such tenant. The credential methods below use it, so this fake cannot manage admin credentials, which belong to no
-// tenant.
+// such tenant. The credential methods below all use withTenant, so this fake supports only tenants' credentials and not
+// admin credentials.
 func (n *adminServer) withTenant(
 	ctx context.Context, name string, f func(s *store, t *tenant) error,
 ) error {
@@ -123,7 +119,8 @@ func (n *adminServer) SuspendTenant(ctx context.Context, r *vipkvpb.SuspendTenan
 	return res, err
 }
 
-// DeleteTenant marks the tenant as being deleted. In this fake, the deletion never completes.
+// DeleteTenant marks the tenant as being deleted. In this fake, the deletion never completes, and the reported progress
+// is made up.
 func (n *adminServer) DeleteTenant(ctx context.Context, r *vipkvpb.DeleteTenantRequest) (
 	res *vipkvpb.Tenant, err error,
 ) {
@@ -136,6 +133,7 @@ func (n *adminServer) DeleteTenant(ctx context.Context, r *vipkvpb.DeleteTenantR
 	return res, err
 }
 
+// nodes describes all nodes. Cluster.mu must be held.
 func (n *adminServer) nodes() (out []*vipkvpb.Node) {
 	for i, addr := range n.c.addrs {
 		state := vipkvpb.NodeState_NODE_STATE_LIVE
@@ -165,7 +163,8 @@ func (n *adminServer) ListRanges(ctx context.Context, r *vipkvpb.ListRangesReque
 		res = &vipkvpb.ListRangesResponse{}
 		if len(r.After) == 0 {
 			res.Ranges = []*vipkvpb.RangeInfo{{
-				Id: 2, Start: []byte{0, 0, 0, 1}, EpochVersion: 1, LeaderStore: uint64(n.c.mu.leader + 1)}}
+				Id: rangeID, Start: []byte{0, 0, 0, 1}, EpochVersion: 1,
+				LeaderStore: uint64(n.c.mu.leader + 1)}}
 		}
 		return nil
 	})

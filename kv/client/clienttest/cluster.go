@@ -20,31 +20,34 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Call is one attempt that reached a node.
+// rangeID is the id of the cluster's only range.
+const rangeID = 2
+
+// Call is one RPC that reached a node. Each retry by a client is a separate Call.
 type Call struct {
 	Node      int    // index into Endpoints
 	Method    string // Put, Append, Locate, ...
 	RequestID string // the raw bytes of the id; empty if the request has none
 	Request   any
-	Piped     bool // it arrived on a shared gRPC stream (package pipe)
+	Piped     bool // the call arrived on a shared gRPC stream (package pipe)
 }
 
-// Fault intercepts a call. If it returns an error, the caller gets that error. A Fault that waits for ctx makes the
-// call hang.
+// Fault intercepts a call. If it returns an error, the caller gets that error. To make a call hang, a Fault can block
+// until ctx ends.
 type Fault func(ctx context.Context, c Call) error
 
 // Cluster is several nodes that share one in-memory store.
 type Cluster struct {
 	tb        testing.TB
-	plaintext bool
-	unary     bool // the nodes do not offer the Pipe service
-	addrs     []string
+	plaintext bool     // the nodes use no TLS
+	unary     bool     // the nodes do not offer the Pipe service
+	addrs     []string // by node
 
 	mu struct {
 		sync.Mutex
 		servers []*server // by node; nil: stopped
 		leader  int       // index of the node that leads the only range
-		forward bool      // followers execute calls instead of answering NotLeader
+		forward bool      // the other nodes execute calls too, instead of answering NotLeader
 		before  Fault     // see Before
 		after   Fault     // see After
 		calls   []Call    // all calls so far
@@ -78,7 +81,8 @@ func StartPlaintext(tb testing.TB, n int) *Cluster {
 	return start(&Cluster{tb: tb, plaintext: true}, n)
 }
 
-// StartUnary is like Start, but the nodes do not offer the Pipe service, like nodes of earlier versions.
+// StartUnary is like Start, but the nodes accept only unary RPCs. Like nodes of earlier versions, they lack the Pipe
+// service, which carries many calls on one gRPC stream.
 func StartUnary(tb testing.TB, n int) *Cluster {
 	tb.Helper()
 	return start(&Cluster{tb: tb, unary: true}, n)
@@ -143,8 +147,8 @@ func (c *Cluster) StartNode(i int) {
 	go s.Serve(l) // ends with StopNode
 }
 
-// Lead makes node i the leader. If forward is false, the other nodes answer NotLeader to all calls except Locate and
-// those of the Admin service.
+// Lead makes node i the leader. If forward is true, the other nodes execute calls too. If forward is false, they answer
+// NotLeader to all calls except Locate and those of the Admin service.
 func (c *Cluster) Lead(i int, forward bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,12 +205,12 @@ func (c *Cluster) Tenant(name string) string {
 	return credential
 }
 
-// interceptor returns the interceptor of node i. It records each call, runs the Faults, and answers NotLeader if Lead
-// has asked for that.
+// interceptor returns the interceptor of node i. It records each call, runs the Faults, and answers NotLeader if node i
+// is not the leader and forwarding is off (see Lead).
 func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
 		call := Call{Node: i, Method: info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:], Request: req}
-		if carrier, _ := grpc.Method(ctx); carrier == vipkvpb.Pipe_Connect_FullMethodName {
+		if outerMethod, _ := grpc.Method(ctx); outerMethod == vipkvpb.Pipe_Connect_FullMethodName {
 			call.Piped = true
 		}
 		if r, ok := req.(interface{ GetRequestId() *vipkvpb.RequestId }); ok {
@@ -217,7 +221,7 @@ func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 		before, after := c.mu.before, c.mu.after
 		refuse := !c.mu.forward && i != c.mu.leader && call.Method != "Locate" &&
 			!strings.Contains(info.FullMethod, "Admin")
-		hint := c.addrs[c.mu.leader]
+		leaderAddr := c.addrs[c.mu.leader]
 		c.mu.Unlock()
 		if before != nil {
 			if err := before(ctx, call); err != nil {
@@ -226,7 +230,7 @@ func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 		}
 		if refuse {
 			return nil, rpcerr.Encode(&rpcerr.NotLeaderError{
-				NotLeader: &vipkvpb.NotLeader{RangeId: 2, LeaderEndpoint: hint}})
+				NotLeader: &vipkvpb.NotLeader{RangeId: rangeID, LeaderEndpoint: leaderAddr}})
 		}
 		res, err := h(ctx, req)
 		if after != nil {

@@ -25,6 +25,7 @@ func (n *kvServer) Commit(ctx context.Context, r *vipkvpb.CommitRequest) (res *v
 	return res, err
 }
 
+// commit checks the conditions and appends of a Commit, and then makes all its changes at one timestamp.
 func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
 	if res := t.appendedBefore(r); res != nil {
 		return res, nil
@@ -110,12 +111,14 @@ func (t *tenant) appendedBefore(r *vipkvpb.CommitRequest) *vipkvpb.CommitRespons
 	return res
 }
 
+// conflict returns the error for a refused append, with the current state of the stream.
 func (t *tenant) conflict(r *vipkvpb.AppendRequest, reason string) *rpcerr.StreamConflictError {
 	h := t.streams[string(r.Stream)].head()
 	return &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{
 		LastSeq: h.LastSeq, Epoch: h.Epoch, Reason: reason, Stream: r.Stream}}
 }
 
+// appendRecords checks and executes one append. For a duplicate it returns the original answer.
 func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	if dup, err := t.checkAppend(r); err != nil || dup != nil {
 		return dup, err
@@ -127,9 +130,11 @@ func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.Appe
 // as a duplicate. It returns nil, nil if the records may be appended.
 func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	if len(r.Records) == 0 || len(r.Stream) == 0 {
-		return nil, rpcerr.Invalid("records", "none")
+		return nil, rpcerr.Invalid("records", "no records or no stream name given")
 	}
 	st := t.streams[string(r.Stream)]
+	// Either none of the records is stored yet, or all are stored in the same order and with the same bodies. Any other
+	// overlap is a conflict. first is the stored copy of the first record, or nil.
 	h, first := st.head(), st.find(r.Records[0].ClientId)
 	for i, rec := range r.Records {
 		known := st.find(rec.ClientId)
@@ -158,6 +163,7 @@ func (s *stream) find(clientID string) *vipkvpb.Record {
 	return s.byID[clientID]
 }
 
+// append stores the records without any checks. It creates the stream if necessary.
 func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.AppendResponse {
 	st := t.streams[string(r.Stream)]
 	if st == nil {
@@ -173,8 +179,8 @@ func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.Appen
 	return &vipkvpb.AppendResponse{FirstSeq: first, LastSeq: uint64(len(st.records)), Epoch: st.epoch, Version: version}
 }
 
-// Lock answers at once, with Held false, if another owner holds the lock. Unlike in a real cluster, locks do not
-// expire.
+// Lock acquires or releases an advisory lock. It never waits: if another owner holds the lock, it answers with Held
+// false. Unlike in a real cluster, locks do not expire.
 func (n *kvServer) Lock(ctx context.Context, r *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
 	res, key, owner := &vipkvpb.LockResponse{}, string(r.Key), string(r.Owner.GetId())
 	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {

@@ -7,7 +7,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ShowLocks sets the locks that Versions and Locks report to a tenant. These locks block no calls.
+// ShowLocks sets the locks that the debugging RPCs Versions and Locks report to a tenant. These locks are only
+// reported, and do not block any call.
 func (c *Cluster) ShowLocks(tenant string, locks ...*vipkvpb.Lock) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -57,11 +57,12 @@ func (n *kvServer) Scan(ctx context.Context, r *vipkvpb.ScanRequest) (res *vipkv
 			slices.Reverse(all)
 		}
 		for _, item := range all {
-			past := bytes.Compare(item.Key, r.ResumeToken) <= 0
+			// The resume token is the last key of the previous page. Skip the items that earlier pages returned.
+			returned := bytes.Compare(item.Key, r.ResumeToken) <= 0
 			if r.Reverse {
-				past = bytes.Compare(item.Key, r.ResumeToken) >= 0
+				returned = bytes.Compare(item.Key, r.ResumeToken) >= 0
 			}
-			if len(r.ResumeToken) > 0 && past {
+			if len(r.ResumeToken) > 0 && returned {
 				continue
 			}
 			if r.Limit > 0 && len(res.Items) == int(r.Limit) {
@@ -113,7 +114,8 @@ func (n *kvServer) Delete(ctx context.Context, r *vipkvpb.DeleteRequest) (res *v
 	return res, err
 }
 
-// deleteStep is the number of keys that one DeleteRange deletes. It is small, so that tests see several steps.
+// deleteStep is the most keys that one DeleteRange RPC deletes. It is small, so that a client needs several RPCs even
+// for a few keys.
 const deleteStep = 2
 
 func (n *kvServer) DeleteRange(ctx context.Context, r *vipkvpb.DeleteRangeRequest) (*vipkvpb.DeleteRangeResponse, error) {
@@ -147,17 +149,17 @@ func (n *kvServer) Begin(ctx context.Context, _ *vipkvpb.BeginRequest) (*vipkvpb
 }
 
 func (n *kvServer) Add(ctx context.Context, r *vipkvpb.AddRequest) (*vipkvpb.NumberResponse, error) {
-	return number(ctx, n, r, r.Key, func(was int64) int64 { return was + r.By })
+	return updateNumber(ctx, n, r, r.Key, func(was int64) int64 { return was + r.By })
 }
 
 func (n *kvServer) SetMax(ctx context.Context, r *vipkvpb.SetMaxRequest) (*vipkvpb.NumberResponse, error) {
-	return number(ctx, n, r, r.Key, func(was int64) int64 { return max(was, r.Value) })
+	return updateNumber(ctx, n, r, r.Key, func(was int64) int64 { return max(was, r.Value) })
 }
 
-// number implements Add and SetMax. It applies change to the number in key.
-func number(ctx context.Context, n *kvServer, r writeWithID, key []byte, change func(int64) int64) (
-	res *vipkvpb.NumberResponse, err error,
-) {
+// updateNumber implements Add and SetMax. It applies change to the number in key.
+func updateNumber(
+	ctx context.Context, n *kvServer, r writeWithID, key []byte, change func(int64) int64,
+) (res *vipkvpb.NumberResponse, err error) {
 	err = n.asTenant(ctx, func(s *store, t *tenant) (err error) {
 		var dup bool
 		res, dup, err = once(s, t, r, func() (*vipkvpb.NumberResponse, error) {
@@ -181,7 +183,8 @@ func number(ctx context.Context, n *kvServer, r writeWithID, key []byte, change 
 func (n *kvServer) Locate(ctx context.Context, _ *vipkvpb.LocateRequest) (res *vipkvpb.LocateResponse, err error) {
 	err = n.asTenant(ctx, func(s *store, _ *tenant) error {
 		res = &vipkvpb.LocateResponse{NowMs: s.nowMs(), Ranges: []*vipkvpb.RangeRoute{{
-			RangeId: 2, EpochVersion: 1, LeaderEndpoint: n.c.addrs[n.c.mu.leader], ReplicaEndpoints: n.c.addrs,
+			RangeId: rangeID, EpochVersion: 1, LeaderEndpoint: n.c.addrs[n.c.mu.leader],
+			ReplicaEndpoints: n.c.addrs,
 		}}}
 		return nil
 	})

@@ -28,17 +28,17 @@ type store struct {
 }
 
 type tenant struct {
-	pb          *vipkvpb.Tenant
+	pb          *vipkvpb.Tenant // the description that the Admin service returns
 	credentials []issuedCredential
 	keys        map[string]*vipkvpb.Item
-	deleted     map[string]uint64 // version of each key's last deletion
+	deleted     map[string]uint64 // version of each key's last deletion; Commit records puts too
 	locks       []*vipkvpb.Lock   // see ShowLocks
 	lockOwners  map[string]string // the owner of each advisory lock, by key
 	streams     map[string]*stream
-	requests    map[requestKey]recordedAnswer
+	requests    map[requestKey]recordedAnswer // answers to executed writes; see once
 }
 
-// issuedCredential is a credential and its text.
+// issuedCredential holds a credential's secret text and its description.
 type issuedCredential struct {
 	text string
 	info *vipkvpb.Credential
@@ -57,7 +57,8 @@ type requestKey struct {
 	stream string
 }
 
-// recordedAnswer is the recorded answer to a request id, with a hash of the request.
+// recordedAnswer is the answer to an executed write. requestHash detects a different request that reuses the request
+// id.
 type recordedAnswer struct {
 	requestHash [32]byte
 	answer      proto.Message
@@ -123,19 +124,19 @@ func once[T proto.Message](s *store, t *tenant, req writeWithID, f func() (T, er
 	if err != nil {
 		return answer, false, err
 	}
-	content, key := sha256.Sum256(b), requestKey{id: id}
+	hash, key := sha256.Sum256(b), requestKey{id: id}
 	if a, ok := req.(*vipkvpb.AppendRequest); ok {
 		key.stream = string(a.Stream)
 	}
 	if r, ok := t.requests[key]; ok {
-		if r.requestHash != content {
+		if r.requestHash != hash {
 			return answer, false, &rpcerr.RequestReusedError{RequestReused: &vipkvpb.RequestReused{}}
 		}
 		return proto.Clone(r.answer).(T), true, nil
 	}
 	answer, err = f()
 	if err == nil {
-		t.requests[key] = recordedAnswer{content, proto.Clone(answer)}
+		t.requests[key] = recordedAnswer{hash, proto.Clone(answer)}
 	}
 	return answer, false, err
 }
@@ -172,6 +173,7 @@ func (t *tenant) span(start, end []byte) []*vipkvpb.Item {
 	return out
 }
 
+// head returns the state of the stream. The receiver is nil if the stream does not exist.
 func (s *stream) head() *vipkvpb.HeadResponse {
 	if s == nil {
 		return &vipkvpb.HeadResponse{FloorSeq: 1}

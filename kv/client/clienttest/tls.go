@@ -33,17 +33,18 @@ func newSigner(tb testing.TB) *signer {
 		tb.Fatal(err)
 	}
 	s := &signer{key: key}
-	t := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "authority"},
+	template := &x509.Certificate{SerialNumber: big.NewInt(1),
+		Subject:   pkix.Name{CommonName: "authority"},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(24 * time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-	s.root = s.sign(tb, t, t)
+	s.root = s.sign(tb, template, template)
 	s.certify(tb, nil)
 	return s
 }
 
-func (s *signer) sign(tb testing.TB, t, parent *x509.Certificate) *x509.Certificate {
+func (s *signer) sign(tb testing.TB, template, parent *x509.Certificate) *x509.Certificate {
 	tb.Helper()
-	der, err := x509.CreateCertificate(rand.Reader, t, parent, s.key.Public(), s.key)
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, s.key.Public(), s.key)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -58,19 +59,20 @@ func (s *signer) sign(tb testing.TB, t, parent *x509.Certificate) *x509.Certific
 // before signing, for example to make it invalid.
 func (s *signer) certify(tb testing.TB, change func(*x509.Certificate)) {
 	tb.Helper()
-	t := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
+	template := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"localhost"},
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	if change != nil {
-		change(t)
+		change(template)
 	}
-	leaf := s.sign(tb, t, s.root)
+	leaf := s.sign(tb, template, s.root)
 	chain := [][]byte{leaf.Raw, s.root.Raw}
 	s.leaf = &tls.Certificate{Certificate: chain, PrivateKey: s.key, Leaf: leaf}
 }
 
-// Certify changes the certificate that all nodes present from the next handshake on.
+// Certify issues a new certificate, which all nodes present from the next handshake on. If change is not nil, it is
+// called to edit the certificate before signing, for example to make it invalid.
 func (c *Cluster) Certify(change func(*x509.Certificate)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,7 +116,7 @@ func (c *Cluster) transport() credentials.TransportCredentials {
 // keyID returns the id of the credential with number n.
 func keyID(n int) string { return fmt.Sprintf("%0*d", credential.KeyIDLength, n) }
 
-// credentialText returns the text of the credential with number n.
+// credentialText returns the text of the credential with number n. Number 0 is the admin credential.
 func credentialText(n int, root *x509.Certificate) string {
 	return credential.Parts{KeyID: keyID(n),
 		Secret:    fmt.Sprintf("%0*d", credential.SecretLength, n),
