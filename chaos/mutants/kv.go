@@ -37,7 +37,8 @@ func kvMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "set client-cut crash-all",
 			Edits: []Edit{
-				{"kv/client.Client.finalError", "if !p.maybeDone", "if MUTANT || !p.maybeDone"},
+				{"kv/client.Client.finalError", "if !state.maybeDone",
+					"if MUTANT || !state.maybeDone"},
 			},
 		},
 	}

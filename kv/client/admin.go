@@ -29,10 +29,10 @@ func callAdmin[Request, Answer any](
 	return res, err
 }
 
-// CreateTenant makes a tenant and returns its first credential, which cannot be shown again. name has 1 to 63 of the
-// characters a-z 0-9 . _ - and begins with a letter or digit. The call fails with the status code AlreadyExists if
-// the name is taken, and with *rpcerr.AmbiguousError if the tenant may have been made. If the tenant exists after that
-// error, get a credential for it with CreateCredential.
+// CreateTenant makes a tenant and returns its first credential, which cannot be retrieved later. The name has 1 to 63
+// of the characters a-z 0-9 . _ - and begins with a letter or digit. The call fails with the status code AlreadyExists
+// if the name is taken, and with *rpcerr.AmbiguousError if the tenant may have been made. If GetTenant finds the tenant
+// after an AmbiguousError, get a credential for it with CreateCredential.
 func (a *Admin) CreateTenant(ctx context.Context, name string) (tenant *vipkvpb.Tenant, credential string, err error) {
 	req := &vipkvpb.CreateTenantRequest{Name: name}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.CreateTenant, req,
@@ -76,8 +76,8 @@ func (a *Admin) Status(ctx context.Context) (*vipkvpb.StatusResponse, error) {
 	return callAdmin(ctx, a, vipkvpb.AdminClient.Status, req, call{name: "status"})
 }
 
-// TransferLeader moves a range's leadership to its voter on a store. The placement driver, which balances the cluster,
-// may move the leadership again at any time.
+// TransferLeader moves a range's leadership to the range's voting replica on the given store (a node's disk). The
+// placement driver, which balances the cluster, may move the leadership again at any time.
 func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error {
 	req := &vipkvpb.TransferLeaderRequest{RangeId: rangeID, StoreId: store}
 	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.TransferLeader, req,
@@ -95,13 +95,12 @@ func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	return res.GetKey(), err
 }
 
-// CreateJoinToken makes a token with which nodes can join the cluster until it expires. The parameter valid is the
-// token's lifetime; 0 means one hour. If node is not 0, only the member with that id can use the token, to join again
-// after losing its private key.
+// CreateJoinToken makes a token with which nodes can join the cluster until it expires. A lifetime of 0 means one hour.
+// If node is not 0, only the existing node with that id can use the token, to join again after losing its private key.
 func (a *Admin) CreateJoinToken(
-	ctx context.Context, node uint64, valid time.Duration,
+	ctx context.Context, node uint64, lifetime time.Duration,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
-	req := &vipkvpb.CreateJoinTokenRequest{NodeId: node, ValidMs: ceilMs(valid)}
+	req := &vipkvpb.CreateJoinTokenRequest{NodeId: node, ValidMs: ceilMs(lifetime)}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CreateJoinToken, req,
 		call{name: "create a join token"})
 }
@@ -117,8 +116,8 @@ func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse
 }
 
 // RemoveNode removes a dead node from the cluster for good: its id is never reused, and the other nodes refuse it. It
-// returns the node's last peer address. It fails with the status code FailedPrecondition if the node is still running,
-// or has replicas that have not been replaced yet. Calling it again is harmless.
+// returns the address at which the other nodes last reached the node. It fails with the status code FailedPrecondition
+// if the node is still running, or has replicas that have not been replaced yet. Calling it again is harmless.
 func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string, err error) {
 	req := &vipkvpb.RemoveNodeRequest{NodeId: node}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.RemoveNode, req,
@@ -126,9 +125,9 @@ func (a *Admin) RemoveNode(ctx context.Context, node uint64) (peerAddress string
 	return res.GetPeerAddress(), err
 }
 
-// DrainNode moves all leaders away from a node and gives it no new leaders or replicas until UndrainNode. ListNodes
-// shows the progress. downFor is how long the node may be down before its replicas are replaced. If downFor is 0, the
-// same limit applies as for other nodes.
+// DrainNode moves all range leaders away from a node. The node gets no new leaders or replicas until UndrainNode is
+// called. ListNodes shows the progress. downFor is how long the node may be down before its replicas are replaced. If
+// downFor is 0, the same limit applies as for other nodes.
 func (a *Admin) DrainNode(ctx context.Context, node uint64, downFor time.Duration) error {
 	return a.drain(ctx, &vipkvpb.DrainNodeRequest{NodeId: node, DownForMs: ceilMs(downFor)})
 }

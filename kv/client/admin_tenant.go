@@ -6,36 +6,37 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Owner is the owner of credentials: a tenant, by its name, or the administrators. Exactly one field is set.
+// Owner selects whose credentials a call manages: those of the tenant with the given name, or the admin credentials.
+// Exactly one field must be set.
 type Owner struct {
 	Tenant string
 	Admin  bool
 }
 
-// CreateCredential makes another credential for the owner. The credential itself is returned only by this call. The
-// label is for display and has at most 100 characters. If an answer is lost, the retry makes a second credential, so an
-// unused credential may be left over. ListCredentials shows it.
+// CreateCredential makes another credential for the owner. The credential's secret text is returned only by this call.
+// The label is for display and has at most 100 characters. If an answer is lost, the retry makes a second credential,
+// so an unused credential may be left over. ListCredentials shows the unused credential.
 func (a *Admin) CreateCredential(
-	ctx context.Context, of Owner, label string,
+	ctx context.Context, owner Owner, label string,
 ) (*vipkvpb.CreateCredentialResponse, error) {
-	req := &vipkvpb.CreateCredentialRequest{Tenant: of.Tenant, Admin: of.Admin, Label: label}
+	req := &vipkvpb.CreateCredentialRequest{Tenant: owner.Tenant, Admin: owner.Admin, Label: label}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CreateCredential, req,
 		call{name: "create credential", writes: true})
 }
 
 // ListCredentials returns descriptions of the owner's credentials, the oldest first.
-func (a *Admin) ListCredentials(ctx context.Context, of Owner) ([]*vipkvpb.Credential, error) {
-	req := &vipkvpb.ListCredentialsRequest{Tenant: of.Tenant, Admin: of.Admin}
+func (a *Admin) ListCredentials(ctx context.Context, owner Owner) ([]*vipkvpb.Credential, error) {
+	req := &vipkvpb.ListCredentialsRequest{Tenant: owner.Tenant, Admin: owner.Admin}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListCredentials, req,
 		call{name: "list credentials"})
 	return res.GetCredentials(), err
 }
 
-// RevokeCredential revokes one of the owner's credentials for good. Nodes refuse it within 5 seconds, or within 30
-// seconds if they are cut off from the others. The call fails with the status code FailedPrecondition for this
-// client's own credential, and with NotFound if the owner has no credential with this id.
-func (a *Admin) RevokeCredential(ctx context.Context, of Owner, id string) error {
-	req := &vipkvpb.RevokeCredentialRequest{Tenant: of.Tenant, Admin: of.Admin, Id: id}
+// RevokeCredential revokes one of the owner's credentials for good. A node refuses the credential within 5 seconds, or
+// within 30 seconds if the node is cut off from the cluster. The call fails with the status code FailedPrecondition for
+// this client's own credential, and with NotFound if the owner has no credential with this id.
+func (a *Admin) RevokeCredential(ctx context.Context, owner Owner, id string) error {
+	req := &vipkvpb.RevokeCredentialRequest{Tenant: owner.Tenant, Admin: owner.Admin, Id: id}
 	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.RevokeCredential, req,
 		call{name: "revoke credential", writes: true})
 	return err
@@ -57,9 +58,10 @@ func (a *Admin) ResumeTenant(ctx context.Context, name string) (*vipkvpb.Tenant,
 		call{name: "resume tenant", writes: true})
 }
 
-// DeleteTenant destroys a tenant's encryption keys, and with them its data, for good. The tenant's calls are refused as
-// after SuspendTenant. The stored bytes are deleted in the background. GetTenant shows the progress, and fails with the
-// status code NotFound when the deletion is complete. Calling DeleteTenant again before that is harmless.
+// DeleteTenant destroys a tenant's encryption keys for good. Without the keys, the data cannot be decrypted. The
+// tenant's calls are refused as after SuspendTenant. The stored bytes are deleted in the background. GetTenant shows
+// the progress, and fails with the status code NotFound when the deletion is complete. Calling DeleteTenant again
+// before that is harmless.
 func (a *Admin) DeleteTenant(ctx context.Context, name string) (*vipkvpb.Tenant, error) {
 	req := &vipkvpb.DeleteTenantRequest{Name: name}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.DeleteTenant, req,

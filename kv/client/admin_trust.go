@@ -6,16 +6,17 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ListRootKeys returns the root keys in the nodes' keyfiles, and whether each is still needed.
+// ListRootKeys returns the root keys in the nodes' keyfiles, and whether each is still needed. A root key encrypts the
+// tenants' encryption keys and the cluster's own records. Every node has a copy of the root keys in its keyfile.
 func (a *Admin) ListRootKeys(ctx context.Context) ([]*vipkvpb.RootKeyInfo, error) {
 	req := &vipkvpb.ListRootKeysRequest{}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListRootKeys, req, call{name: "list root keys"})
 	return res.GetKeys(), err
 }
 
-// ActivateRootKey makes the root key with this id the active one. Stored records are re-encrypted in the background.
-// ListRootKeys shows when the old key is no longer needed. The call fails with the status code FailedPrecondition while
-// a node lacks the new key. Calling it again is harmless.
+// ActivateRootKey makes the root key with this id the active one. The records that were encrypted with the old root key
+// are re-encrypted in the background. ListRootKeys shows when the old key is no longer needed. The call fails with the
+// status code FailedPrecondition while a node lacks the new key. Calling it again is harmless.
 func (a *Admin) ActivateRootKey(ctx context.Context, id string) error {
 	req := &vipkvpb.ActivateRootKeyRequest{Id: id}
 	_, err := callAdmin(ctx, a, vipkvpb.AdminClient.ActivateRootKey, req,
@@ -29,10 +30,10 @@ func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
 	return callAdmin(ctx, a, vipkvpb.AdminClient.GetAuthority, req, call{name: "get the authority"})
 }
 
-// ReplaceAuthority makes a new authority that signs the nodes' certificates for clients. Every credential contains the
-// fingerprint of one authority. Starting two minutes after the call, new credentials contain the fingerprint of the new
-// authority. Older credentials keep working until EndAuthority. The call fails with the status code FailedPrecondition
-// if an earlier replacement was not completed by EndAuthority.
+// ReplaceAuthority makes a new authority to sign the certificates that nodes present to clients. Every credential
+// contains the fingerprint of one authority. Starting two minutes after the call, new credentials contain the
+// fingerprint of the new authority. Older credentials keep working until EndAuthority. The call fails with the status
+// code FailedPrecondition if an earlier replacement was not completed by EndAuthority.
 func (a *Admin) ReplaceAuthority(ctx context.Context) (*vipkvpb.Authority, error) {
 	req := &vipkvpb.ReplaceAuthorityRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.ReplaceAuthority, req,

@@ -9,9 +9,10 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Barrier keeps the tenant's keys readable at the timestamp At and all later ones, for instance for a long export.
-// While it exists, replaced and deleted values keep their disk space. A barrier does not keep truncated records of
-// streams readable. Owner, a name that the caller chooses, and At together identify the barrier.
+// Barrier keeps the tenant's keys readable at the timestamp At and at all later timestamps, for instance for a long
+// export. It does so by holding back garbage collection: while the barrier exists, replaced and deleted values keep
+// their disk space. A barrier does not keep truncated records of streams readable. A barrier is identified by Owner and
+// At together. Owner is a name that the caller chooses.
 type Barrier struct {
 	Owner   string
 	At      uint64
@@ -19,8 +20,8 @@ type Barrier struct {
 }
 
 // SetBarrier sets a barrier at a timestamp, such as one from Begin, for at least ttl from now. Call it again to renew
-// the barrier, up to 7 days after its timestamp. A tenant may have 16 barriers. If the timestamp is too old, the error
-// is a *rpcerr.BelowSafePointError.
+// the barrier. A barrier can last until 7 days after its timestamp. A tenant may have 16 barriers. If the timestamp is
+// too old, the error is a *rpcerr.BelowSafePointError.
 func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl time.Duration) error {
 	req := &vipkvpb.SetBarrierRequest{Owner: owner, At: at, TtlMs: ceilMs(ttl)}
 	return c.do(ctx, call{name: "set barrier", writes: true,
@@ -41,8 +42,8 @@ func (c *Client) ReleaseBarrier(ctx context.Context, owner string, at uint64) er
 		}})
 }
 
-// Barriers returns the tenant's barriers, and its safe point. Versions that were replaced before the safe point may
-// have been garbage collected, so reads at earlier timestamps may be refused.
+// Barriers returns the tenant's barriers, and its safe point. The safe point is a timestamp: versions that were
+// replaced before it may have been garbage collected, so reads before the safe point may be refused.
 func (c *Client) Barriers(ctx context.Context) (list []Barrier, safePoint uint64, err error) {
 	var res *vipkvpb.BarriersResponse
 	err = c.do(ctx, call{name: "list barriers",

@@ -22,17 +22,17 @@ const (
 	backoffMax      = 500 * time.Millisecond
 	reroutesMax     = 3   // limit on consecutive retries without a pause
 	internalErrsMax = 3   // limit on internal errors in one call (see verdict.internal)
-	locateRanges    = 100 // the number of routes that one Locate asks for
+	locateRanges    = 100 // the number of routes that one Locate RPC asks for
 )
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
 	name       string        // prefix of error messages
-	key        []byte        // selects the range and so the node (see routeOfKey); nil: any node
+	key        []byte        // routing key, which selects the range (see routeOfKey); nil: any node
 	writes     bool          // the operation may change data (I2)
 	atMostOnce bool          // must not be retried once it may have been executed
 	resumed    bool          // an earlier call sent the same request, with an unknown outcome
-	request    requestWithID // the request, if it has a request id; attempt fills in a missing id
+	request    requestWithID // the request, if it has an id field; attempt sets the id if empty
 	extraTime  time.Duration // extends the timeouts of the call and of each attempt
 	invoke     invoke
 }
@@ -50,14 +50,14 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 // callState is the state of one operation across its attempts.
 type callState struct {
 	tried        map[string]int // failed attempts by endpoint; pool.pick prefers the lowest count
-	hint         string         // if set, the endpoint for the next attempt (see NotLeader)
+	nextAddr     string         // if set, the endpoint for the next attempt (a leader hint)
 	maybeDone    bool           // an attempt may have been executed (I2)
 	generatedID  bool           // the client made the request id, not the caller
 	lastErr      error          // error of the newest attempt
 	backoffs     int            // pauses so far; each one doubles the backoff
 	reroutes     int            // immediate retries since the last pause
 	internalErrs int            // errors with verdict.internal so far
-	timeouts     int            // timeouts so far, plus extra rounds; see attemptTimeout
+	timeouts     int            // weighted count of timeouts so far; see attemptTimeout
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the call times out.
@@ -70,82 +70,85 @@ func (c *Client) do(ctx context.Context, op call) error {
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extraTime)
 	defer cancel()
-	p := callState{tried: make(map[string]int), maybeDone: op.resumed}
-	p.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
+	state := callState{tried: make(map[string]int), maybeDone: op.resumed}
+	state.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
 	for {
 		if c.gate.Acquire(ctx, gateKey{}) != nil {
-			if p.lastErr == nil {
-				p.lastErr = errNotSent
+			if state.lastErr == nil {
+				state.lastErr = errNotSent
 			}
-			return c.finalError(ctx, op, &p, false)
+			return c.finalError(ctx, op, &state, false)
 		}
-		addr, sent, err := c.attempt(ctx, op, &p)
+		addr, sent, err := c.attempt(ctx, op, &state)
 		if err == nil {
 			c.gate.leave(false, c.opts.World.Now())
 			return nil
 		}
-		v := c.handleError(ctx, op, addr, err, &p)
+		v := c.handleError(ctx, op, addr, err, &state)
 		c.gate.leave(v.timeout || v.throttled, c.opts.World.Now())
 		if sent && v.maybeDone && op.writes {
-			p.maybeDone = true
+			state.maybeDone = true
 		}
-		p.lastErr = err
-		if !v.retry || p.internalErrs >= internalErrsMax || (op.atMostOnce && p.maybeDone) {
-			return c.finalError(ctx, op, &p, v.noEffect)
+		state.lastErr = err
+		if !v.retry || state.internalErrs >= internalErrsMax || (op.atMostOnce && state.maybeDone) {
+			return c.finalError(ctx, op, &state, v.noEffect)
 		}
-		if !c.pause(ctx, v, &p) {
-			return c.finalError(ctx, op, &p, false)
+		if !c.pause(ctx, v, &state) {
+			return c.finalError(ctx, op, &state, false)
 		}
 	}
 }
 
 // attempt sends op once. sent is false if the request certainly did not leave this process.
-func (c *Client) attempt(ctx context.Context, op call, p *callState) (addr string, sent bool, err error) {
-	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, p), p.tried)
-	p.hint = ""
+func (c *Client) attempt(
+	ctx context.Context, op call, state *callState,
+) (addr string, sent bool, err error) {
+	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, state), state.tried)
+	state.nextAddr = ""
 	if err != nil {
 		return addr, false, err
 	}
 	if hasOthers {
-		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, c.attemptTimeout(op, p))
+		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, c.attemptTimeout(op, state))
 		defer cancel()
 		ctx = limited
 	}
-	if p.generatedID && len(op.request.GetRequestId().Id) == 0 {
+	if state.generatedID && len(op.request.GetRequestId().Id) == 0 {
 		// The id is made only now, because endpointsFor may have learned the cluster's time.
 		id, _ := c.clock.newID()
 		op.request.GetRequestId().Id = id[:]
 	}
-	var to peer.Peer
-	err = op.invoke(ctx, conn, grpc.Peer(&to))
+	// gRPC sets server.Addr only if the attempt got a connection. If it stays nil, nothing was sent.
+	var server peer.Peer
+	err = op.invoke(ctx, conn, grpc.Peer(&server))
 	if err == nil {
 		c.pool.setResponsive(addr, true)
 		return addr, true, nil
 	}
-	if s := c.pool.trustError(addr); s != nil && to.Addr == nil {
-		return addr, false, s
+	if trustErr := c.pool.trustError(addr); trustErr != nil && server.Addr == nil {
+		return addr, false, trustErr
 	}
-	return addr, to.Addr != nil, rpcerr.Decode(err)
+	return addr, server.Addr != nil, rpcerr.Decode(err)
 }
 
 // attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. The timeout
-// doubles, up to six times, after each round of timeouts. A round has as many timeouts as there are endpoints. A
-// timeout at a node that still answers other calls adds a whole extra round (see handleError).
+// starts at Options.AttemptTimeout, and doubles up to six times. With n endpoints, it doubles after every n timeouts.
+// It also doubles after a single timeout at a busy node, because handleError then adds n to callState.timeouts.
 //
 // An operation that must not be sent twice gets at least half of Options.Timeout. It cannot be retried after a timeout,
 // so a short timeout would often leave its outcome unknown.
-func (c *Client) attemptTimeout(op call, p *callState) time.Duration {
-	limit := c.opts.AttemptTimeout << min(p.timeouts/len(c.opts.Endpoints), 6)
+func (c *Client) attemptTimeout(op call, state *callState) time.Duration {
+	limit := c.opts.AttemptTimeout << min(state.timeouts/len(c.opts.Endpoints), 6)
 	if op.atMostOnce {
 		return max(limit, c.opts.Timeout/2)
 	}
 	return limit + op.extraTime
 }
 
-// endpointsFor returns the endpoints for op, the best first.
-func (c *Client) endpointsFor(ctx context.Context, op call, p *callState) []string {
-	if p.hint != "" {
-		return []string{p.hint}
+// endpointsFor returns the preferred endpoints for op, the best first. The result is nil if no endpoint is preferred.
+func (c *Client) endpointsFor(ctx context.Context, op call, state *callState) []string {
+	if state.nextAddr != "" {
+		return []string{state.nextAddr}
 	}
 	if op.key == nil {
 		return nil
@@ -185,7 +188,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	}
 	res, err := vipkvpb.NewKVClient(conn).Locate(ctx, &vipkvpb.LocateRequest{Start: key, Limit: locateRanges})
 	if err != nil {
-		// A failure under the shortened limit does not show that the node is down.
+		// Mark the node as unresponsive only if it had the full AttemptTimeout to answer.
 		if limit == c.opts.AttemptTimeout && classify(rpcerr.Decode(err)).noAnswer {
 			c.pool.setResponsive(addr, false)
 			c.routes.dropLeader(addr)
@@ -200,11 +203,13 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	}
 }
 
-// handleError classifies the error of an attempt at addr, and corrects routes, endpoints and the clock accordingly.
+// handleError classifies the error of an attempt at addr, and updates the route cache, the pool and the clock
+// accordingly. It increments state.tried for addr, which makes the next attempt prefer another endpoint. The increment
+// is undone if addr should be tried again.
 func (c *Client) handleError(
-	ctx context.Context, op call, addr string, err error, p *callState,
+	ctx context.Context, op call, addr string, err error, state *callState,
 ) verdict {
-	p.tried[addr]++
+	state.tried[addr]++
 	v := classify(err)
 	var typed rpcerr.Error
 	if op.request != nil && errors.As(err, &typed) {
@@ -212,17 +217,17 @@ func (c *Client) handleError(
 	}
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.
-		p.tried[addr]--
-		p.timeouts += len(c.opts.Endpoints)
+		state.tried[addr]--
+		state.timeouts += len(c.opts.Endpoints)
 	} else if v.noAnswer && ctx.Err() == nil {
 		c.pool.setResponsive(addr, false)
 		c.routes.dropLeader(addr)
 	}
 	if v.timeout {
-		p.timeouts++
+		state.timeouts++
 	}
 	if v.internal {
-		p.internalErrs++
+		state.internalErrs++
 	}
 	var notLeader *rpcerr.NotLeaderError
 	var stale *rpcerr.StaleEpochError
@@ -230,38 +235,40 @@ func (c *Client) handleError(
 	switch {
 	case errors.As(err, &notLeader):
 		c.routes.setLeader(notLeader.RangeId, notLeader.LeaderEndpoint)
-		p.hint = notLeader.LeaderEndpoint
+		state.nextAddr = notLeader.LeaderEndpoint
 	case errors.As(err, &stale):
 		c.routes.update(stale.Ranges, c.opts.World.Now())
-		p.tried[addr]-- // the same node may lead the new range too
+		state.tried[addr]-- // the same node may lead the new range too
 	case errors.As(err, &outside):
 		c.clock.observe(outside.NowMs)
-		fault.Sometimes("request-id-kept", p.generatedID && p.maybeDone)
-		if p.generatedID && !p.maybeDone && !outside.ClientId { // (I1)
+		fault.Sometimes("request-id-kept", state.generatedID && state.maybeDone)
+		// Replace the request id if that is safe (I1). If outside.ClientId is set, the rejected id is a
+		// Record.ClientID, so a new request id would not help.
+		if state.generatedID && !state.maybeDone && !outside.ClientId {
 			fault.Reached("request-id-renewed")
 			id, _ := c.clock.newID()
 			op.request.GetRequestId().Id = id[:]
-			v.retry, v.reroute, p.hint = true, true, addr
-			p.tried[addr]--
+			v.retry, v.reroute, state.nextAddr = true, true, addr
+			state.tried[addr]--
 		}
 	}
 	if v.wait > 0 {
-		p.tried[addr]-- // the node asked for a pause, so retry the same node afterwards
+		state.tried[addr]-- // the node asked for a pause, so retry the same node afterwards
 	}
 	return v
 }
 
-// pause waits before the next attempt. If there is a better endpoint to try, it returns at once. Otherwise it backs
-// off exponentially, for at least the time that the server asked for. It returns false if no time is left for an
-// attempt.
-func (c *Client) pause(ctx context.Context, v verdict, p *callState) bool {
-	if v.reroute && (p.hint != "" || v.newRoutes) && p.reroutes < reroutesMax {
-		p.reroutes++
+// pause waits before the next attempt. If the error named the leader or brought new routes, pause returns at once, up
+// to reroutesMax times in a row. Otherwise it backs off exponentially, for at least the time that the server asked for.
+// It returns false if no time is left for an attempt.
+func (c *Client) pause(ctx context.Context, v verdict, state *callState) bool {
+	if v.reroute && (state.nextAddr != "" || v.newRoutes) && state.reroutes < reroutesMax {
+		state.reroutes++
 		return ctx.Err() == nil
 	}
-	p.reroutes = 0
-	d := min(backoffMin<<min(p.backoffs, 10), backoffMax)
-	p.backoffs++
+	state.reroutes = 0
+	d := min(backoffMin<<min(state.backoffs, 10), backoffMax)
+	state.backoffs++
 	d = max(d/2+time.Duration(c.opts.World.Draw(int64(d/2))), v.wait)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Sub(c.opts.World.Now()) <= d {
 		return false
@@ -271,23 +278,20 @@ func (c *Client) pause(ctx context.Context, v verdict, p *callState) bool {
 
 // finalError returns the error for the caller (I2). noEffect is true if the last error proves that no attempt took
 // effect.
-func (c *Client) finalError(ctx context.Context, op call, p *callState, noEffect bool) error {
-	err := p.lastErr
+func (c *Client) finalError(ctx context.Context, op call, state *callState, noEffect bool) error {
+	err := state.lastErr
 	if e := ctx.Err(); e != nil && !errors.Is(err, e) && !noEffect {
 		switch status.Code(err) {
 		case codes.DeadlineExceeded, codes.Canceled:
-			err = e // the status adds nothing to the context's error
+			err = e // the gRPC status only repeats the context's error
 		default:
 			err = fmt.Errorf("%w: %w", e, err)
 		}
 	}
-	if !p.maybeDone || noEffect {
+	if !state.maybeDone || noEffect || isAmbiguous(err) {
 		return fmt.Errorf("%s: %w", op.name, err)
 	}
-	var ambiguous *rpcerr.AmbiguousError
-	if errors.As(err, &ambiguous) {
-		return fmt.Errorf("%s: %w", op.name, err)
-	}
-	reason := "an earlier attempt got no answer, and the last error does not tell its outcome"
+	reason := "an attempt got no answer, and the last error does not say whether the write " +
+		"took effect"
 	return fmt.Errorf("%s: %w: %w", op.name, rpcerr.Ambiguous(reason), err)
 }

@@ -19,13 +19,13 @@ type verdict struct {
 	wait      time.Duration // shortest pause before the retry, as the server asked
 	throttled bool          // the server is overloaded
 	maybeDone bool          // the write may have been executed
-	noEffect  bool          // proves that no attempt took effect or will (rpcerr.Settles)
+	noEffect  bool          // the error proves that no attempt has taken effect or ever will
 	noAnswer  bool          // the endpoint did not answer
 	timeout   bool          // the attempt timed out
-	internal  bool          // internal or unknown error, or untrusted server; see internalErrsMax
+	internal  bool          // a server bug or an untrusted server; counts towards internalErrsMax
 }
 
-// classify implements the rules for errors in doc.go.
+// classify returns the verdict for the error of an attempt. The package comment lists the errors that are not retried.
 func classify(err error) verdict {
 	var e rpcerr.Error
 	if errors.As(err, &e) {

@@ -28,14 +28,15 @@ type Options struct {
 	// Roots, if set, lists the certificate authorities to trust instead of the cluster's own, for example when a proxy
 	// in front of the cluster terminates TLS.
 	Roots *x509.CertPool
-	// Plaintext turns off TLS, for nodes that were started with --plaintext. Loopback only.
+	// Plaintext turns off TLS, for nodes that were started with --plaintext. All endpoints must then be loopback
+	// addresses.
 	Plaintext bool
 	// Timeout bounds one call with all its retries. An earlier deadline of the context also applies. Default: 10 s. For
 	// a Commit, Timeout and AttemptTimeout both grow by one second for each full MiB and by one second for each 4,096
 	// mutations.
 	Timeout time.Duration
-	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more
-	// than this. It doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
+	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more than
+	// this. The timeout doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
 	// CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
 	// Dial makes the connections, for instance through a tunnel or, in tests, over an in-memory network. It must
@@ -73,8 +74,9 @@ type Client struct {
 	routes *routeCache
 	clock  *clusterClock
 	gate   *gate
-	// lockGate replaces gate for calls that wait for an advisory lock. Otherwise these calls could fill gate and block
-	// the calls of the transaction that holds the lock.
+	// lockGate replaces gate for calls that wait for an advisory lock (see TxnOptions.Lock). With a single gate, the
+	// waiting calls could take all its slots. The transaction that holds the lock could then make no calls, and would
+	// never finish.
 	lockGate   *gate
 	lockWaits  *wait.KeyWaiters // keys that this client's transactions are waiting to lock
 	sharesPool bool             // created by WithCredential; the original Client owns the pool
@@ -116,10 +118,13 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters)}, nil
 }
 
-// WithCredential returns a client for another credential of the same cluster. It shares c's connections, which only
-// c.Close closes. With a credential of another cluster, every call fails with the code Unauthenticated and sends
-// nothing. The same holds if the two credentials name different authorities of one cluster (Admin.ReplaceAuthority),
-// because the servers were verified only against the authority in c's credential (I3). Use Open for such a credential.
+// WithCredential returns a client for another credential of the same cluster. The new client shares c's connections,
+// and only c.Close closes them.
+//
+// Both credentials must name the same authority, because the servers were verified only against the authority in c's
+// credential (I3). Otherwise every call fails with the code Unauthenticated and sends nothing. The authorities differ
+// if the credential belongs to another cluster, or if Admin.ReplaceAuthority took effect between the creation of the
+// two credentials. Use Open for such a credential.
 func (c *Client) WithCredential(credential string) *Client {
 	o := c.opts
 	o.Credential = credential
@@ -145,7 +150,7 @@ type RequestID [16]byte
 
 // NewRequestID makes an id from the cluster's time. If the client does not know that time yet, it asks a node. A write
 // fails with *rpcerr.RequestOutsideWindowError if the time in its id is more than ten minutes in the past or more than
-// a second in the future. This can happen to ids that were made from another clock.
+// a second in the future. So prefer NewRequestID to making ids from the local clock, which may be wrong.
 func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
 	id, known := c.clock.newID()
 	if known {

@@ -20,7 +20,7 @@ type clusterClock struct {
 		sync.Mutex
 		// reportedMs is the cluster's time as a node last reported it, in milliseconds since 1970; 0: none yet.
 		reportedMs int64
-		reportedAt time.Time // when that answer came, on the machine's clock
+		reportedAt time.Time // when reportedMs arrived, on the machine's clock
 	}
 }
 
@@ -34,8 +34,8 @@ func (c *clusterClock) observe(nowMs int64) {
 	c.mu.reportedMs, c.mu.reportedAt = nowMs, c.localNow()
 }
 
-// newID makes a request id with the estimated time. If no node has yet reported the cluster's time, known is false and
-// the id has the machine's time.
+// newID makes a request id with the estimated time. If no node has yet reported the cluster's time, the result `known`
+// is false and the id has the machine's time.
 func (c *clusterClock) newID() (id reqid.ID, known bool) {
 	_, _ = rand.Read(id[:]) // never fails
 	c.mu.Lock()

@@ -21,9 +21,9 @@ func (e *UnresolvedError) Error() string { return e.cause.Error() }
 func (e *UnresolvedError) Unwrap() error { return e.cause }
 
 // Resolve sends the commit again with its request id, through the same client. If the transaction was committed,
-// Resolve returns its result. Otherwise Resolve commits it now, if its conditions still hold. After another
-// *UnresolvedError the outcome is still unknown; any other error proves that the transaction has no effect. The cluster
-// remembers a request for only ten minutes. After that, Resolve cannot determine the outcome.
+// Resolve returns its result. Otherwise Resolve commits it now, if its conditions still hold. If Resolve returns
+// another *UnresolvedError, the outcome is still unknown. Any other error proves that the transaction has no effect.
+// The cluster remembers a request for only ten minutes. After that, Resolve cannot determine the outcome.
 func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
 	return e.commit.send(ctx, true)
 }
@@ -38,53 +38,53 @@ type commitCall struct {
 }
 
 // send carries out the commit. resumed is true if an earlier call of send had an unknown outcome.
-func (m *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
+func (cc *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 	var res *vipkvpb.CommitResponse
-	err := m.c.do(ctx, call{
-		name: "commit", key: m.routingKey, writes: true, request: m.req,
-		extraTime: m.extraTime, resumed: resumed,
+	err := cc.c.do(ctx, call{
+		name: "commit", key: cc.routingKey, writes: true, request: cc.req,
+		extraTime: cc.extraTime, resumed: resumed,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			if m.report != nil {
-				defer m.pollProgress(ctx, conn)()
+			if cc.report != nil {
+				defer cc.pollProgress(ctx, conn)()
 			}
-			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, m.req, opts...)
+			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, cc.req, opts...)
 			return err
 		}})
 	if err != nil {
 		if isAmbiguous(err) {
-			err = &UnresolvedError{err, m}
+			err = &UnresolvedError{err, cc}
 		}
 		return Written{}, err
 	}
-	w := m.c.clock.observeWrite(res)
+	w := cc.c.clock.observeWrite(res)
 	for _, a := range res.Appended {
 		w.Appended = append(w.Appended, appended(a))
 	}
 	return w, nil
 }
 
-// Progress reports how far the commit of a large transaction has come, in numbers of keys and streams. After a conflict
-// or a failure, the counts start again.
+// Progress describes the progress of a large transaction's commit. The fields count keys and streams. If the commit
+// starts over after a conflict or a failure, Prepared and Committed start again from 0.
 type Progress struct {
-	Total     int
+	Total     int // all keys and streams of the commit
 	Prepared  int // locked, with their new values stored
 	Committed int // unlocked again, with their new values visible
 }
 
-// progressEvery is the pause between two calls of KV.Progress.
-const progressEvery = 100 * time.Millisecond
+// progressInterval is the pause between two calls of KV.Progress.
+const progressInterval = 100 * time.Millisecond
 
-// pollProgress starts a goroutine that polls the progress of the commit on conn and passes it to m.report. Errors are
+// pollProgress starts a goroutine that polls the progress of the commit on conn and passes it to cc.report. Errors are
 // ignored. The function stop ends the goroutine and waits for it.
-func (m *commitCall) pollProgress(ctx context.Context, conn connection) (stop func()) {
-	w, ended := m.c.opts.World.Wait, make(chan struct{})
+func (cc *commitCall) pollProgress(ctx context.Context, conn connection) (stop func()) {
+	w, ended := cc.c.opts.World.Wait, make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
 	w.Go(func() {
 		defer close(ended)
-		req := &vipkvpb.ProgressRequest{RequestId: m.req.RequestId}
-		for w.Sleep(ctx, progressEvery) == nil {
+		req := &vipkvpb.ProgressRequest{RequestId: cc.req.RequestId}
+		for w.Sleep(ctx, progressInterval) == nil {
 			if p, err := vipkvpb.NewKVClient(conn).Progress(ctx, req); err == nil && p.Total > 0 {
-				m.report(Progress{int(p.Total), int(p.Prepared), int(p.Committed)})
+				cc.report(Progress{int(p.Total), int(p.Prepared), int(p.Committed)})
 			}
 		}
 	})

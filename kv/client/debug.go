@@ -9,9 +9,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Versions is for debugging. It returns the lock of a key and one page of its stored versions. The page has only
-// versions older than the timestamp `before`, or starts with the newest version if `before` is 0. It returns no values:
-// GetAt reads them.
+// Versions is for debugging. It returns one page of a key's stored versions and, if a transaction has locked the key,
+// that lock. The page has only versions older than the timestamp `before`, or starts with the newest version if
+// `before` is 0. The page contains no values; use GetAt to read them.
 func (c *Client) Versions(
 	ctx context.Context, key []byte, before uint64,
 ) (res *vipkvpb.VersionsResponse, err error) {

@@ -16,7 +16,7 @@ type DeleteRangeOptions struct {
 
 // Deleted reports the progress of a DeleteRange.
 type Deleted struct {
-	Keys uint64 // number of deleted keys; may be too low if a step was retried
+	Keys uint64 // number of deleted keys; may be too low if one of the requests was retried
 	// Next is the key at which the deletion continues, and At is the timestamp that was used as DeleteRangeOptions.At.
 	// To delete the rest after an error, call DeleteRange again with Next as start and At as DeleteRangeOptions.At.
 	Next []byte
@@ -24,9 +24,9 @@ type Deleted struct {
 }
 
 // DeleteRange deletes the keys in [start, end); an empty end is the end of all keys. Keys that are written during the
-// call are kept. DeleteRange deletes in key order, in steps of up to 10,000 keys, and Options.Timeout applies to each
-// step. Each step is atomic but the whole call is not, so after an error some keys may have been deleted.
-// Tx.DeleteRange deletes all or none.
+// call are kept. DeleteRange deletes in key order, in steps of one request and up to 10,000 keys each. Options.Timeout
+// applies to each step. Each step is atomic but the whole call is not, so after an error some keys may have been
+// deleted. Tx.DeleteRange deletes all or none.
 func (c *Client) DeleteRange(
 	ctx context.Context, start, end []byte, o DeleteRangeOptions,
 ) (d Deleted, err error) {

@@ -11,15 +11,18 @@
 // The client caches no data. If the outcome of a write is unknown, the call returns an *rpcerr.AmbiguousError.
 //
 // A call consists of one or more attempts, each sent to one endpoint (a node's address). The cluster divides the keys
-// into ranges. A route is the client's cached record of a range's bounds, leader and replicas. A request id identifies
-// a write, so that the cluster executes it only once, no matter how often it is retried.
+// into ranges. Each range has several replicas, and one of them is the leader. A route is the client's cached record of
+// a range's bounds, leader and replicas. A request id identifies a write, so that the cluster executes it only once, no
+// matter how often it is retried. A timestamp is a point in the cluster's time; the version of a value is the timestamp
+// at which it was committed. The authority is the cluster's certificate authority, which signs the nodes' TLS
+// certificates. A credential (API key) contains the authority's fingerprint.
 //
 // The life of one call:
 //
 //  1. A method builds the request, chooses the key to route it by, and calls Client.do.
-//  2. While the cluster is overloaded, the call waits in the gate, which limits the attempts in flight.
-//  3. Client.endpointsFor looks the key up in the route cache, or asks KV.Locate on a miss. pool.pick chooses the
-//     leader's endpoint, or another one if the leader is unknown or does not answer.
+//  2. If the client has too many attempts in flight, the call waits. Type gate adapts this limit to the cluster's load.
+//  3. Client.endpointsFor looks the key up in the route cache, or, on a miss, asks a node with the RPC Locate.
+//     pool.pick chooses the leader's endpoint, or another one if the leader is unknown or does not answer.
 //  4. For a write, the first attempt generates the request id, which contains the cluster's current time.
 //  5. Client.attempt sends the request. If there are other endpoints to try, the attempt has its own, shorter deadline.
 //     Calls to one node share a gRPC stream (package pipe), unless the node is too old to support that.
@@ -38,17 +41,20 @@
 //   - RequestOutsideWindow, if the caller supplied the id,
 //   - the status codes Unauthenticated, PermissionDenied, NotFound and AlreadyExists.
 //
-// If such an error follows an unanswered attempt at a write, that attempt may still have taken effect. The call then
-// returns an AmbiguousError, unless the error proves otherwise (see rpcerr.Settles).
+// One of these errors may follow an earlier attempt at the same write that got no answer. The earlier attempt may have
+// taken effect, so the call returns an AmbiguousError instead. The exception is an error that proves that no attempt
+// took effect (see rpcerr.Settles).
 //
 // Invariants.
-//   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Until
-//     then, the client may replace an id that it generated itself, if the cluster rejects the id as too old or too new.
+//   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Before
+//     that, if the cluster rejects the id as too old or too new, the client may replace the id. It never replaces an id
+//     that the caller supplied.
 //   - I2. After an attempt that may have been executed, the call returns success, an error that proves that no attempt
 //     took effect, or an AmbiguousError. It returns no other error.
-//   - I3. The credential is sent only over TLS, to a server with a certificate that is valid for the dialled host and
-//     signed by the authority that the credential names (or by one of Options.Roots). With Options.Plaintext it is sent
-//     only to loopback addresses. The same rules hold for endpoints that the client learns from a server.
+//   - I3. The credential is sent only over TLS. The server's certificate must be valid for the dialled host, and signed
+//     by the authority that the credential names (or by one of Options.Roots). With Options.Plaintext, the credential
+//     is sent unencrypted, but only to loopback addresses. The same rules hold for endpoints that the client learns
+//     from a server.
 //   - I4. The route cache is a hint: a wrong route may cost an extra network hop, but never causes a wrong answer.
 //     Routes do not overlap.
 //

@@ -22,8 +22,8 @@ import (
 const (
 	endpointsMax    = 256              // limit on open connections; evicted in LRU order
 	messageBytesMax = 32 << 20         // enough for a 16 MiB Commit with its framing
-	avoidFor        = time.Second      // how long an endpoint that did not answer is tried last
-	keepaliveTime   = 10 * time.Second // idle time until a ping; also turns on TCP_USER_TIMEOUT
+	avoidFor        = time.Second      // how long pick avoids an endpoint that did not answer
+	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping
 )
 
 var errClosed = errors.New("the client is closed")
@@ -31,7 +31,7 @@ var errClosed = errors.New("the client is closed")
 // pool holds one connection for each endpoint.
 type pool struct {
 	// Immutable.
-	seeds     []string // Options.Endpoints
+	seeds     []string // Options.Endpoints; the pool learns further endpoints from routes
 	trust     *trust   // nil: connections are not encrypted
 	plaintext bool     // Options.Plaintext: connect to loopback addresses only
 	world     *World
@@ -40,7 +40,7 @@ type pool struct {
 		sync.Mutex
 		closed    bool
 		endpoints map[string]*endpoint
-		preferred int // index of the seed that calls without a route try first
+		firstSeed int // index of the seed that calls without a route try first
 	}
 }
 
@@ -58,7 +58,7 @@ func newPool(o Options) (*pool, error) {
 	seeds := slices.Clone(o.Endpoints)
 	p := &pool{seeds: seeds, plaintext: o.Plaintext, world: o.World}
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
-	p.mu.preferred = int(p.world.Draw(int64(len(seeds))))
+	p.mu.firstSeed = int(p.world.Draw(int64(len(seeds))))
 	for _, s := range seeds {
 		if _, _, err := net.SplitHostPort(s); err != nil {
 			return nil, rpcerr.Invalid("endpoints", fmt.Sprintf("%q is not host:port", s))
@@ -140,6 +140,7 @@ func (p *pool) dial(addr string, customDial dialer) (*pipe.Conn, error) {
 			},
 			MinConnectTimeout: time.Second,
 		}),
+		// With keepalive enabled, gRPC also sets TCP_USER_TIMEOUT on the socket.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.
 		grpc.WithStaticStreamWindowSize(messageBytesMax), grpc.WithStaticConnWindowSize(messageBytesMax),
@@ -155,7 +156,7 @@ func (p *pool) dial(addr string, customDial dialer) (*pipe.Conn, error) {
 	return pipe.New(conn), nil
 }
 
-// onHandshake stores the result of a TLS handshake with addr. nil: the server is trusted.
+// onHandshake stores the result of a TLS handshake with addr. err is nil if the server is trusted.
 func (p *pool) onHandshake(addr string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -195,25 +196,26 @@ func (p *pool) evictLocked() {
 	delete(p.mu.endpoints, oldest)
 }
 
-// pick chooses the endpoint for the next attempt. The candidates are the addresses in first, followed by the seeds. It
-// prefers, in this order:
-//  1. the endpoint that this call has tried least often,
+// pick chooses the endpoint for the next attempt. The candidates are the addresses in preferred, followed by the seeds.
+// tried counts the call's failed attempts by endpoint. pick prefers, in this order:
+//  1. the endpoint with the lowest count in tried,
 //  2. an endpoint that has not failed recently,
 //  3. the earlier candidate.
 //
 // hasOthers reports whether there was more than one candidate.
-func (p *pool) pick(first []string, tried map[string]int) (
+func (p *pool) pick(preferred []string, tried map[string]int) (
 	addr string, conn connection, hasOthers bool, err error,
 ) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.world.Now()
-	avoided := func(a string) int {
+	avoided := func(a string) int { // 1 if the endpoint has failed recently, otherwise 0
 		if e := p.mu.endpoints[a]; e != nil && now.Before(e.avoidUntil) {
 			return 1
 		}
 		return 0
 	}
+	// consider replaces addr, the best candidate so far, if a is better.
 	consider := func(a string) {
 		if a == addr || p.mu.endpoints[a] == nil && !p.allowed(a) {
 			return
@@ -223,11 +225,11 @@ func (p *pool) pick(first []string, tried map[string]int) (
 			addr = a
 		}
 	}
-	for _, a := range first {
+	for _, a := range preferred {
 		consider(a)
 	}
 	for i := range p.seeds {
-		consider(p.seeds[(p.mu.preferred+i)%len(p.seeds)])
+		consider(p.seeds[(p.mu.firstSeed+i)%len(p.seeds)])
 	}
 	switch e := p.mu.endpoints[addr]; {
 	case p.mu.closed:
@@ -242,20 +244,20 @@ func (p *pool) pick(first []string, tried map[string]int) (
 
 // setResponsive records whether addr answered an attempt. If it did not, pick prefers other endpoints for the duration
 // avoidFor.
-func (p *pool) setResponsive(addr string, ok bool) {
+func (p *pool) setResponsive(addr string, answered bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.mu.endpoints[addr]
 	if e == nil {
 		return
 	}
-	if ok {
+	if answered {
 		e.avoidUntil, e.lastAnswer = time.Time{}, p.world.Now()
 		return
 	}
 	e.avoidUntil = p.world.Now().Add(avoidFor)
-	if p.seeds[p.mu.preferred] == addr {
-		p.mu.preferred = (p.mu.preferred + 1) % len(p.seeds)
+	if p.seeds[p.mu.firstSeed] == addr {
+		p.mu.firstSeed = (p.mu.firstSeed + 1) % len(p.seeds)
 	}
 }
 

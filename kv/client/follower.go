@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -18,20 +19,20 @@ type FollowerOptions struct {
 	// follower contacts its leader about once per MaxStaleness, or for every read if MaxStaleness is 0. Reads at an
 	// explicit timestamp ignore MaxStaleness.
 	MaxStaleness time.Duration
-	// MinAt is the lowest timestamp to read at. Use it to read your own writes. Pass the Written.Version of a write,
-	// which may come from another process, or the timestamp of an earlier read.
+	// MinAt is the lowest timestamp to read at. To be sure to see a write, pass its Written.Version; the write may come
+	// from another process. To avoid going back in time, pass the timestamp of an earlier read.
 	MinAt uint64
 }
 
-// FollowerReader sends reads to replicas that do not lead their ranges, which takes load off the leaders. Each read
-// sees a consistent snapshot. A later read may see an older snapshot, unless FollowerOptions.MinAt forbids it. Safe for
-// concurrent use.
+// FollowerReader sends reads to followers, that is, to replicas other than a range's leader. This takes load off the
+// leaders. Each read sees a consistent snapshot. A later read may see an older snapshot than an earlier read; use
+// FollowerOptions.MinAt to prevent that. Safe for concurrent use.
 type FollowerReader struct{ c Client }
 
 // Followers returns a reader that uses c's connections. A reader is cheap, so callers may make a new one for each read.
 func (c *Client) Followers(o FollowerOptions) *FollowerReader {
 	r := &FollowerReader{*c}
-	ms := min(max(o.MaxStaleness.Milliseconds(), 0), 1<<32-1)
+	ms := min(max(o.MaxStaleness.Milliseconds(), 0), math.MaxUint32)
 	r.c.follower = &vipkvpb.FollowerRead{MaxStalenessMs: uint32(ms), MinAt: o.MinAt}
 	return r
 }

@@ -12,6 +12,7 @@ const (
 	gateMin      = 64                     // the lowest limit on attempts in flight
 	gateStart    = 1024                   // the initial limit
 	gateMax      = 16_384                 // the highest limit
+	gateIncrease = 0.1                    // added to the limit after an attempt without overload
 	gateCooldown = 250 * time.Millisecond // the shortest time between two halvings of the limit
 )
 
@@ -20,12 +21,12 @@ var errNotSent = errors.New("not sent: the cluster cannot keep up with this clie
 
 // gate limits the number of attempts that a client has in flight. Further calls wait in the client, in order of
 // arrival. Without the limit, an overloaded cluster would spend its time on refusals and retries. The limit halves when
-// the cluster refuses a call because of load or does not answer in time. While calls are waiting, any other outcome
-// raises the limit a little.
+// the cluster refuses a call because of load or does not answer in time. Any other outcome raises the limit by
+// gateIncrease, but only if calls are waiting.
 //
 // Call gate.Acquire before an attempt and gate.leave after it.
 type gate struct {
-	*wait.Turns[gateKey]
+	*wait.Turns[gateKey] // a semaphore that serves waiting calls in order
 
 	mu       sync.Mutex
 	limit    float64   // how many attempts may be in flight
@@ -43,12 +44,12 @@ func newGate(w wait.Scheduler) *gate {
 // leave ends an attempt and adjusts the limit. overloaded means that the cluster refused the attempt because of load,
 // or did not answer in time.
 func (g *gate) leave(overloaded bool, now time.Time) {
-	waited := g.Release(gateKey{})
+	othersWaiting := g.Release(gateKey{})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case !overloaded && waited:
-		g.limit = min(g.limit+0.1, gateMax)
+	case !overloaded && othersWaiting:
+		g.limit = min(g.limit+gateIncrease, gateMax)
 		g.SetMax(int(g.limit))
 	case overloaded && now.Sub(g.halvedAt) >= gateCooldown:
 		g.limit, g.halvedAt = max(g.limit/2, gateMin), now

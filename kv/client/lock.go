@@ -26,8 +26,8 @@ const (
 // function passed to Txn, with its commit.
 type locks struct {
 	c *Client
-	// owner identifies the transaction to the cluster, which grants a lock to the oldest waiting id first. All attempts
-	// use the same id, so that the transaction keeps its place in the queue.
+	// owner identifies the transaction to the cluster, which queues the waiting transactions by the time in this id,
+	// the oldest first. All attempts use the same id, so that the transaction keeps its place in the queue.
 	owner RequestID
 	// keys are locked before each attempt. They are sorted, because transactions that lock keys in the same order
 	// cannot deadlock.
@@ -36,9 +36,9 @@ type locks struct {
 	requested [][]byte // the locks that this attempt has requested, acquired or not
 }
 
-// Lock waits for the advisory lock on a key, like TxnOptions.Lock. Call it before the first read if possible. The first
-// read fixes the transaction's snapshot. If Lock has to wait after that, the lock's holder will probably change the
-// key, and the transaction will have to run again.
+// Lock waits for the advisory lock on a key, like TxnOptions.Lock. If possible, call Lock before the transaction's
+// first read, which fixes the snapshot that all its reads see. If Lock has to wait after that read, the lock's holder
+// will probably change the key. The snapshot is then stale, and the transaction will have to run again.
 //
 // If transactions wait for each other in a cycle, the youngest transaction gets a *rpcerr.DeadlockError, which names
 // the cycle. If the function passed to Txn returns that error, Txn runs the function again. Before each further run,
@@ -53,7 +53,7 @@ func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 // lockAfterConflict makes the next attempts lock the keys that this attempt has both read and written. Without locks,
 // new transactions could overtake this transaction again and again while it backs off.
 func (tx *Tx) lockAfterConflict() {
-	_ = tx.locks.add(tx.conflictKeys()...) // cannot fail: conflictLocksMax < locksMax
+	_ = tx.locks.add(tx.conflictKeys()...) // cannot fail: at most conflictLocksMax keys in all
 }
 
 // conflictKeys returns the keys that the attempt has both read and written, or nil if there are too many to lock.
@@ -80,7 +80,8 @@ func (tx *Tx) conflictKeys() (keys [][]byte) {
 	return keys
 }
 
-// add adds keys to those that are locked before each attempt.
+// add inserts keys into l.keys, so that they are locked before each further attempt. It fails if the transaction would
+// have more than locksMax locks.
 func (l *locks) add(keys ...[]byte) error {
 	for _, key := range keys {
 		at, found := slices.BinarySearchFunc(l.keys, key, bytes.Compare)
@@ -105,20 +106,20 @@ func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
 	l.c.lockWaits.Add(keys, 1)
 	defer l.c.lockWaits.Add(keys, -1)
 	// Use a copy of the Client with lockGate, so that waiting for a lock does not hold up other calls.
-	waiting, began := *l.c, l.c.opts.World.Now()
-	waiting.gate = l.c.lockGate
+	lockClient, began := *l.c, l.c.opts.World.Now()
+	lockClient.gate = l.c.lockGate
 	for _, key := range keys {
 		if slices.ContainsFunc(l.held, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			continue
 		}
 		l.requested = append(l.requested, key)
 		req := &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Holds: l.held}
-		for held := false; !held; {
+		for granted := false; !granted; {
 			if l.c.opts.World.Now().Sub(began) >= l.c.opts.Timeout {
 				return fmt.Errorf("lock: %w",
-					rpcerr.Throttled("other transactions hold the key", releaseTimeout))
+					rpcerr.Throttled("timed out waiting for another transaction's lock", releaseTimeout))
 			}
-			if held, err = waiting.lock(ctx, req); err != nil {
+			if granted, err = lockClient.lock(ctx, req); err != nil {
 				return err
 			}
 		}
@@ -140,14 +141,14 @@ func (l *locks) release(ctx context.Context) {
 	l.held, l.requested = nil, nil
 }
 
-// lock sends one request to acquire or release a lock. If held is false after a request to acquire, another transaction
-// still has the lock.
-func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (held bool, err error) {
+// lock sends one request to acquire or release a lock. After a request to acquire, the result is true if the lock was
+// granted, and false if another transaction still holds it.
+func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (granted bool, err error) {
 	err = c.do(ctx, call{name: "lock", key: routeOfKey(req.Key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			res, err := vipkvpb.NewKVClient(conn).Lock(ctx, req, opts...)
-			held = res.GetHeld()
+			granted = res.GetHeld()
 			return err
 		}})
-	return held, err
+	return granted, err
 }

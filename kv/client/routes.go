@@ -17,13 +17,13 @@ const (
 	// routeTTL is how long a cached route is used before it is refreshed. Errors alone would not reveal a stale route,
 	// because a former leader silently forwards calls to the new leader.
 	routeTTL = 10 * time.Second
-	// refreshInterval is the least time between two refreshes of routes that are merely old. Without it, a client of
-	// thousands of ranges would fetch routes all the time.
+	// refreshInterval is the minimum time between two Locate calls that refresh routes older than routeTTL. Without it,
+	// a client of thousands of ranges would fetch routes all the time.
 	refreshInterval = 250 * time.Millisecond
 )
 
-// routeOfKey returns the routing key of a key. A routing key is a key or a stream name with a prefix that tells the two
-// apart (see package keys). The bounds of routes are routing keys too.
+// routeOfKey returns the routing key of a key. A routing key is a key or a stream name with a one-byte prefix that
+// distinguishes keys from streams (see package keys). The bounds of routes are routing keys too.
 func routeOfKey(key []byte) []byte { return append([]byte{byte(keys.SpacePlain)}, key...) }
 
 // routeOfStream returns the routing key for the calls on a stream, which go to the range that holds the stream's newest
@@ -36,7 +36,7 @@ func routeOfStream(name string) []byte {
 type route struct {
 	start, end []byte // routing keys; an empty end means no upper bound
 	rangeID    uint64
-	version    uint64    // epoch version; it grows when the range's bounds change
+	version    uint64    // grows whenever the range's bounds change
 	leader     string    // endpoint of the leader; empty: unknown
 	replicas   []string  // endpoints of all replicas
 	learnedAt  time.Time // when the server's answer arrived
@@ -126,11 +126,11 @@ func (c *routeCache) dropLeader(endpoint string) {
 	c.setLeaderWhere(func(r *route) bool { return r.leader == endpoint }, "")
 }
 
-func (c *routeCache) setLeaderWhere(which func(*route) bool, leader string) {
+func (c *routeCache) setLeaderWhere(matches func(*route) bool, leader string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, r := range c.mu.routes {
-		if which(r) && r.leader != leader {
+		if matches(r) && r.leader != leader {
 			changed := *r
 			changed.leader = leader
 			c.mu.routes[i] = &changed
@@ -138,8 +138,9 @@ func (c *routeCache) setLeaderWhere(which func(*route) bool, leader string) {
 	}
 }
 
-// needsLocate reports whether a call with the route r should ask for routes first. That is so if r is nil or names no
-// leader. If r is only old, needsLocate returns true at most once in each refreshInterval.
+// needsLocate reports whether a call with the route r should first send a Locate. The result is true if r is nil or
+// names no leader. If r names a leader but is older than routeTTL, needsLocate returns true at most once in each
+// refreshInterval.
 func (c *routeCache) needsLocate(r *route, now time.Time) bool {
 	switch {
 	case r == nil || r.leader == "":

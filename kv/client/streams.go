@@ -12,12 +12,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Record is one entry of a stream, which is a named sequence of numbered records. Append reads only ClientID,
-// ClientIDTime and Body.
+// Record is one entry of a stream, which is a named sequence of numbered records. Callers of Append set only ClientID,
+// ClientIDTime and Body; the other fields are ignored.
 type Record struct {
 	Seq uint64 // the sequence number: from 1, without gaps
-	// ClientID is an id that the caller chooses for the record. If a record with the same id is appended to the stream
-	// again within 10 minutes, it is not stored twice. At most 256 bytes; may be empty.
+	// ClientID is a deduplication id that the caller chooses for the record. If a record with the same id is appended
+	// to the stream again within 10 minutes, it is not stored twice. At most 256 bytes; may be empty.
 	ClientID string
 	// ClientIDTime is the time at which ClientID was made. It is optional, and used only by Append. If it is set,
 	// Append fails with *rpcerr.RequestOutsideWindowError when the id is so old that a duplicate could no longer be
@@ -103,9 +103,9 @@ type Head struct {
 	Exists      bool
 	LastSeq     uint64        // the sequence number of the newest record
 	FloorSeq    uint64        // the first readable sequence number; 1 if nothing was truncated
-	Epoch       []byte        // 16 bytes that distinguish the stream from earlier ones with its name
+	Epoch       []byte        // 16-byte id; differs from that of earlier streams of this name
 	LastVersion uint64        // the commit timestamp of the last append
-	Keep        time.Duration // how long records are kept (Retain); 0: for ever
+	Keep        time.Duration // how long records are kept (see Client.Retain); 0: for ever
 }
 
 // ReadPage is one page of records.
@@ -194,7 +194,7 @@ func (c *Client) Records(ctx context.Context, stream string, o ReadOptions) iter
 	}
 }
 
-// Latest returns the newest n records of a stream, the oldest first. It returns none if the stream has no records.
+// Latest returns the newest n records of a stream, the oldest first. The result is empty if the stream has no records.
 func (c *Client) Latest(ctx context.Context, stream string, n int) ([]Record, error) {
 	if n <= 0 {
 		return nil, nil
@@ -229,7 +229,7 @@ func (c *Client) Truncate(ctx context.Context, stream string, beforeSeq uint64) 
 	return res.FloorSeq, nil
 }
 
-// Head returns the state of a stream, even if the stream does not exist.
+// Head returns the state of a stream. A stream that does not exist is not an error: Head.Exists is then false.
 func (c *Client) Head(ctx context.Context, stream string) (Head, error) {
 	var res *vipkvpb.HeadResponse
 	req := &vipkvpb.HeadRequest{Stream: []byte(stream)}

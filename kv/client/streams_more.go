@@ -12,7 +12,7 @@ import (
 
 // Replace sets the body of record number r.Seq to r.Body, and returns the record's new version. If the record's current
 // version is not r.Version, the call fails with *rpcerr.ConditionFailedError. If r.Seq is after the stream's last
-// record, it fails with the status code NotFound, and so does Redact.
+// record, the call fails with the status code NotFound.
 func (c *Client) Replace(ctx context.Context, stream string, r Record) (version uint64, err error) {
 	req := &vipkvpb.ReplaceRequest{
 		Stream: []byte(stream), Seq: r.Seq, Body: r.Body, IfVersion: r.Version,
@@ -27,7 +27,8 @@ func (c *Client) Replace(ctx context.Context, stream string, r Record) (version 
 	return res.GetVersion(), err
 }
 
-// Redact removes a record's body for good and returns its new version. The record keeps its number and client id.
+// Redact removes a record's body for good and returns its new version. The record keeps its sequence number and client
+// id. If seq is after the stream's last record, the call fails with the status code NotFound.
 func (c *Client) Redact(
 	ctx context.Context, stream string, seq uint64,
 ) (version uint64, err error) {
@@ -42,8 +43,8 @@ func (c *Client) Redact(
 }
 
 // Retain sets how long a stream keeps its records. The duration must be at least a minute, or 0 to keep records
-// forever. Older records are truncated within an hour. The call fails with the status code NotFound if the stream does
-// not exist.
+// forever. A record is truncated within an hour after it has reached that age. The call fails with the status code
+// NotFound if the stream does not exist.
 func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) error {
 	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: ceilMs(keep),
 		RequestId: requestID(RequestID{})}
@@ -92,6 +93,7 @@ func (c *Client) Streams(ctx context.Context, prefix string) iter.Seq2[NamedHead
 		req := &vipkvpb.ListRequest{Prefix: []byte(prefix), Limit: 1000}
 		for {
 			var res *vipkvpb.ListResponse
+			// Route the call to the range in which this page starts.
 			err := c.do(ctx, call{name: "list streams", key: routeOfStream(max(prefix, string(req.After))),
 				invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 					res, err = vipkvpb.NewStreamsClient(conn).List(ctx, req, opts...)

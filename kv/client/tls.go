@@ -24,7 +24,8 @@ type trust struct {
 	roots     *x509.CertPool // from Options; nil: authority is used
 }
 
-// trustOf returns the rules for verifying servers under the given options, or nil if connections are not encrypted.
+// trustOf returns the rules for verifying servers under the given options. It returns nil if the client uses no TLS:
+// with Options.Plaintext, or in a simulation.
 func trustOf(o Options) (*trust, error) {
 	if o.Plaintext || o.World.Connect != nil {
 		return nil, nil
@@ -57,8 +58,8 @@ func (t *trust) checkCredential(text string) error {
 	authority, err := authorityOf(text)
 	if err == nil && authority != t.authority {
 		err = status.Error(codes.Unauthenticated,
-			"the credential is for another cluster, or the cluster's authority was replaced "+
-				"between the creation of the two credentials: open a separate client for it")
+			"the credential is for another cluster, or names another certificate authority than the "+
+				"credential with which the client was opened: open a separate client for it")
 	}
 	return err
 }
@@ -78,8 +79,8 @@ func (t *trust) config(host string) *tls.Config {
 	return &tls.Config{
 		ServerName: host, MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"},
 		DynamicRecordSizingDisabled: true,
-		// Each address needs its own session cache. Sessions are cached by host name alone, so in a shared cache, nodes
-		// on the same host would overwrite each other's sessions.
+		// Each address gets its own TLS session cache. Go caches sessions by host name without the port. In a shared
+		// cache, nodes on the same host would overwrite each other's sessions.
 		ClientSessionCache: tls.NewLRUClientSessionCache(1),
 		// The standard verification cannot select a root by its fingerprint, so trust.verify replaces it.
 		// VerifyConnection is also called when a session is resumed.
@@ -90,7 +91,7 @@ func (t *trust) config(host string) *tls.Config {
 	}
 }
 
-// verify checks that the leaf is a valid server certificate for host, signed by the cluster's authority (I3).
+// verify checks that chain[0] is a valid server certificate for host, signed by the cluster's authority (I3).
 func (t *trust) verify(chain []*x509.Certificate, host string) error {
 	o := x509.VerifyOptions{Roots: t.roots, DNSName: host, Intermediates: x509.NewCertPool(),
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
@@ -98,7 +99,7 @@ func (t *trust) verify(chain []*x509.Certificate, host string) error {
 		o.Intermediates.AddCert(c)
 	}
 	if t.roots == nil {
-		root := t.find(chain)
+		root := t.findAuthority(chain)
 		if root == nil {
 			return &untrustedError{codes.Unauthenticated, errors.New("the server is not in the cluster " +
 				"that the credential is for: check that endpoints and credential belong together")}
@@ -110,15 +111,15 @@ func (t *trust) verify(chain []*x509.Certificate, host string) error {
 	if err == nil {
 		return nil
 	}
-	var name x509.HostnameError
-	if errors.As(err, &name) {
+	var wrongHost x509.HostnameError
+	if errors.As(err, &wrongHost) {
 		err = fmt.Errorf("%w: start the node with --names %s", err, host)
 	}
 	return &untrustedError{codes.Unavailable, err}
 }
 
-// find returns the certificate of the cluster's authority in a chain, or nil.
-func (t *trust) find(chain []*x509.Certificate) *x509.Certificate {
+// findAuthority returns the certificate of the cluster's authority in a chain, or nil.
+func (t *trust) findAuthority(chain []*x509.Certificate) *x509.Certificate {
 	i := slices.IndexFunc(chain, func(c *x509.Certificate) bool {
 		return c.IsCA && credential.Fingerprint(c) == t.authority
 	})
@@ -155,8 +156,8 @@ func (r reportingTLS) Clone() credentials.TransportCredentials {
 // explainTLSError returns a more helpful error if err shows that the server does not speak TLS. Otherwise it returns
 // err.
 func explainTLSError(err error) error {
-	var other tls.RecordHeaderError
-	if !errors.As(err, &other) {
+	var notTLS tls.RecordHeaderError
+	if !errors.As(err, &notTLS) {
 		return err
 	}
 	return &untrustedError{codes.Unavailable, errors.New("the server does not speak TLS: " +
@@ -188,10 +189,10 @@ func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
-	for limit := c.opts.AttemptTimeout; ; limit = min(2*limit, c.opts.Timeout) {
+	for timeout := c.opts.AttemptTimeout; ; timeout = min(2*timeout, c.opts.Timeout) {
 		var errs []error
 		for _, addr := range c.opts.Endpoints {
-			root, err := t.fetch(ctx, addr, limit, c.opts.Dial)
+			root, err := t.fetchAuthority(ctx, addr, timeout, c.opts.Dial)
 			if err == nil {
 				return root, nil
 			}
@@ -203,12 +204,12 @@ func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 	}
 }
 
-// fetch makes a TLS handshake with a server, within limit, and returns the authority's certificate from the server's
-// chain.
-func (t *trust) fetch(
-	ctx context.Context, addr string, limit time.Duration, dial dialer,
+// fetchAuthority makes a TLS handshake with a server, within the timeout, and returns the authority's certificate from
+// the server's chain.
+func (t *trust) fetchAuthority(
+	ctx context.Context, addr string, timeout time.Duration, dial dialer,
 ) (*x509.Certificate, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if dial == nil {
 		dial = func(ctx context.Context, addr string) (net.Conn, error) {
@@ -228,5 +229,5 @@ func (t *trust) fetch(
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, explainTLSError(err)
 	}
-	return t.find(conn.ConnectionState().PeerCertificates), nil
+	return t.findAuthority(conn.ConnectionState().PeerCertificates), nil
 }

@@ -36,9 +36,10 @@ type Tx struct {
 	scanned     []Unchanged       // spans that were read
 	Transaction                   // collects the writes for the commit
 	writes      map[string]int    // for each written key, its index in Mutations
-	// numberChanges holds, for each key, the Add and SetMax calls since its last Put or Delete, in order. Add and
-	// SetMax first append to Numbers. Before each read or write, indexNumbers moves those entries here. Before the
-	// commit, foldNumbers reduces them to one entry of Numbers or Mutations per key.
+	// numberChanges holds, for each key, the Add and SetMax calls since its last Put or Delete, in order. Such a change
+	// is first appended to Transaction.Numbers. Before each read or write, indexNumbers moves it from there to this
+	// map. Before the commit, foldNumbers merges each key's changes into one, and puts the result in
+	// Transaction.Numbers or Transaction.Mutations.
 	numberChanges map[string][]NumberChange
 	locks         *locks
 }
@@ -62,8 +63,8 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // *rpcerr.DeadlockError (see Tx.Lock).
 //
 // After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
-// (see TxnOptions.Lock). Txn also switches to locks without a conflict: if other transactions of this client are
-// waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
+// (see TxnOptions.Lock). Txn may also start locking before any conflict has occurred: if other transactions of this
+// client are already waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
 //
 // After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve determines the outcome.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
@@ -73,12 +74,13 @@ func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error)
 // TxnOptions holds the options for TxnWith.
 type TxnOptions struct {
 	// Snapshot chooses snapshot isolation: the transaction runs again only if another client has changed a key that it
-	// writes. Keys that it only reads may have changed when it commits, so write skew is possible.
+	// writes. Keys that it only reads may have changed when it commits, so write skew is possible: two transactions may
+	// both commit although each has changed a key that the other has read.
 	Snapshot bool
 	// Lock names up to 100 contended keys. Transactions that name the same key run one after the other, the oldest
 	// first, instead of running concurrently and conflicting. The locks are advisory: they block no reads or writes,
-	// and expire after a second. They reduce retries and never change the result of a transaction. If the locks are not
-	// acquired within Options.Timeout, TxnWith fails with *rpcerr.ThrottledError.
+	// and expire after a second. They only reduce retries, and never change the result of a transaction. If the locks
+	// are not acquired within Options.Timeout, TxnWith fails with *rpcerr.ThrottledError.
 	Lock [][]byte
 }
 
@@ -121,10 +123,10 @@ func (c *Client) attemptTxn(
 		return Written{}, conflict, err
 	}
 	if len(l.keys) == 0 && c.lockWaits.Any(tx.conflictKeys()) {
-		// Other transactions are queued for the locks on these keys. Committing now would probably fail with a
-		// conflict. If it succeeded, it would cause a conflict for one of them. So retry with locks.
+		// Other transactions are queued for the locks on these keys. A commit without the locks would probably either
+		// fail with a conflict, or cause a conflict for the lock's holder. So retry with locks.
 		tx.lockAfterConflict()
-		return Written{}, true, rpcerr.Throttled("other transactions wait for the keys", 0)
+		return Written{}, true, rpcerr.Throttled("other transactions wait to lock the same keys", 0)
 	}
 	w, err = tx.commit(ctx, o.Snapshot)
 	if _, conflict = errors.AsType[*rpcerr.ConditionFailedError](err); conflict {
@@ -157,20 +159,23 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 // clears tx.scanned and sets tx.read to the versions that the written keys had at tx.at.
 func (tx *Tx) checkOnlyWrittenKeys(ctx context.Context) error {
 	versions, unread := map[string]uint64{}, [][]byte(nil)
-	watch := func(key []byte) {
+	// addWritten records the version of a written key if the key was read, and otherwise adds the key to unread.
+	addWritten := func(key []byte) {
 		version, ok := tx.read[string(key)]
-		if versions[string(key)] = version; !ok {
+		versions[string(key)] = version
+		if !ok {
 			unread = append(unread, key)
 		}
 	}
 	for _, m := range tx.Mutations {
-		watch(m.Key)
+		addWritten(m.Key)
 	}
 	for _, n := range tx.Numbers {
 		if tx.hasRead(n.Key) { // a number that was changed but not read needs no conflict check
-			watch(n.Key)
+			addWritten(n.Key)
 		}
 	}
+	// Read the missing versions, n keys at a time.
 	for n := batchGetMax; len(unread) > 0; {
 		n = min(n, len(unread))
 		found, _, err := tx.c.BatchGet(ctx, unread[:n], tx.at)
@@ -190,7 +195,7 @@ func (tx *Tx) checkOnlyWrittenKeys(ctx context.Context) error {
 	return nil
 }
 
-// hasRead reports whether the transaction has read a key, or a span with that key.
+// hasRead reports whether the transaction has read a key, either directly or by scanning a span that contains the key.
 func (tx *Tx) hasRead(key []byte) bool {
 	_, ok := tx.read[string(key)]
 	return ok || slices.ContainsFunc(tx.scanned, func(u Unchanged) bool {
@@ -271,23 +276,23 @@ func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error
 // scan implements Scan. It adds the part of the span that the caller has seen to tx.scanned.
 func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		var seen []byte // the end of the part that the caller has seen
+		var seenEnd []byte // exclusive end of the part that the caller has seen
 		complete := false
 		defer func() {
-			// An empty seen means "no upper bound" after a complete scan, and "nothing was seen" otherwise.
-			if complete && len(seen) == 0 || bytes.Compare(o.Start, seen) < 0 {
-				tx.scanned = append(tx.scanned, Unchanged{Start: o.Start, End: seen, Since: tx.at})
+			// An empty seenEnd means "no upper bound" after a complete scan, and "nothing was seen" otherwise.
+			if complete && len(seenEnd) == 0 || bytes.Compare(o.Start, seenEnd) < 0 {
+				tx.scanned = append(tx.scanned, Unchanged{Start: o.Start, End: seenEnd, Since: tx.at})
 			}
 		}()
 		for item, err := range tx.merged(ctx, o) {
 			if item.Key != nil {
-				seen = append(append(seen[:0], item.Key...), 0)
+				seenEnd = append(append(seenEnd[:0], item.Key...), 0) // the smallest key after item.Key
 			}
 			if !yield(item, err) || err != nil {
 				return
 			}
 		}
-		seen, complete = o.End, true
+		seenEnd, complete = o.End, true
 	}
 }
 
@@ -295,14 +300,15 @@ func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		own := tx.ownKeys(o.Start, o.End) // keys changed by tx that have not been yielded yet
-		// show yields a key with the transaction's changes applied, or skips it if it is deleted. If exists is true,
-		// item is the stored item. Otherwise only item.Key is set.
-		show := func(item Item, exists bool) bool {
+		// yieldChanged yields an item with the transaction's changes applied, or skips it if it is deleted. If exists
+		// is true, item is the stored item. Otherwise only item.Key is set. Like yield, it returns false if the caller
+		// has stopped.
+		yieldChanged := func(item Item, exists bool) bool {
 			if i, written := tx.writes[string(item.Key)]; written {
 				item, exists = tx.Mutations[i].item(), !tx.Mutations[i].Delete
 			} else if !item.Expires.IsZero() {
-				// The span's Unchanged condition would not notice that the key expires before the commit, so the key
-				// gets its own condition.
+				// The key has a time to live, and may expire before the commit. The span's Unchanged condition detects
+				// only writes and deletions, so the key gets a Condition of its own.
 				tx.read[string(item.Key)] = item.Version
 			}
 			switch {
@@ -313,11 +319,11 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 			}
 			return yield(tx.applyChanges(item.Key, item, exists))
 		}
-		// yieldOwn yields the transaction's new keys that sort before the given stored key, or all remaining ones if
-		// that key is nil.
+		// yieldOwn yields the keys of own that sort before the stored key, or all of them if stored is nil. It removes
+		// these keys from own, and also the stored key, which is yielded separately.
 		yieldOwn := func(stored []byte) bool {
 			for ; len(own) > 0 && (stored == nil || own[0] <= string(stored)); own = own[1:] {
-				if own[0] != string(stored) && !show(Item{Key: []byte(own[0])}, false) {
+				if own[0] != string(stored) && !yieldChanged(Item{Key: []byte(own[0])}, false) {
 					return false
 				}
 			}
@@ -331,7 +337,7 @@ func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] 
 			}
 			tx.at = page.At
 			for _, item := range page.Items {
-				if !yieldOwn(item.Key) || !show(item, true) {
+				if !yieldOwn(item.Key) || !yieldChanged(item, true) {
 					return
 				}
 			}

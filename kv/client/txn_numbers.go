@@ -18,8 +18,9 @@ func (tx *Tx) Add(key []byte, by int64) {
 	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: by})
 }
 
-// SetMax raises the number in a key to n, if the number is smaller. Conflicts and errors are as for Add. A transaction
-// that calls both Add and SetMax for one key reads the key when it commits.
+// SetMax raises the number in a key to n, if the number is smaller. Conflicts and errors are as for Add. There is one
+// exception: if a transaction calls both Add and SetMax for one key, it reads the key before it commits. Other changes
+// of the key can then make it run again.
 func (tx *Tx) SetMax(key []byte, n int64) {
 	tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: n, SetMax: true})
 }
@@ -61,18 +62,19 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		was, result, err := changeValue(before.Value, err == nil, changes)
+		old, result, err := changeValue(before.Value, err == nil, changes)
 		switch {
 		case err != nil:
 			return err
 		case written:
 			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, result, 10), false
-		case result >= was:
-			// The key was just read, so the commit checks that it still holds the old number. Reach the result with a
-			// SetMax here, or with a negative Add below, because a put would clear the key's time to live.
+		case result >= old:
+			// The key was just read, so the commit checks that it still holds the old number. A put of the result would
+			// clear the key's time to live. So use SetMax to raise the number, and (in the next case) a negative Add to
+			// lower it.
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result, SetMax: true})
-		case result-was < 0: // the number decreases, and the difference does not overflow
-			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result - was})
+		case result-old < 0: // the number decreases; an overflow would make the difference positive
+			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result - old})
 		default:
 			return notNumber("the change is too large for 64 bits")
 		}
@@ -91,19 +93,20 @@ func combine(changes []NumberChange) (merged NumberChange, ok bool) {
 	return merged, ok
 }
 
-// changeValue returns the number in a value before and after the changes, by the rules of KV.Add and KV.SetMax.
-func changeValue(value []byte, exists bool, changes []NumberChange) (was, result int64, err error) {
+// changeValue parses value as a number and applies the changes, by the rules of Client.Add and Client.SetMax. It
+// returns the number before and after the changes. If exists is false, the key has no value and the number starts at 0.
+func changeValue(value []byte, exists bool, changes []NumberChange) (old, result int64, err error) {
 	if exists {
-		was, err = strconv.ParseInt(string(value), 10, 64)
+		old, err = strconv.ParseInt(string(value), 10, 64)
 		if err != nil || len(value) > len("-9223372036854775808") {
 			return 0, 0, notNumber("the value of the key is not a whole number")
 		}
 	}
-	result, ok := changeNumber(was, changes)
+	result, ok := changeNumber(old, changes)
 	if !ok {
 		return 0, 0, notNumber("the result is too large for 64 bits")
 	}
-	return was, result, nil
+	return old, result, nil
 }
 
 // changeNumber applies changes to n. ok is false after an overflow.
