@@ -15,14 +15,16 @@ import (
 // Ranges implements route.Ranges. Lookup answers from Locations, and Execute calls Run.
 type Ranges struct {
 	sync.Mutex // guards all fields while commands run
-	Locations  []*internalpb.RangeLocation
-	Lookups    int                                                // the number of calls of Lookup
-	Run        func(store proto.StoreID, cmd *mvcc.Command) error // decides the error of each Execute
+
+	Locations []*internalpb.RangeLocation // all ranges, in key order
+	Lookups   int                         // the number of calls of Lookup
+	// Run is called by each Execute. If it returns an error, Execute returns that error.
+	Run func(store proto.StoreID, cmd *mvcc.Command) error
 	// Answer is the response of Execute if Run succeeds. If it is nil, Execute returns an empty
 	// response.
 	Answer *mvcc.Response
 	Asked  []proto.StoreID // the store of each Execute, in order
-	IDs    [][]byte        // request ids of the Puts
+	IDs    [][]byte        // the request id of each Put passed to Execute, in order
 }
 
 // Lookup implements route.Ranges.
@@ -62,7 +64,8 @@ func (f *Ranges) Execute(
 // Endpoint implements route.Ranges.
 func (f *Ranges) Endpoint(proto.StoreID) string { return "" }
 
-// Range returns a range with replicas on the stores 1 to 3.
+// Range returns a range with replicas on the stores 1 to 3. version is the range's Epoch.Version, and leader is the id
+// of the leader's store.
 func Range(id uint64, start, end string, version, leader uint64) *internalpb.RangeLocation {
 	d := &internalpb.Descriptor{RangeId: id, Start: []byte(start), End: []byte(end),
 		Epoch: &internalpb.Epoch{Version: version, Conf: 1}}
