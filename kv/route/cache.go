@@ -22,9 +22,10 @@ import (
 type location struct {
 	desc         *internalpb.Descriptor
 	leader       proto.StoreID // 0: not known
-	lastAnswerMs int64         // when the leader last answered, by MonotonicMs
-	next         int           // index of the replica to try while no leader is known; wraps around
-	nextTried    bool          // an attempt on the replica at index next has failed
+	lastAnswerMs int64         // when the leader last answered, on the clock Config.MonotonicMs
+	// candidateIndex, modulo the number of replicas, selects the replica to try while no leader is known.
+	candidateIndex  int
+	candidateFailed bool // an attempt on that replica has failed
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -32,7 +33,7 @@ func (l *location) candidate() proto.StoreID {
 	if len(l.desc.Replicas) == 0 {
 		return 0
 	}
-	return proto.StoreID(l.desc.Replicas[l.next%len(l.desc.Replicas)].StoreId)
+	return proto.StoreID(l.desc.Replicas[l.candidateIndex%len(l.desc.Replicas)].StoreId)
 }
 
 // locate returns the location of the route's range and the store to try. On a cache miss, locate asks the placement
@@ -45,7 +46,7 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 		gap, inProgress := r.startLookup(route)
 		if inProgress != nil {
 			if err := r.cfg.Wait.Await(ctx, inProgress); err != nil {
-				return nil, 0, fmt.Errorf("look a range up: %w", err)
+				return nil, 0, fmt.Errorf("look up the key's range: %w", err)
 			}
 			continue
 		}
@@ -74,8 +75,8 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 // ranges. If a lookup for the route's gap is already in progress, startLookup returns a channel that is closed when
 // that lookup ends. Otherwise the channel is nil, and the caller must do the lookup and then call endLookup.
 //
-// After a leader fails, all requests on a node may need the same route. A separate lookup for each would overload a
-// newly elected placement driver.
+// After a leader fails, all requests on a node may miss the cache for the same range at once. A separate lookup for
+// each request could overload the placement driver, which may itself have just failed over.
 func (r *Router) startLookup(route mvcc.Route) (gap string, inProgress <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,11 +99,11 @@ func (r *Router) endLookup(gap string) {
 	delete(r.lookups, gap)
 }
 
-// fillCache asks the driver for the route's range and the ranges after it, and caches them.
+// fillCache asks the placement driver for the route's range and the ranges after it, and caches them.
 func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 	found, err := r.cfg.Ranges.Lookup(ctx, lookupKey(route), lookupLimit)
 	if err != nil {
-		return fmt.Errorf("look a range up: %w", err)
+		return fmt.Errorf("look up the key's range: %w", err)
 	}
 	for _, f := range found {
 		r.insert(f)
@@ -114,9 +115,10 @@ func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 const lookupLimit = 16
 
 // lookupKey returns the key to look up for a route. Normally that is route.Key. If route.Before is set, the route
-// selects the range with the keys just below route.Key, so lookupKey returns a slightly smaller key. The exact
-// predecessor of a key cannot always be constructed, so the result may fall in an earlier range. That rarely matters,
-// because a lookup also returns the following ranges, up to lookupLimit.
+// selects the range with the keys just below route.Key, so lookupKey returns a slightly smaller key. A key has an exact
+// predecessor only if it ends in a zero byte. For other keys, lookupKey decrements the last byte and appends an
+// arbitrary number of 0xFF bytes. That approximation may fall in an earlier range than the wanted one. This rarely
+// matters, because a lookup also returns the following ranges, up to lookupLimit.
 func lookupKey(route mvcc.Route) []byte {
 	key := bytes.Clone(route.Key)
 	n := len(key)
@@ -138,15 +140,15 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 	r.pivot.desc.Start = route.Key
 	r.cache.DescendLessOrEqual(r.pivot, func(l *location) bool {
 		if route.Before && bytes.Equal(l.desc.Start, route.Key) {
-			return true // go on to the range before it
+			return true // the route selects the previous range, which ends at the key
 		}
-		toEnd := bytes.Compare(route.Key, l.desc.End)
-		if len(l.desc.End) == 0 || toEnd < 0 || toEnd == 0 && route.Before {
+		cmpEnd := bytes.Compare(route.Key, l.desc.End)
+		if len(l.desc.End) == 0 || cmpEnd < 0 || cmpEnd == 0 && route.Before {
 			loc = l
 		}
 		return false
 	})
-	r.pivot.desc.Start = nil // the key may be part of a large request
+	r.pivot.desc.Start = nil // drop the reference, which could keep a large request in memory
 	if loc == nil {
 		return nil, 0
 	}
@@ -161,29 +163,30 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 }
 
 // insert caches a location that a lookup returned. An older descriptor never replaces a newer one.
-func (r *Router) insert(f *internalpb.RangeLocation) {
+func (r *Router) insert(found *internalpb.RangeLocation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := &location{desc: f.Desc, leader: proto.StoreID(f.LeaderStore)}
+	added := &location{desc: found.Desc, leader: proto.StoreID(found.LeaderStore)}
 	var overlaps []*location
+	// visit adds l to overlaps if it overlaps the new range. It returns false if l lies beyond the new range.
 	visit := func(l *location) bool {
-		if len(n.desc.End) > 0 && bytes.Compare(l.desc.Start, n.desc.End) >= 0 {
+		if len(added.desc.End) > 0 && bytes.Compare(l.desc.Start, added.desc.End) >= 0 {
 			return false
 		}
-		if len(l.desc.End) == 0 || bytes.Compare(n.desc.Start, l.desc.End) < 0 {
+		if len(l.desc.End) == 0 || bytes.Compare(added.desc.Start, l.desc.End) < 0 {
 			overlaps = append(overlaps, l)
 		}
 		return true
 	}
-	r.cache.DescendLessOrEqual(n, func(l *location) bool { visit(l); return false })
-	r.cache.AscendGreaterOrEqual(n, func(l *location) bool {
+	r.cache.DescendLessOrEqual(added, func(l *location) bool { visit(l); return false })
+	r.cache.AscendGreaterOrEqual(added, func(l *location) bool {
 		if len(overlaps) > 0 && overlaps[len(overlaps)-1] == l {
-			return true
+			return true // l has the same start key as the new range, so it was visited above
 		}
 		return visit(l)
 	})
 	for _, l := range overlaps {
-		if newer(l.desc, n.desc) {
+		if newer(l.desc, added.desc) {
 			return
 		}
 	}
@@ -193,11 +196,12 @@ func (r *Router) insert(f *internalpb.RangeLocation) {
 	if r.cache.Len() >= r.cfg.CacheMax {
 		r.cache.Clear(false)
 	}
-	r.cache.ReplaceOrInsert(n)
+	r.cache.ReplaceOrInsert(added)
 }
 
-// newer reports whether descriptor a supersedes b, because a has seen more splits, or is a later configuration of the
-// same range.
+// newer reports whether descriptor a supersedes the overlapping descriptor b. It compares Epoch.Version, which grows
+// with each split or merge. If the versions are equal and the range is the same, it compares Epoch.Conf, which grows
+// with each change of the replicas.
 func newer(a, b *internalpb.Descriptor) bool {
 	if a.Epoch.Version != b.Epoch.Version {
 		return a.Epoch.Version > b.Epoch.Version
@@ -212,16 +216,17 @@ func (r *Router) confirmLeader(loc *location, store proto.StoreID) {
 	loc.leader, loc.lastAnswerMs = store, r.cfg.MonotonicMs()
 }
 
-// LeaderChanged records that this node's replica of a range has a new leader. It cancels the range's attempts in flight
-// on all remote stores except the new leader's, because the old leader may be stopped or cut off and never answer.
+// LeaderChanged is called when this node's replica of a range learns of a new leader. It updates the cache. It also
+// cancels the range's attempts in flight on other nodes, except those on the new leader's store. The old leader may be
+// stopped or cut off, so these attempts might never get an answer.
 func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	r.mu.Lock()
 	if loc, ok := r.cache.Get(&location{desc: d}); ok && loc.desc.RangeId == d.RangeId {
 		loc.leader = leader
 	}
 	r.mu.Unlock()
-	r.remote.CancelIf(func(on attemptTarget) bool {
-		return on.id == proto.RangeID(d.RangeId) && on.store != leader
+	r.remote.CancelIf(func(target attemptTarget) bool {
+		return target.rangeID == proto.RangeID(d.RangeId) && target.store != leader
 	})
 }
 
@@ -238,16 +243,16 @@ func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreI
 		return // another request has already moved on to the next replica
 	}
 	loc.leader = 0
-	loc.nextTried = loc.nextTried || loc.candidate() == triedStore
+	loc.candidateFailed = loc.candidateFailed || loc.candidate() == triedStore
 	if leaderHint != 0 && leaderHint != triedStore {
 		loc.leader = leaderHint
 		return
 	}
-	if !loc.nextTried && len(loc.desc.Replicas) > 0 {
-		return // the cached leader has failed; try the current candidate before moving on
+	if !loc.candidateFailed && len(loc.desc.Replicas) > 0 {
+		return // triedStore was the cached leader, and the candidate has not been tried yet
 	}
-	loc.next, loc.nextTried = loc.next+1, false
-	if loc.next%max(len(loc.desc.Replicas), 1) == 0 {
+	loc.candidateIndex, loc.candidateFailed = loc.candidateIndex+1, false
+	if loc.candidateIndex%max(len(loc.desc.Replicas), 1) == 0 {
 		r.removeLocked(loc)
 	}
 }
@@ -284,7 +289,7 @@ func (r *Router) Routes(
 	limit := min(int(cmp.Or(req.Limit, routesDefault)), routesMax)
 	found, err := r.cfg.Ranges.Lookup(ctx, first, limit)
 	if err != nil {
-		return nil, fmt.Errorf("look ranges up: %w", err)
+		return nil, fmt.Errorf("look up ranges: %w", err)
 	}
 	var out []*vipkvpb.RangeRoute
 	for _, f := range found {
@@ -293,15 +298,15 @@ func (r *Router) Routes(
 		if !ok || len(req.End) > 0 && bytes.Compare(start, req.End) >= 0 {
 			continue
 		}
-		to := &vipkvpb.RangeRoute{RangeId: f.Desc.RangeId, EpochVersion: f.Desc.Epoch.Version,
+		route := &vipkvpb.RangeRoute{RangeId: f.Desc.RangeId, EpochVersion: f.Desc.Epoch.Version,
 			Start: start, End: end,
 			LeaderEndpoint: r.cfg.Ranges.Endpoint(proto.StoreID(f.LeaderStore))}
 		for _, rep := range f.Desc.Replicas {
 			if e := r.cfg.Ranges.Endpoint(proto.StoreID(rep.StoreId)); e != "" {
-				to.ReplicaEndpoints = append(to.ReplicaEndpoints, e)
+				route.ReplicaEndpoints = append(route.ReplicaEndpoints, e)
 			}
 		}
-		out = append(out, to)
+		out = append(out, route)
 	}
 	return out, nil
 }

@@ -1,16 +1,16 @@
-// Package route finds the ranges that hold keys, sends commands to the leaders of these ranges, on whichever nodes they
-// are, and retries them where that is safe.
+// Package route finds the range that holds a command's keys, and sends the command to the range's leader, which may be
+// on any node. It retries the command if that is safe.
 //
 // Package gateway authorises the requests of clients before it sends them here. Package txn evaluates the commands on
 // the leader's node.
 //
-// A command's route (mvcc.Route) is the key that selects its range. A location is a cached range descriptor, together
-// with the range's last known leader. The placement driver is the service that knows the location of every range. A
-// range's epoch is a version number in its descriptor; the leader uses it to detect commands that were routed before a
-// split.
+// A command's route (mvcc.Route) is the key that selects its range. A descriptor holds a range's id, bounds and
+// replicas. Each replica is on a store (a node's disk). A location is a cached descriptor, together with the range's
+// last known leader. The placement driver is the service that knows the location of every range. A range's epoch is a
+// version number in its descriptor; the leader uses it to detect commands that were routed before a split.
 //
 // The life of a command (Router.Send):
-//  1. If the command is a follower read, readLocal first tries this node's replica.
+//  1. If the command is a follower read, which any replica may serve, readLocal first tries this node's replica.
 //  2. locate finds the range in the cache, or asks the placement driver. Concurrent commands share one lookup.
 //  3. attempt sends the command to the last known leader, with the epoch of the cached descriptor.
 //  4. After an error, handleError updates the cache and decides whether to retry. Retries continue until the deadline.

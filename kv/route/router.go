@@ -37,8 +37,7 @@ type Config struct {
 	Ranges Ranges
 	// Self is the store of this node.
 	Self proto.StoreID
-	// Timeout bounds one command with all its attempts, when the caller's context does not. Default
-	// 10 s.
+	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. Default 10 s.
 	Timeout time.Duration
 	// AttemptTimeout is the time limit of one attempt, so that a hanging node does not use up the deadline. Repeated
 	// timeouts may mean that the leader is busy or the command is slow. So after n timeouts, the limit grows to n times
@@ -50,13 +49,13 @@ type Config struct {
 	CacheMax int
 	// Wait provides the pauses and the time limits. Default wait.Real.
 	Wait wait.Scheduler
-	// MonotonicMs returns the time of a monotonic clock in milliseconds. Default: that of this process.
+	// MonotonicMs returns the time of a monotonic clock in milliseconds. Default: the real monotonic clock.
 	MonotonicMs func() int64
 	// Jitter returns a duration in [0, d). Default: a random one.
 	Jitter func(d time.Duration) time.Duration
 }
 
-// DefaultConfig returns the defaults.
+// DefaultConfig returns a Config with the default timeouts, backoff and cache size. New does not fill these in.
 func DefaultConfig() Config {
 	return Config{Timeout: 10 * time.Second, AttemptTimeout: time.Second, CacheMax: 100_000,
 		BackoffMin: 5 * time.Millisecond, BackoffMax: 200 * time.Millisecond}
@@ -71,16 +70,17 @@ type Router struct {
 	mu    sync.Mutex
 	cache *btree.BTreeG[*location] // ordered by start key; spans do not overlap
 	pivot *location                // reused for searches in cache, to save an allocation
-	// lookups has a channel for each lookup in progress, closed when the lookup ends. It is indexed by gap (see
-	// startLookup); a gap is identified by the start key of the cached range before it.
+	// lookups has a channel for each lookup in progress, closed when the lookup ends. There is at most one lookup for
+	// each gap between cached ranges (see startLookup). The map's key is the start key of the cached range before the
+	// gap.
 	lookups map[string]chan struct{}
 	remote  wait.Attempts[attemptTarget] // attempts in flight on other nodes; see LeaderChanged
 }
 
-// attemptTarget says where an attempt runs.
+// attemptTarget is the range and the store to which an attempt was sent.
 type attemptTarget struct {
-	id    proto.RangeID
-	store proto.StoreID
+	rangeID proto.RangeID
+	store   proto.StoreID
 }
 
 // New returns a router with an empty cache.
@@ -100,8 +100,9 @@ func New(cfg Config) *Router {
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
 //
-// Send returns mvcc.ErrMultiRange if the caller must divide the command. There are two cases: cmd.Oversized is set, or
-// cmd.OneRange is set and some of the keys lie outside the range. The second case can also arise between two attempts,
+// Send returns mvcc.ErrMultiRange if a single range cannot execute the command, so that the caller must divide it.
+// There are two cases. Either the command is too large for one Raft log entry (cmd.Oversized), or it needs all its keys
+// in one range (cmd.OneRange) and some keys lie outside the range. The second case can also arise between two attempts,
 // if the range splits. If an earlier attempt may have been executed, ErrMultiRange is joined with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
@@ -117,24 +118,24 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			return resp, nil
 		}
 	}
-	var last error
-	unknown := false // an attempt at a write may have been executed
+	var lastErr error
+	maybeWritten := false // an attempt at a write may have been executed
 	timeouts := 0
 	pause := r.cfg.BackoffMin
 	for attempt := 0; ; attempt++ {
 		if attempt > 0 {
-			d := max(pause/2+r.cfg.Jitter(pause/2+1), rpcerr.PauseOf(last))
+			d := max(pause/2+r.cfg.Jitter(pause/2+1), rpcerr.PauseOf(lastErr))
 			if r.cfg.Wait.Sleep(ctx, d) != nil {
-				return nil, r.deadlineError(ctx, last, unknown)
+				return nil, r.deadlineError(ctx, lastErr, maybeWritten)
 			}
 			pause = min(pause*2, r.cfg.BackoffMax)
 		}
 		loc, store, err := r.locate(ctx, cmd.Route)
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil, r.deadlineError(ctx, errors.Join(last, err), unknown)
+				return nil, r.deadlineError(ctx, errors.Join(lastErr, err), maybeWritten)
 			}
-			last = err
+			lastErr = err
 			continue
 		}
 		outsideRange := func(s mvcc.Span) bool {
@@ -142,8 +143,8 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			return !keys.Within(s.Start, start, end) || len(end) > 0 && bytes.Compare(s.End, end) > 0
 		}
 		if cmd.Oversized || cmd.OneRange && slices.ContainsFunc(cmd.Spans, outsideRange) {
-			if unknown {
-				return nil, errors.Join(mvcc.ErrMultiRange, ambiguous(last))
+			if maybeWritten {
+				return nil, errors.Join(mvcc.ErrMultiRange, ambiguous(lastErr))
 			}
 			return nil, mvcc.ErrMultiRange
 		}
@@ -151,27 +152,30 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
 			r.confirmLeader(loc, store)
-			if unknown {
+			if maybeWritten {
 				resp = cmd.AfterAmbiguous(resp)
 			}
 			return resp, nil
 		}
-		again, maybeDone := r.handleError(loc, store, err, timedOut)
+		retry, maybeDone := r.handleError(loc, store, err, timedOut)
 		if maybeDone && timedOut {
 			timeouts++
 		}
-		unknown = unknown || maybeDone && cmd.Written != nil
-		if !again {
-			if unknown && !rpcerr.Settles(err, cmd.Written) {
+		// cmd.Written is set only if the command is a client's write.
+		maybeWritten = maybeWritten || maybeDone && cmd.Written != nil
+		if !retry {
+			// Settles reports whether err proves that no attempt has taken effect (I2).
+			if maybeWritten && !rpcerr.Settles(err, cmd.Written) {
 				err = ambiguous(err)
 			}
 			return nil, err
 		}
-		last = err
+		lastErr = err
 	}
 }
 
-// readLocal offers a follower read to this node's replica of its range. After any error, Send goes on to the leader.
+// readLocal sends a follower read to this node's replica of the range. If that fails for any reason, Send tries the
+// leader.
 func (r *Router) readLocal(ctx context.Context, cmd mvcc.Command) (*mvcc.Response, error) {
 	loc, _, err := r.locate(ctx, cmd.Route)
 	if err != nil {
@@ -182,8 +186,9 @@ func (r *Router) readLocal(ctx context.Context, cmd mvcc.Command) (*mvcc.Respons
 	return resp, err
 }
 
-// Plan executes a request that spans several ranges, one command at a time. Next returns the next command, or false at
-// the end, and Answer takes that command's response. Package mvcc has the implementations.
+// Plan divides a request that spans several ranges into commands, which Run sends one at a time. Next returns the next
+// command, or false if there are no more. Answer passes that command's response back to the plan. Package mvcc has the
+// implementations.
 type Plan interface {
 	Next() (mvcc.Step, bool)
 	Answer(*mvcc.Response) error
@@ -210,7 +215,7 @@ func (r *Router) Run(ctx context.Context, p Plan, allowed func(*mvcc.Command) er
 			return err
 		}
 		if err := p.Answer(resp); err != nil {
-			return fmt.Errorf("read over several ranges: %w", err)
+			return fmt.Errorf("combine the answers of several ranges: %w", err)
 		}
 	}
 }
@@ -221,10 +226,10 @@ func AllowAll(*mvcc.Command) error { return nil }
 // ambiguous returns the AmbiguousError for a write whose outcome is unknown: an earlier attempt got no answer, and the
 // last error does not show whether the write took effect. The text of the last error is appended. That text may name
 // other nodes, so package admission removes it before a tenant sees the error.
-func ambiguous(last error) error {
+func ambiguous(lastErr error) error {
 	unknown := rpcerr.Ambiguous("an earlier attempt got no answer, and the last error does not " +
 		"say whether the write took effect")
-	return fmt.Errorf("%w: %v", unknown, last)
+	return fmt.Errorf("%w: %v", unknown, lastErr)
 }
 
 // attempt sends the command to a store. timedOut is true if the attempt ended without an answer because the limit
@@ -233,14 +238,16 @@ func (r *Router) attempt(
 	ctx context.Context, limit time.Duration, store proto.StoreID, d *internalpb.Descriptor,
 	cmd *mvcc.Command,
 ) (resp *mvcc.Response, timedOut bool, err error) {
-	routed := *cmd // an earlier attempt may still use cmd
+	routed := *cmd // a copy, because an earlier attempt may still be reading cmd
 	routed.Range, routed.Epoch = proto.RangeID(d.RangeId), d.Epoch.Version
 	var cancel context.CancelFunc
 	if store == r.cfg.Self {
 		ctx, cancel = wait.EnsureTimeout(ctx, r.cfg.Wait, limit)
 	} else {
 		ctx, cancel = r.cfg.Wait.WithTimeout(ctx, limit)
-		defer r.remote.Begin(attemptTarget{routed.Range, store}, cancel)()
+		// Register the attempt, so that LeaderChanged can cancel it.
+		unregister := r.remote.Begin(attemptTarget{routed.Range, store}, cancel)
+		defer unregister()
 	}
 	defer cancel()
 	resp, err = r.cfg.Ranges.Execute(ctx, store, &routed)
@@ -251,7 +258,7 @@ func (r *Router) attempt(
 // whether the failed one may have been executed.
 func (r *Router) handleError(
 	loc *location, store proto.StoreID, err error, timedOut bool,
-) (again, maybeDone bool) {
+) (retry, maybeDone bool) {
 	switch rpcerr.RetryOf(err) {
 	case rpcerr.Elsewhere:
 		var notLeader *rpcerr.NotLeaderError
@@ -262,7 +269,8 @@ func (r *Router) handleError(
 		}
 		return true, false
 	case rpcerr.Later:
-		// Of this class, only a ThrottledError is retried. The causes of the other errors last too long to wait for.
+		// Only a ThrottledError is retried here. The other errors of this class (TailFull, KeyUnavailable) last too
+		// long to wait for, so the caller gets them.
 		var throttled *rpcerr.ThrottledError
 		return errors.As(err, &throttled), false
 	case rpcerr.Unknown:
@@ -276,8 +284,8 @@ func (r *Router) handleError(
 
 // answeredRecently reports whether the store has just answered other commands as the leader of the range. If so, a
 // command that timed out there was probably just queued, and the cached leader is still right. Without this check, a
-// backlog of one second would send all commands to other replicas and then to the placement driver, and the range would
-// make no progress.
+// queue longer than AttemptTimeout would make every command give up on the healthy leader. The commands would try the
+// other replicas and then ask the placement driver, and the range would make no progress.
 func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -285,18 +293,18 @@ func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
 		r.cfg.MonotonicMs()-loc.lastAnswerMs < r.cfg.AttemptTimeout.Milliseconds()/2
 }
 
-// deadlineError returns the error for a command whose deadline has passed. If a write may have taken effect (unknown is
-// true), the result is an AmbiguousError. Otherwise, if last is an rpcerr.Error, the result is last. In all other cases
-// the result has the code Unavailable.
-func (r *Router) deadlineError(ctx context.Context, last error, unknown bool) error {
-	if unknown {
+// deadlineError returns the error for a command whose deadline has passed. If maybeWritten is true, a write may have
+// taken effect, and the result is an AmbiguousError. Otherwise, if lastErr is an rpcerr.Error, the result is lastErr.
+// In all other cases the result has the code Unavailable.
+func (r *Router) deadlineError(ctx context.Context, lastErr error, maybeWritten bool) error {
+	if maybeWritten {
 		noAnswer := rpcerr.Ambiguous("there was no answer before the deadline")
-		return fmt.Errorf("%w: %v", noAnswer, last)
+		return fmt.Errorf("%w: %v", noAnswer, lastErr)
 	}
 	var t rpcerr.Error
-	if errors.As(last, &t) {
-		return last
+	if errors.As(lastErr, &t) {
+		return lastErr
 	}
 	return status.Errorf(codes.Unavailable,
-		"the range could not be reached before the deadline: %v (%v)", last, ctx.Err())
+		"the range could not be reached before the deadline: %v (%v)", lastErr, ctx.Err())
 }
