@@ -131,6 +131,7 @@ func mustCommit(t *testing.T, kv tenant.SystemKV, mutations ...tenant.Mutation) 
 	}
 }
 
+// get returns a key's value and version. The version is 0 if the key does not exist.
 func get(t *testing.T, kv tenant.SystemKV, key string) (string, uint64) {
 	t.Helper()
 	value, version, found, err := kv.Get(t.Context(), key)
@@ -145,23 +146,23 @@ func get(t *testing.T, kv tenant.SystemKV, key string) (string, uint64) {
 
 func getAndCommit(t *testing.T, kv tenant.SystemKV) {
 	if _, version := get(t, kv, "a"); version != 0 {
-		t.Fatalf("a key that is not there has version %d", version)
+		t.Fatalf("a key that does not exist has version %d", version)
 	}
 	mustCommit(t, kv, put("a", "1"), put("empty", ""))
 	value, first := get(t, kv, "a")
 	if value != "1" {
-		t.Fatalf("a is %q", value)
+		t.Fatalf("key a is %q, want 1", value)
 	}
 	if value, version := get(t, kv, "empty"); value != "" || version == 0 {
-		t.Fatalf("an empty value: %q at version %d", value, version)
+		t.Fatalf("a key with an empty value was read as %q at version %d", value, version)
 	}
 	mustCommit(t, kv, put("a", "2"))
 	if value, second := get(t, kv, "a"); value != "2" || second <= first {
-		t.Fatalf("a is %q at version %d, before %d", value, second, first)
+		t.Fatalf("key a is %q at version %d, want 2 at a version above %d", value, second, first)
 	}
 	mustCommit(t, kv, remove("a"), remove("never"))
 	if _, version := get(t, kv, "a"); version != 0 {
-		t.Fatal("a deleted key is there")
+		t.Fatal("a deleted key still exists")
 	}
 }
 
@@ -169,29 +170,30 @@ func conditions(t *testing.T, kv tenant.SystemKV) {
 	mustCommit(t, kv, put("a", "1"), put("b", "1"))
 	_, version := get(t, kv, "a")
 	for _, c := range []struct {
-		what       string
+		name       string
 		conditions []tenant.Condition
 		index      int // of the failing condition; -1: none fails
 	}{
-		{"absent, is there", []tenant.Condition{{Key: "a"}}, 0},
-		{"second fails", []tenant.Condition{{Key: "x"}, {Key: "a"}}, 1},
-		{"other version", []tenant.Condition{{Key: "x"}, {Key: "a", Version: version + 1}}, 1},
-		{"version, is not there", []tenant.Condition{{Key: "x", Version: version}}, 0},
+		{"expected absent, but exists", []tenant.Condition{{Key: "a"}}, 0},
+		{"second condition fails", []tenant.Condition{{Key: "x"}, {Key: "a"}}, 1},
+		{"wrong version", []tenant.Condition{{Key: "x"}, {Key: "a", Version: version + 1}}, 1},
+		{"expected a version, but absent", []tenant.Condition{{Key: "x", Version: version}}, 0},
 		{"all hold", []tenant.Condition{{Key: "x"}, {Key: "a", Version: version}}, -1},
 	} {
-		mutations := []tenant.Mutation{put("b", c.what), put("new "+c.what, "")}
+		mutations := []tenant.Mutation{put("b", c.name), put("new "+c.name, "")}
 		err := kv.Commit(t.Context(), c.conditions, mutations)
 		var failed *rpcerr.ConditionFailedError
 		switch {
 		case c.index < 0 && err != nil, c.index >= 0 && !errors.As(err, &failed):
-			t.Fatalf("%s: %v", c.what, err)
+			t.Fatalf("%s: %v", c.name, err)
 		case failed != nil && int(failed.Index) != c.index:
-			t.Fatalf("%s: index %d", c.what, failed.Index)
+			t.Fatalf("%s: condition %d failed, want %d", c.name, failed.Index, c.index)
 		}
 		b, _ := get(t, kv, "b")
-		_, added := get(t, kv, "new "+c.what)
-		if wrote := c.index < 0; (b == c.what) != wrote || (added != 0) != wrote {
-			t.Fatalf("%s: b is %q, the new key is at version %d", c.what, b, added)
+		_, added := get(t, kv, "new "+c.name)
+		if wrote := c.index < 0; (b == c.name) != wrote || (added != 0) != wrote {
+			t.Fatalf("%s: want written=%v, but b is %q and the new key has version %d",
+				c.name, wrote, b, added)
 		}
 	}
 }
@@ -219,17 +221,18 @@ func scan(t *testing.T, kv tenant.SystemKV) {
 		}
 	}
 	if items, err := kv.Scan(t.Context(), "none/"); err != nil || len(items) != 0 {
-		t.Fatalf("%d items, %v", len(items), err)
+		t.Fatalf("scan of an unused prefix: %d items, error %v", len(items), err)
 	}
 }
 
-// racingCommits increments a counter by compare and set from many goroutines. No increment may be lost.
+// racingCommits increments a counter by compare and set from many goroutines. The counter is the length of a value. No
+// increment may be lost.
 func racingCommits(t *testing.T, kv tenant.SystemKV) {
-	const workers, each = 4, 10
+	const workers, incrementsEach = 4, 10
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
-			for done := 0; done < each; {
+			for done := 0; done < incrementsEach; {
 				value, version, _, err := kv.Get(t.Context(), "n")
 				if err != nil {
 					t.Error(err)
@@ -249,8 +252,8 @@ func racingCommits(t *testing.T, kv tenant.SystemKV) {
 		})
 	}
 	wg.Wait()
-	if value, _ := get(t, kv, "n"); len(value) != workers*each {
-		t.Fatalf("%d steps, want %d", len(value), workers*each)
+	if value, _ := get(t, kv, "n"); len(value) != workers*incrementsEach {
+		t.Fatalf("%d increments, want %d", len(value), workers*incrementsEach)
 	}
 }
 
@@ -258,9 +261,9 @@ func endedContext(t *testing.T, kv tenant.SystemKV) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, _, _, err := kv.Get(ctx, "a"); err == nil {
-		t.Error("Get with an ended context")
+		t.Error("Get succeeded with a cancelled context")
 	}
 	if err := kv.Commit(ctx, nil, []tenant.Mutation{put("a", "1")}); err == nil {
-		t.Error("Commit with an ended context")
+		t.Error("Commit succeeded with a cancelled context")
 	}
 }
