@@ -22,7 +22,7 @@ import (
 const (
 	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
-	// throttleWait is how long a client should wait when credentials cannot be checked.
+	// throttleWait is how long a client is asked to wait before a retry if the system range does not answer a lookup.
 	throttleWait = 200 * time.Millisecond
 )
 
@@ -36,16 +36,18 @@ type AuthConfig struct {
 	Now    func() time.Time // default: time.Now
 
 	// Poll is how often Run reads the revision (the version of the key auth/revision), to see whether access was taken
-	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. So nodes see a revocation within 4
-	// seconds, even if one read is lost.
+	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. With these defaults, a node sees a
+	// revocation within 4 seconds, even if one read times out.
 	Poll, PollTimeout time.Duration
-	// NegativeTTL is how long a refusal is cached, and how long a cached result is used without a new lookup after a
-	// lookup has failed. Default: 1 second.
+	// NegativeTTL is how long a refusal is cached (an unknown key id, or a tenant that is not active). It is also the
+	// pause after a failed lookup: during the pause, the key id's cached result is used without a new lookup. Default:
+	// 1 second.
 	NegativeTTL time.Duration
 	// Grace is how long cached results are used while the system range is unreachable. Default: DefaultGrace.
 	Grace time.Duration
-	// LookupTimeout bounds one lookup. Default: 3 seconds. GraceWait is how long a caller waits for a lookup before it
-	// falls back to a result that was cached under the previous revision. Default: 300 milliseconds.
+	// LookupTimeout bounds one lookup, which reads the records of a key id from the system range. Default: 3 seconds.
+	// GraceWait applies after the revision has changed, when cached results need a new lookup. If that lookup takes
+	// longer than GraceWait, the caller uses the cached result after all. Default: 300 milliseconds.
 	LookupTimeout, GraceWait time.Duration
 	// EntriesMax is how many credentials are cached, about 300 bytes each. Default: 16,384.
 	EntriesMax int
@@ -82,15 +84,15 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 
 // Authenticator maps a credential to its principal, that is, its tenant and role. Safe for concurrent use.
 type Authenticator struct {
-	cfg    AuthConfig
-	flight singleflight.Group
+	cfg     AuthConfig
+	lookups singleflight.Group // lookups in progress, by key id
 
-	mu struct { // never held across SystemKV (I5)
+	mu struct { // never held during a call to SystemKV (I5)
 		sync.Mutex
 		entries  map[string]*entry // by key id
 		useCount uint64            // counts uses, to find the least recently used entry
-		latest   revision
-		previous revision // the revision before latest
+		latest   revision          // the newest revision that poll has read
+		previous revision          // the revision before latest
 	}
 }
 
@@ -103,8 +105,8 @@ type revision struct {
 // entry is the cached result for a key id. It is guarded by Authenticator.mu.
 type entry struct {
 	lookupResult
-	revision uint64    // version of the latest known revision when the lookup began
-	retryAt  time.Time // after a failed lookup: no new one before this time
+	revision uint64    // Authenticator.mu.latest.version when the lookup began
+	retryAt  time.Time // set by a failed lookup; no new lookup starts before this time
 	lastUse  uint64    // Authenticator.mu.useCount at the last use
 }
 
@@ -113,7 +115,7 @@ type lookupResult struct {
 	secretHMAC   []byte   // HMAC of the secret; nil if the credential does not exist
 	verifiedHash [32]byte // SHA-256 of the last credential text whose secret was correct
 	principal    authz.Principal
-	err          error     // set if the tenant is not active; shown only if the secret matches
+	err          error     // set if the tenant is not active; returned only if the secret matches
 	startedAt    time.Time // when the lookup began
 }
 
@@ -153,7 +155,7 @@ func (a *Authenticator) hasEntries() bool {
 	return len(a.mu.entries) > 0
 }
 
-// poll reads the revision.
+// poll reads the revision, and updates a.mu.latest and a.mu.previous.
 func (a *Authenticator) poll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.PollTimeout)
 	defer cancel()
@@ -179,11 +181,12 @@ func (a *Authenticator) poll(ctx context.Context) error {
 func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err error, ok bool) {
 	// Fast path: if exactly this text was verified before, skip the parsing and the HMACs.
 	sum := sha256.Sum256([]byte(text))
+	// The key id is the second field of the text, between the first two underscores.
 	_, rest, _ := strings.Cut(text, "_")
 	keyID, _, _ := strings.Cut(rest, "_")
-	known, skipLookup := a.findCached(keyID)
-	if skipLookup && known.verifiedHash == sum {
-		return known.principal, known.err, true
+	cached, skipLookup := a.findCached(keyID)
+	if skipLookup && cached.verifiedHash == sum {
+		return cached.principal, cached.err, true
 	}
 	c, err := ParseCredential(text)
 	if err != nil {
@@ -195,7 +198,7 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	if !skipLookup {
 		return authz.Principal{}, nil, false
 	}
-	p, err = a.verify(known, c)
+	p, err = a.verify(cached, c)
 	return p, err, true
 }
 
@@ -209,35 +212,36 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 	if err != nil {
 		return authz.Principal{}, err
 	}
-	old, _ := a.findCached(c.KeyID())
-	found, err := a.lookup(ctx, c.KeyID(), old)
+	fallback, _ := a.findCached(c.KeyID())
+	found, err := a.lookup(ctx, c.KeyID(), fallback)
 	if err == nil {
 		return a.verify(found, c)
 	}
 	if ctx.Err() != nil {
 		return authz.Principal{}, ctx.Err()
 	}
-	if old != nil {
-		return a.verify(old, c) // the cached result may be used until Grace ends
+	if fallback != nil {
+		return a.verify(fallback, c) // the cached result may be used until Grace ends
 	}
-	// The cause is not wrapped: clients must not mistake an error from the system range for an error from their own
-	// range.
+	// The cause is formatted with %v and not wrapped. It describes the system range, and a client could mistake it for
+	// an error from the range of its own request.
 	throttled := rpcerr.Throttled("credentials cannot be checked now", throttleWait)
 	return authz.Principal{}, fmt.Errorf("%w: %v", throttled, err)
 }
 
-// verify compares the secret with its stored form. A key id that does not exist gives the same error as a wrong secret
-// (I3).
-func (a *Authenticator) verify(known *lookupResult, c Credential) (authz.Principal, error) {
-	if known.secretHMAC == nil || !hmac.Equal(known.secretHMAC, c.secretHMAC(a.cfg.Pepper)) {
+// verify compares the HMAC of c's secret with the stored HMAC. If they match, it enables the fast path of
+// AuthenticateCached for c. A key id that does not exist gives the same error as a wrong secret (I3).
+func (a *Authenticator) verify(result *lookupResult, c Credential) (authz.Principal, error) {
+	if result.secretHMAC == nil || !hmac.Equal(result.secretHMAC, c.secretHMAC(a.cfg.Pepper)) {
 		return authz.Principal{}, unknownCredential()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if e := a.mu.entries[c.KeyID()]; e != nil && e.startedAt.Equal(known.startedAt) {
+	// Equal start times show that the entry still holds the result that was just compared.
+	if e := a.mu.entries[c.KeyID()]; e != nil && e.startedAt.Equal(result.startedAt) {
 		e.verifiedHash = sha256.Sum256([]byte(c.Reveal()))
 	}
-	return known.principal, known.err
+	return result.principal, result.err
 }
 
 // findCached returns a copy of the cached result for a key id, or nil. If skipLookup is false, the key id must be
@@ -252,32 +256,33 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 	}
 	a.mu.useCount++
 	e.lastUse = a.mu.useCount
-	known := e.lookupResult
+	result := e.lookupResult
 	switch {
 	case e.isRefusal() && now.Sub(e.startedAt) < a.cfg.NegativeTTL:
-		return &known, true
+		return &result, true
 	case e.isRefusal():
 		return nil, false
 	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace:
-		return &known, true
+		return &result, true
 	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.confirmedAt) < a.cfg.Grace:
 		// The revision has changed, so this credential may have been revoked. It needs a new lookup, unless one has
 		// just failed.
-		return &known, now.Before(e.retryAt)
+		return &result, now.Before(e.retryAt)
 	}
 	return nil, false
 }
 
-// isRefusal reports whether the credential is refused whatever its secret: it does not exist, or its tenant is not
-// active.
-func (a *lookupResult) isRefusal() bool { return a.err != nil || a.secretHMAC == nil }
+// isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its
+// tenant is not active.
+func (r *lookupResult) isRefusal() bool { return r.err != nil || r.secretHMAC == nil }
 
-// lookup reads the records of a key id. Concurrent callers share one read. old is the cached result to fall back on, or
-// nil; if there is one, lookup waits for at most GraceWait. An error means that the system range did not answer.
+// lookup reads the records of a key id. Concurrent callers share one read. fallback is the cached result that the
+// caller uses if the lookup fails, or nil. If there is a fallback, lookup waits for at most GraceWait. An error means
+// that the system range did not answer.
 func (a *Authenticator) lookup(
-	ctx context.Context, keyID string, old *lookupResult,
+	ctx context.Context, keyID string, fallback *lookupResult,
 ) (*lookupResult, error) {
-	result := a.flight.DoChan(keyID, func() (any, error) {
+	result := a.lookups.DoChan(keyID, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.cfg.LookupTimeout)
 		defer cancel()
 		found, err := a.refresh(ctx, keyID)
@@ -288,7 +293,7 @@ func (a *Authenticator) lookup(
 		return found, nil
 	})
 	waitCtx := ctx
-	if old != nil {
+	if fallback != nil {
 		limited, cancel := context.WithTimeout(ctx, a.cfg.GraceWait)
 		defer cancel()
 		waitCtx = limited
@@ -314,6 +319,7 @@ func (a *Authenticator) refresh(ctx context.Context, keyID string) (*lookupResul
 	a.mu.Lock()
 	current := a.mu.latest
 	a.mu.Unlock()
+	// If Run has not confirmed the revision recently, for example because the cache was empty, read it now.
 	if a.cfg.Now().Sub(current.confirmedAt) >= a.cfg.Poll+a.cfg.PollTimeout {
 		if err := a.poll(ctx); err != nil {
 			return nil, err
@@ -357,8 +363,8 @@ func (a *Authenticator) readRecords(ctx context.Context, keyID string) (*lookupR
 	return found, nil
 }
 
-// checkTenant reads the tenant's record. Its first result is the error for the client if the tenant is not active. Its
-// second result is set if the read failed.
+// checkTenant reads the tenant's record. If the tenant is not active, refused is the error for the client. err is set
+// if the read failed.
 func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (refused, err error) {
 	record, err := byID(ctx, a.cfg.KV, id)
 	var gone *NotFoundError
@@ -390,23 +396,24 @@ func (a *Authenticator) recordFailure(keyID string) {
 	}
 }
 
-// evictLocked evicts one of a sample of entries.
+// evictLocked compares up to evictionSample arbitrary entries, and evicts the first in the order of evictedBefore.
 func (a *Authenticator) evictLocked() {
-	var victim string
-	var worst *entry
+	var victimID string
+	var victim *entry
 	sample := 0
 	for keyID, e := range a.mu.entries {
-		if worst == nil || e.evictedBefore(worst) {
-			victim, worst = keyID, e
+		if victim == nil || e.evictedBefore(victim) {
+			victimID, victim = keyID, e
 		}
 		if sample++; sample == evictionSample {
 			break
 		}
 	}
-	delete(a.mu.entries, victim)
+	delete(a.mu.entries, victimID)
 }
 
-// evictedBefore orders entries for eviction: refusals first, then the least recently used.
+// evictedBefore reports whether e should be evicted before other. Refusals go first, then the least recently used
+// entries.
 func (e *entry) evictedBefore(other *entry) bool {
 	if refused := e.isRefusal(); refused != other.isRefusal() {
 		return refused

@@ -19,7 +19,8 @@ func newCredential(fingerprint string, pepper []byte) Credential {
 }
 
 // macLength is the length of the MAC at the end of a key id, in characters. A guessed key id has a valid MAC with a
-// probability of 1 in 62^4, or about 15 million. So attackers cannot flood a node with lookups of unknown key ids.
+// probability of 1 in 62^4, which is about 1 in 15 million. So attackers cannot flood a node with lookups of unknown
+// key ids.
 const macLength = 4
 
 // keyIDMAC returns the suffix of a key id: a short MAC of the id's random part.
@@ -36,13 +37,15 @@ func keyIDMAC(pepper []byte, random string) string {
 
 // hasValidKeyID reports whether the key id has a valid MAC under the pepper, which shows that this cluster issued it.
 func (c Credential) hasValidKeyID(pepper []byte) bool {
-	const at = credential.KeyIDLength - macLength
-	return hmac.Equal([]byte(c.KeyID()[at:]), []byte(keyIDMAC(pepper, c.KeyID()[:at])))
+	const macStart = credential.KeyIDLength - macLength
+	random, mac := c.KeyID()[:macStart], c.KeyID()[macStart:]
+	return hmac.Equal([]byte(mac), []byte(keyIDMAC(pepper, random)))
 }
 
 // randomText returns n characters, chosen uniformly at random from credential.Alphabet.
 func randomText(n int) string {
 	const alphabet = credential.Alphabet
+	// Random bytes from unbiasedLimit up are skipped. They would make the first characters more likely than the others.
 	const unbiasedLimit = 256 - 256%len(alphabet)
 	text := make([]byte, 0, n)
 	for buf := make([]byte, 64); len(text) < n; {
@@ -59,8 +62,7 @@ func randomText(n int) string {
 // KeyID identifies the credential in records, logs and answers. It is not secret.
 func (c Credential) KeyID() string { return c.parts.KeyID }
 
-// Authority returns the fingerprint of the certificate authority with which the credential's client verifies the
-// cluster.
+// Authority returns the fingerprint of the cluster's certificate authority. A client uses it to verify the nodes.
 func (c Credential) Authority() string { return c.parts.Authority }
 
 // Reveal returns the whole credential with its secret, to be shown once to its owner.
@@ -72,8 +74,8 @@ func (c Credential) String() string { return c.parts.String() }
 // GoString hides the secret.
 func (c Credential) GoString() string { return c.String() }
 
-// ParseCredential parses a result of Reveal. The error is an *UnauthenticatedError that describes the mistake without
-// the secret.
+// ParseCredential parses the text of a credential, as Reveal returns it. If the text is malformed, the error is an
+// *UnauthenticatedError that describes the mistake but does not contain the secret.
 func ParseCredential(text string) (Credential, error) {
 	if text == "" {
 		return Credential{}, noCredential()

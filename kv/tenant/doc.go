@@ -5,9 +5,12 @@
 //
 // Terms:
 //   - A credential is an API key. It contains a secret, and a key id that is not secret.
-//   - The pepper is a key in the cluster's keyfile. Only HMAC-SHA256(pepper, secret) is stored, never the secret.
-//   - A root key, also in the keyfile, wraps (encrypts) the tenants' encryption keys and seals (encrypts) the records.
-//   - The system range holds the keys of tenant 0, the system tenant. All records of this package are stored there.
+//   - The keyfile holds the cluster's secret keys. Every node has a copy.
+//   - The pepper is an HMAC key from the keyfile. Only HMAC-SHA256(pepper, secret) is stored, never the secret.
+//   - A root key, also in the keyfile, encrypts the tenants' encryption keys ("wraps" them) and the records of this
+//     package ("seals" them). After a new root key is activated, the Resealer encrypts both again.
+//   - The system range is the part of the key space that belongs to tenant 0, the system tenant. All records of this
+//     package are stored there. The admin credentials also belong to tenant 0.
 //   - The revision is the version of the record auth/revision. It changes whenever access may have been revoked.
 //
 // The life of a tenant:
@@ -17,18 +20,19 @@
 //  3. Suspend and Resume change the phase (active, suspended or deleting) in the record.
 //  4. Delete removes the encryption keys from the record and writes a DeletionRecord.
 //  5. The Eraser on the leader of the system range finds the DeletionRecord. It deletes the older versions of the
-//     tenant's record, then the data, and finally the credentials, the record and the name.
+//     tenant's record, which still contain the encryption keys. Then it deletes the data, and finally the credentials,
+//     the record and the name.
 //
 // The life of a request:
-//  1. Authenticator.AuthenticateCached parses the credential. A key id ends in a short MAC, so a made-up id is
-//     refused without a lookup.
+//  1. Authenticator.AuthenticateCached parses the credential. A key id ends in a short MAC, so a forged id is refused
+//     without a lookup.
 //  2. AuthenticateCached looks for the key id in the cache. On a miss, Authenticate reads the ApiKeyRecord and the
 //     TenantRecord.
 //  3. The HMAC of the secret is compared with the stored HMAC in constant time.
 //
-// Every change that may take access away also writes the key auth/revision in the same Commit (see revisionKV).
-// Authenticator.Run reads that key once a second. While its version stays the same, all cached results are valid, and
-// no request waits for the system range.
+// A suspension, a revocation, or any other change that may take access away also writes the key auth/revision in the
+// same Commit (see revisionKV). Authenticator.Run reads that key once a second. While its version stays the same, all
+// cached results are valid, and no request waits for the system range.
 //
 // Package proto/credential defines the text of a credential. The text contains the fingerprint of the cluster's
 // certificate authority, with which clients verify the cluster's nodes.
@@ -42,22 +46,22 @@
 //	apikey/<key id>                  ApiKeyRecord, with which a credential is checked
 //	alloc/tenant                     AllocatorRecord: the next tenant id
 //	root-key                         RootKeyRecord: the active root key, and the Resealer's progress
-//	auth/revision                    gets a new version with each change that may take access away
+//	auth/revision                    the revision; only its version matters, not its value
 //
 // Invariants.
-//   - I1. A name belongs to one tenant and an id is used once, even if calls of Create race or a commit's outcome is
-//     unknown.
+//   - I1. A name belongs to at most one tenant, and an id is never reused, even if calls of Create race or a commit's
+//     outcome is unknown.
 //   - I2. No record, error or log contains a secret.
 //   - I3. A wrong secret and an unknown key id get the same answer.
 //   - I4. After a credential is revoked or its tenant suspended, nodes that reach the system range refuse it within 5
 //     seconds, and other nodes within AuthConfig.Grace.
 //   - I5. No lock is held during a call to SystemKV.
-//   - I6. The last admin credential cannot be revoked. A credential cannot revoke itself, and a revocation commits only
-//     if the caller's own credential still exists.
+//   - I6. The last admin credential cannot be revoked. This follows from two rules: a credential cannot revoke itself,
+//     and a revocation commits only if the caller's own credential still exists.
 //
-// Goroutines and locks: Authenticator.Run reads the revision. Authenticator.mu guards the cache. A lookup runs in a
-// goroutine of singleflight that ends within AuthConfig.LookupTimeout. The Registry has no state. Eraser.Run owns the
-// state of the Eraser, and Resealer.Run owns the state of the Resealer.
+// Goroutines and locks: Authenticator.Run reads the revision. Authenticator.mu guards the cache. A lookup runs in its
+// own goroutine (package singleflight), which ends within AuthConfig.LookupTimeout. The Registry has no state.
+// Eraser.Run owns the state of the Eraser, and Resealer.Run owns the state of the Resealer.
 //
 // How to test it: go test ./kv/tenant/...; tenanttest has an in-memory SystemKV and the suite that every SystemKV
 // passes.

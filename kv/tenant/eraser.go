@@ -15,12 +15,12 @@ import (
 // Data provides the deletions that an Eraser needs and SystemKV does not offer. Both methods are idempotent.
 type Data interface {
 	// EraseTenant deletes a few megabytes of a tenant's data, all versions, on all replicas. It returns the key at
-	// which to continue, or an empty key when all data is deleted. The parameter from is the key that the previous call
-	// returned, or empty for the first call.
+	// which to continue, or an empty key when all data is deleted. It also returns the number of bytes deleted. For the
+	// parameter `from`, pass the key that the previous call returned, or an empty key in the first call.
 	EraseTenant(
 		ctx context.Context, t proto.TenantID, from []byte,
 	) (next []byte, bytes uint64, err error)
-	// EraseHistory deletes all but the newest version of a plain key of tenant 0.
+	// EraseHistory deletes all but the newest version of a key in SystemKV.
 	EraseHistory(ctx context.Context, key string) error
 }
 
@@ -35,8 +35,8 @@ type EraserConfig struct {
 	// if two nodes delete at the same time.
 	IsLeader func() bool
 	// DrainDelay is how long the Eraser waits after it has seen a deletion, before it deletes data. It must be at least
-	// AuthConfig.Grace plus the maximum duration of a request. Otherwise a late request of the tenant could write to
-	// keys that the Eraser has already passed, and that data would never be deleted.
+	// AuthConfig.Grace plus the maximum duration of a request. Otherwise a late request of the tenant could write to a
+	// span that the Eraser has already cleared, and that data would never be deleted.
 	DrainDelay time.Duration
 	// Interval is how often the Eraser looks for deletions. Default: 5 seconds.
 	Interval time.Duration
@@ -50,8 +50,8 @@ type EraserConfig struct {
 const pauseMin = 5 * time.Millisecond
 
 // Eraser completes the deletion that Registry.Delete began. First it deletes the older versions of the tenant's record,
-// which contain the tenant's encryption keys. Then it deletes the tenant's data, its credentials, and last its name.
-// Progress is saved, so the Eraser of any node can resume the work.
+// which contain the tenant's encryption keys. Then it deletes the tenant's data and credentials. Finally it deletes the
+// tenant's record and frees the name. Progress is saved, so the Eraser of any node can resume the work.
 type Eraser struct {
 	cfg       EraserConfig
 	firstSeen map[proto.TenantID]time.Time // when each deletion was first seen; owned by Run
@@ -88,12 +88,14 @@ func repeat(ctx context.Context, interval time.Duration, work func() (more bool)
 	return nil
 }
 
-// advanceAll calls advance once for each pending deletion. It returns true if more work can be done right away.
+// advanceAll calls ForgetKeys for each pending deletion and, if this node is the leader, also advance. It returns true
+// if more work can be done right away.
 func (e *Eraser) advanceAll(ctx context.Context) (moreWork bool) {
 	list, err := listDeletions(ctx, e.cfg.KV)
 	if err != nil {
-		return false // the system range has no leader now
+		return false // probably the system range has no leader; try again after Interval
 	}
+	// Rebuild firstSeen, so that completed deletions drop out of it.
 	firstSeen := make(map[proto.TenantID]time.Time, len(list))
 	for _, d := range list {
 		firstSeen[d.tenant] = time.Now()
@@ -168,9 +170,9 @@ func (e *Eraser) finish(ctx context.Context, d deletion) error {
 	if err != nil {
 		return fmt.Errorf("list the tenant's credentials: %w", err)
 	}
-	const batch = 1000
+	const credentialsPerCommit = 1000
 	for len(items) > 0 {
-		n := min(batch, len(items))
+		n := min(credentialsPerCommit, len(items))
 		var deletes []Mutation
 		for _, item := range items[:n] {
 			_, keyID, err := parseCredentialKey(item.Key)
@@ -190,7 +192,7 @@ func (e *Eraser) finish(ctx context.Context, d deletion) error {
 		{Key: nameKey(d.record.Name), Delete: true},
 	})
 	if _, failed := failedCondition(err); failed {
-		return nil // another node's Eraser is working on it
+		return nil // another node's Eraser has changed the DeletionRecord
 	}
 	if err != nil {
 		return fmt.Errorf("delete the tenant's records: %w", err)

@@ -33,7 +33,7 @@ type DeletingError struct{ Name string }
 
 func (e *DeletingError) Error() string {
 	return fmt.Sprintf("tenant %q is being deleted, which cannot be undone; "+
-		"its name is free when its data is gone", e.Name)
+		"its name can be used again once its data has been deleted", e.Name)
 }
 
 // GRPCStatus returns the error's gRPC status.

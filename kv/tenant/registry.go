@@ -26,14 +26,14 @@ const (
 
 const (
 	nameLengthMax  = 63
-	createAttempts = 16 // retries after races with other calls of Create
-	changeAttempts = 16 // retries after races with other changes of the same record
+	createAttempts = 16 // limit on attempts when a Create races with other calls of Create
+	changeAttempts = 16 // limit on attempts when a change races with other changes of the record
 )
 
 // RegistryConfig configures a Registry. All fields except Now are required.
 type RegistryConfig struct {
 	KV      SystemKV
-	Service encryption.KeyService // wraps each tenant's key-encryption key
+	Service encryption.KeyService // wraps the tenants' encryption keys with a root key
 	Pepper  []byte                // encryption.Keyfile.Pepper
 	// RootKey counts as the active root key until ActivateRootKey is first called. Pass the result of
 	// encryption.Keyfile.Active.
@@ -71,10 +71,10 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Create makes a tenant with its keys and its first credential, atomically. Errors: *AlreadyExistsError,
+// Create makes a tenant with its encryption keys and its first credential, atomically. Errors: *AlreadyExistsError,
 // *rpcerr.InvalidArgumentError, *rpcerr.ThrottledError when too many calls of Create race, *rpcerr.AmbiguousError, and
-// those of the key service. After an AmbiguousError, Get shows whether the tenant exists. If the tenant does exist,
-// its first credential is lost; CreateCredential makes another.
+// those of the key service. After an AmbiguousError, Get shows whether the tenant exists. If the tenant does exist, its
+// first credential is lost; CreateCredential makes another.
 func (r *Registry) Create(
 	ctx context.Context, name string,
 ) (*internalpb.TenantRecord, Credential, error) {
@@ -88,7 +88,7 @@ func (r *Registry) Create(
 			return record, credential, nil
 		case !failed:
 			return nil, Credential{}, fmt.Errorf("create tenant %s: %w", name, err)
-		case index == 0:
+		case index == 0: // the condition on the name; see tryCreate
 			return nil, Credential{}, &AlreadyExistsError{Name: name}
 		}
 	}
@@ -96,7 +96,7 @@ func (r *Registry) Create(
 }
 
 // tryCreate makes one attempt to create a tenant. It returns a ConditionFailedError with index 0 if the name is taken.
-// Any other index means that it lost a race and should be retried.
+// Any other index means that the attempt lost a race with another write, and should be retried.
 func (r *Registry) tryCreate(
 	ctx context.Context, name string,
 ) (*internalpb.TenantRecord, Credential, error) {
@@ -136,8 +136,11 @@ func (r *Registry) tryCreate(
 		return nil, Credential{}, err
 	}
 	conditions := []Condition{
-		{nameKey(name), 0}, {allocKey, version}, {idKey(id), 0}, {mutations[0].Key, 0},
-		{RootKeyRecordKey, rootVersion}, // fails if the root key has been replaced since it was read
+		{nameKey(name), 0},              // the name is free; must be at index 0
+		{allocKey, version},             // no other tenant was created meanwhile
+		{idKey(id), 0},                  // the tenant id is unused
+		{mutations[0].Key, 0},           // the credential's key id is unused
+		{RootKeyRecordKey, rootVersion}, // the root key has not been replaced meanwhile
 	}
 	more, err := tenantMutations(record)
 	if err != nil {
@@ -160,8 +163,9 @@ func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 }
 
 // resolveAmbiguous tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a
-// random Keys.DomainId. If the stored record has the same DomainId, the commit succeeded and the result is nil.
-// Otherwise the outcome is still unknown, because the commit may take effect later, and the result is err.
+// random Keys.DomainId, so that field identifies the attempt. If the stored record has this attempt's DomainId, the
+// commit succeeded and the result is nil. Otherwise the outcome is still unknown, because the commit may take effect
+// later, and the result is err. Any other err, including nil, is returned unchanged.
 func (r *Registry) resolveAmbiguous(
 	ctx context.Context, record *internalpb.TenantRecord, err error,
 ) error {
@@ -226,6 +230,7 @@ func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.T
 	return record.Keys, nil
 }
 
+// checkActive returns a *rpcerr.TenantStateError unless the tenant is active.
 func checkActive(record *internalpb.TenantRecord) error {
 	if record.Phase == active {
 		return nil

@@ -26,13 +26,14 @@ type CredentialInfo struct {
 	Authority string // see Credential.Authority
 }
 
-// OwnerOf resolves the owner of the credentials in a request: the named tenant, or the administrators (tenant 0).
-// Errors: *rpcerr.InvalidArgumentError when both or neither is given, *NotFoundError, *DeletingError.
+// OwnerOf returns the id of the tenant whose credentials a request manages. A request either names a tenant, or sets
+// admin to manage the admin credentials, which belong to tenant 0. Errors: *rpcerr.InvalidArgumentError if it does both
+// or neither, *NotFoundError, *DeletingError.
 func (r *Registry) OwnerOf(
 	ctx context.Context, tenant string, admin bool,
 ) (proto.TenantID, error) {
 	if admin == (tenant != "") {
-		return 0, rpcerr.Invalid("tenant", "give either the name of a tenant or admin")
+		return 0, rpcerr.Invalid("tenant", "either name a tenant or set admin, but not both")
 	}
 	if admin {
 		return proto.SystemTenant, nil
@@ -71,12 +72,12 @@ func (r *Registry) credentialMutations(
 	return []Mutation{key, listEntry}, err
 }
 
-// issue generates a credential and returns it with its description.
+// issue generates a credential and returns it with its description. It stores nothing.
 func (r *Registry) issue(ctx context.Context, label string) (Credential, CredentialInfo, error) {
 	authority, err := r.cfg.Fingerprint(ctx)
 	if err != nil {
 		return Credential{}, CredentialInfo{},
-			fmt.Errorf("find the authority for a credential: %w", err)
+			fmt.Errorf("get the certificate authority's fingerprint for a new credential: %w", err)
 	}
 	c := newCredential(authority, r.cfg.Pepper)
 	return c, CredentialInfo{KeyID: c.KeyID(), Label: label, CreatedMs: r.cfg.Now().UnixMilli(),
@@ -110,8 +111,8 @@ func (r *Registry) CreateCredential(
 	return c, info, nil
 }
 
-// BootstrapAdmin makes a credential with the role admin; each call makes another one. A node calls it to write its
-// admin credential file. Clients cannot call it.
+// BootstrapAdmin makes a credential with the role admin; each call makes another one. A node calls it to get the
+// credential that it writes to a file for the operator. Clients cannot call it.
 func (r *Registry) BootstrapAdmin(ctx context.Context) (Credential, error) {
 	c, _, err := r.CreateCredential(ctx, proto.SystemTenant, "written by a node")
 	return c, err
@@ -179,20 +180,20 @@ func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n 
 	return n, nil
 }
 
-// RevokeCredential deletes a credential of the owner. Within 5 seconds all nodes refuse it. The parameter caller is the
-// key id of the admin credential that makes the call. That credential cannot revoke itself, and must still exist when
-// the revocation commits. So at least one admin credential always remains (I6).
+// RevokeCredential deletes a credential of the owner. Within 5 seconds all nodes refuse it. callerKeyID identifies the
+// admin credential that makes the call. That credential cannot revoke itself, and must still exist when the revocation
+// commits. So at least one admin credential always remains (I6).
 //
 // Errors: *NotFoundError, *OwnCredentialError, *UnauthenticatedError when the caller's own credential was revoked
 // meanwhile.
 func (r *Registry) RevokeCredential(
-	ctx context.Context, owner proto.TenantID, keyID, caller string,
+	ctx context.Context, owner proto.TenantID, keyID, callerKeyID string,
 ) error {
-	if keyID == caller {
+	if keyID == callerKeyID {
 		return &OwnCredentialError{KeyID: keyID}
 	}
 	for range changeAttempts {
-		err := r.tryRevoke(ctx, owner, keyID, caller)
+		err := r.tryRevoke(ctx, owner, keyID, callerKeyID)
 		if _, changed := failedCondition(err); !changed {
 			return err
 		}
@@ -201,11 +202,11 @@ func (r *Registry) RevokeCredential(
 }
 
 // tryRevoke makes one attempt to revoke a credential. It returns a ConditionFailedError if that credential or the
-// caller's was changed or revoked meanwhile.
+// caller's credential was changed or revoked meanwhile.
 func (r *Registry) tryRevoke(
-	ctx context.Context, owner proto.TenantID, keyID, caller string,
+	ctx context.Context, owner proto.TenantID, keyID, callerKeyID string,
 ) error {
-	record, own := new(internalpb.ApiKeyRecord), new(internalpb.ApiKeyRecord)
+	record, callerRecord := new(internalpb.ApiKeyRecord), new(internalpb.ApiKeyRecord)
 	version, err := getRecord(ctx, r.cfg.KV, apiKeyRecordKey(keyID), record)
 	if err != nil {
 		return err
@@ -213,17 +214,19 @@ func (r *Registry) tryRevoke(
 	if version == 0 || proto.TenantID(record.Tenant) != owner {
 		return &NotFoundError{What: "credential " + keyID}
 	}
-	ownVersion, err := getRecord(ctx, r.cfg.KV, apiKeyRecordKey(caller), own)
+	callerVersion, err := getRecord(ctx, r.cfg.KV, apiKeyRecordKey(callerKeyID), callerRecord)
 	if err != nil {
 		return err
 	}
-	if ownVersion == 0 {
+	if callerVersion == 0 {
 		return unknownCredential()
 	}
-	err = r.cfg.KV.Commit(ctx,
-		[]Condition{{apiKeyRecordKey(keyID), version}, {apiKeyRecordKey(caller), ownVersion}}, []Mutation{
-			{Key: apiKeyRecordKey(keyID), Delete: true}, {Key: credentialKey(owner, keyID), Delete: true},
-		})
+	conditions := []Condition{
+		{apiKeyRecordKey(keyID), version}, {apiKeyRecordKey(callerKeyID), callerVersion},
+	}
+	err = r.cfg.KV.Commit(ctx, conditions, []Mutation{
+		{Key: apiKeyRecordKey(keyID), Delete: true}, {Key: credentialKey(owner, keyID), Delete: true},
+	})
 	if err != nil {
 		return fmt.Errorf("revoke credential %s: %w", keyID, err)
 	}

@@ -28,8 +28,9 @@ func (r *Registry) Delete(ctx context.Context, name string) (*internalpb.TenantR
 	return r.changePhase(ctx, name, deleting)
 }
 
-// changePhase writes the tenant's new phase. It starts again when another call has changed the record meanwhile, or
-// when the outcome of its own write is unknown: the record then shows whether the write took effect.
+// changePhase writes the tenant's new phase. It retries if another call has changed the record meanwhile. It also
+// retries if the outcome of its own write is unknown, because the retry reads the record and stops if the phase is
+// already set.
 func (r *Registry) changePhase(
 	ctx context.Context, name string, phase vipkvpb.TenantPhase,
 ) (*internalpb.TenantRecord, error) {
@@ -60,14 +61,14 @@ func (r *Registry) changePhase(
 			return record, nil
 		}
 		if _, failed := failedCondition(err); !failed && !isAmbiguous(err) {
-			return nil, fmt.Errorf("tenant %s: %w", name, err)
+			return nil, fmt.Errorf("change the phase of tenant %s: %w", name, err)
 		}
 	}
 	return nil, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second)
 }
 
-// phaseMutations returns the writes for a record in its new phase. A tenant to be deleted loses its keys and gets a
-// DeletionRecord, by which an Eraser finds it.
+// phaseMutations returns the writes for a record in its new phase. For the phase deleting, it removes the encryption
+// keys from record, and adds a DeletionRecord so that an Eraser finds the tenant.
 func phaseMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 	var mutations []Mutation
 	if record.Phase == deleting {

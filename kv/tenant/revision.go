@@ -11,7 +11,7 @@ import (
 // second.
 const revisionKey = "auth/revision"
 
-// revisionKV is a SystemKV that writes revisionKey in each Commit that needs it.
+// revisionKV is a SystemKV that adds a write of revisionKey to each Commit that may invalidate a cached result.
 type revisionKV struct{ SystemKV }
 
 // Commit implements SystemKV.

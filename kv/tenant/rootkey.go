@@ -21,6 +21,8 @@ func (r *Registry) RootKey(ctx context.Context) (*internalpb.RootKeyRecord, erro
 	return record, err
 }
 
+// rootKey returns the RootKeyRecord and its version. If no record is stored yet, it returns a record for
+// RegistryConfig.RootKey, with version 0.
 func (r *Registry) rootKey(ctx context.Context) (*internalpb.RootKeyRecord, uint64, error) {
 	record := new(internalpb.RootKeyRecord)
 	version, err := getRecord(ctx, r.cfg.KV, RootKeyRecordKey, record)
@@ -31,8 +33,8 @@ func (r *Registry) rootKey(ctx context.Context) (*internalpb.RootKeyRecord, uint
 	return record, version, err
 }
 
-// ActivateRootKey makes a root key the active one. Every node must already have it. From now on it wraps the keys of
-// new tenants, and a Resealer re-encrypts the existing records with it. Activating the active key changes nothing.
+// ActivateRootKey makes a root key the active one. Every node must already have it. From now on the key wraps the keys
+// of new tenants, and a Resealer re-encrypts the existing records with it. Activating the active key changes nothing.
 func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) error {
 	record, version, err := r.rootKey(ctx)
 	if err != nil || record.Fingerprint == key.Fingerprint {
@@ -52,9 +54,10 @@ func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) 
 
 // Records provides the operations that a Resealer needs and SystemKV does not offer. All are idempotent.
 type Records interface {
-	// Keys returns at most limit plain keys of tenant 0 in order, starting just past the given key.
+	// Keys returns the first keys in SystemKV that are greater than the key `after`, in order, and at most limit of
+	// them.
 	Keys(ctx context.Context, after string, limit int) ([]string, error)
-	// EraseHistory deletes all but the newest version of a plain key of tenant 0.
+	// EraseHistory deletes all but the newest version of a key in SystemKV.
 	EraseHistory(ctx context.Context, key string) error
 }
 
@@ -68,9 +71,9 @@ type ResealerConfig struct {
 	SkipRewrite func(key string) bool
 	// IsLeader reports whether this node leads the system range. The Resealer works only while it does.
 	IsLeader func() bool
-	// UseRootKey makes this process seal the system's records with a root key. Only the leader of the system range
-	// seals them.
-	UseRootKey func(rootKey string) error
+	// UseRootKey makes this process seal the records of tenant 0 with the root key that has the given id. Other nodes
+	// need not be told, because only the leader of the system range seals records.
+	UseRootKey func(rootKeyID string) error
 	// DrainDelay is how long the Resealer waits after calling UseRootKey. It must be long enough for all writes that
 	// were sealed with the old key to finish.
 	DrainDelay time.Duration
@@ -82,16 +85,16 @@ type ResealerConfig struct {
 // resealPageSize is how many records are sealed between two saves of the progress.
 const resealPageSize = 100
 
-// Resealer replaces the root key in the system's records. After another root key has become active, it writes all
-// records again, with the tenants' keys wrapped by the new key, and deletes the older versions. Progress is saved, so
-// the Resealer of any node can resume the work.
+// Resealer re-encrypts the records of tenant 0 when the root key changes. After another root key has become active, it
+// writes all records again, with the tenants' keys wrapped by the new key, and deletes the older versions. Progress is
+// saved, so the Resealer of any node can resume the work.
 //
 // The Resealer skips deleted records. Their old versions stay sealed by the old root key until garbage collection
 // removes them. These versions contain no encryption keys of tenants, because the Eraser destroys a tenant's keys
 // before it deletes the tenant's record.
 type Resealer struct {
 	cfg         ResealerConfig
-	activeKey   string    // the root key passed to UseRootKey, or "" while not leading; owned by Run
+	activeKeyID string    // the id last passed to UseRootKey; "" while not the leader; owned by Run
 	activeSince time.Time // when UseRootKey was called
 }
 
@@ -120,7 +123,7 @@ func (s *Resealer) Run(ctx context.Context) error {
 // resealNextPage seals a page of records. It returns true if the next page can follow immediately.
 func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 	if !s.cfg.IsLeader() {
-		s.activeKey = ""
+		s.activeKeyID = ""
 		return false, nil
 	}
 	record := new(internalpb.RootKeyRecord)
@@ -128,11 +131,11 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 	if err != nil || version == 0 || record.Done {
 		return false, err
 	}
-	if s.activeKey != record.Id {
+	if s.activeKeyID != record.Id {
 		if err := s.cfg.UseRootKey(record.Id); err != nil {
 			return false, err
 		}
-		s.activeKey, s.activeSince = record.Id, time.Now()
+		s.activeKeyID, s.activeSince = record.Id, time.Now()
 	}
 	if time.Since(s.activeSince) < s.cfg.DrainDelay {
 		return false, nil
@@ -148,8 +151,9 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 		record.Next = key
 	}
 	if len(keys) == 0 {
-		// The RootKeyRecord needs no rewrite: each progress save wrote it with the new key. Erase its old versions
-		// before setting Done, because nothing is retried after Done.
+		// All other records are resealed. The RootKeyRecord itself needs no rewrite, because each save of the progress
+		// has sealed it with the new key. Its old versions must be erased before Done is set: once Done is set, a
+		// failed erasure would not be retried.
 		if err := s.cfg.Records.EraseHistory(ctx, RootKeyRecordKey); err != nil {
 			return false, fmt.Errorf("erase the history of %s: %w", RootKeyRecordKey, err)
 		}
@@ -173,14 +177,15 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 // reseal writes a record again and deletes its older versions. The write seals the record with the active root key. The
 // content stays the same, except that the encryption keys in a tenant's record are wrapped again with the given root
 // key.
-func (s *Resealer) reseal(ctx context.Context, key, root string) error {
+func (s *Resealer) reseal(ctx context.Context, key, rootKeyID string) error {
+	// Records that need no rewrite skip this loop. For the others, it repeats only after a conflicting write.
 	for !s.cfg.SkipRewrite(key) && key != RootKeyRecordKey {
 		value, version, found, err := s.cfg.KV.Get(ctx, key)
 		if err != nil || !found {
 			return err
 		}
 		if strings.HasPrefix(key, idPrefix) {
-			if value, err = s.rewrap(ctx, Item{Key: key, Value: value}, root); err != nil {
+			if value, err = s.rewrap(ctx, Item{Key: key, Value: value}, rootKeyID); err != nil {
 				return err
 			}
 		}
@@ -198,12 +203,12 @@ func (s *Resealer) reseal(ctx context.Context, key, root string) error {
 }
 
 // rewrap returns a tenant's record with its keys wrapped by the root key.
-func (s *Resealer) rewrap(ctx context.Context, item Item, root string) ([]byte, error) {
+func (s *Resealer) rewrap(ctx context.Context, item Item, rootKeyID string) ([]byte, error) {
 	record := new(internalpb.TenantRecord)
 	if err := unmarshal(item, record); err != nil || record.Keys == nil {
 		return item.Value, err
 	}
-	keys, err := encryption.Rewrap(ctx, s.cfg.Service, root, record.Keys)
+	keys, err := encryption.Rewrap(ctx, s.cfg.Service, rootKeyID, record.Keys)
 	if err != nil {
 		return nil, err // for example, this node's keyfile lacks the old root key
 	}

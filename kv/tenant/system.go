@@ -13,9 +13,9 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// SystemKV is the part of the store that the registry needs: the plain keys (not the streams) of tenant 0. Reads see
-// every write that was acknowledged before they began. tenanttest has an in-memory implementation; every implementation
-// passes tenanttest.RunSystemKV.
+// SystemKV is the key-value store for the records of this package. It gives access to the keys of tenant 0, but not to
+// that tenant's streams. Reads see every write that was acknowledged before they began. tenanttest has an in-memory
+// implementation; every implementation passes tenanttest.RunSystemKV.
 type SystemKV interface {
 	// Get returns the value and its version, which is not 0. found is false when the key does not exist.
 	Get(ctx context.Context, key string) (value []byte, version uint64, found bool, err error)
@@ -27,7 +27,7 @@ type SystemKV interface {
 	Commit(ctx context.Context, conditions []Condition, mutations []Mutation) error
 }
 
-// Item is a key found by Scan.
+// Item is a key with its value and version, as Scan returns it.
 type Item struct {
 	Key     string
 	Value   []byte
@@ -129,7 +129,8 @@ func isAmbiguous(err error) bool {
 	return errors.As(err, &ambiguous)
 }
 
-// failedCondition returns the index of the condition that failed in a Commit.
+// failedCondition returns the index of the condition that failed in a Commit. ok is false if err is not a
+// ConditionFailedError.
 func failedCondition(err error) (index int, ok bool) {
 	var failed *rpcerr.ConditionFailedError
 	if !errors.As(err, &failed) {
