@@ -1,22 +1,25 @@
 // Package identity manages a node's identity directory, which is kept outside the data directory. It holds:
-//   - The node's private key and member certificate, by which other nodes recognise it. A copy of the data directory
-//     lacks both, so a node that is started on such a copy cannot connect to the cluster.
-//   - The generation, a counter that a running node regularly increments in both directories. If the data directory has
-//     the lower number, then that directory has been replaced by an old copy.
+//   - The node's private key and member certificate, by which other nodes recognise it. The certificate holds the
+//     node's ids, and is signed by the cluster's certificate authority ("the authority"). A copy of the data directory
+//     contains neither the key nor the certificate, so a node that is started on such a copy cannot connect to the
+//     cluster.
+//   - The generation, a counter that a running node regularly increments, first in the data directory and then in the
+//     identity directory. So if the data directory has the lower generation, it has been replaced by an old copy.
 //   - An operator's instruction to create or join a cluster, until the node has carried it out.
 //
 // Files of the directory, all readable only by the owner:
 //
-//	member.pem   key, member certificate and the authority's certificate of a node that belongs to a cluster
-//	pending.pem  key of a joining node; Certify adds the two certificates once the cluster admits the node
-//	generation   a copy of the data directory's generation
-//	order.json   an operator's instruction to create or join a cluster (see Instruction)
+//	member.pem        key, member certificate and the authority's certificate of a node that belongs to a cluster
+//	pending.pem       key of a joining node; Certify adds the two certificates once the cluster admits the node
+//	generation        a copy of the data directory's generation
+//	order.json        an operator's instruction to create or join a cluster (see Instruction)
+//	admin.credential  the first admin credential of a new cluster (see Dir.AdminCredentialPath)
 //
 // Invariants:
 //
 //	I1. Each file is replaced as a whole and durably.
-//	I2. member.pem is written last, by Confirm, once the node's ids are durable in the store. After a crash before
-//	    Confirm, the node joins again with the same key.
+//	I2. member.pem is written last, by Confirm, once the node's ids are durable in the data directory. After a
+//	    crash before Confirm, the node joins again with the same key.
 //	I3. The generation in the identity directory never exceeds the one in the data directory, unless
 //	    the data directory is an old copy.
 //
@@ -61,12 +64,12 @@ func (d Dir) file(name string) string { return filepath.Join(string(d), name) }
 // Make creates the directory, durably.
 func (d Dir) Make() error { return encryption.MakePrivateDir(string(d)) }
 
-// Member returns the identity of a node that belongs to a cluster, or nil if there is none.
+// Member returns the node's identity as a member of a cluster. It returns nil if the node has not joined a cluster yet.
 func (d Dir) Member() (*peering.Identity, error) {
 	id, err := d.load(memberFile)
 	if err == nil && id != nil && id.Certificate == nil {
-		return nil, fmt.Errorf("%s has no certificate: restore it from a copy, or remove it and get a "+
-			"new one with `vipkv node join-token create --node`", d.file(memberFile))
+		return nil, fmt.Errorf("%s has no certificate: restore the file from a backup, or remove it "+
+			"and join again with a token from `vipkv node join-token create --node`", d.file(memberFile))
 	}
 	return id, err
 }
@@ -92,7 +95,7 @@ func (d Dir) EnsurePending() (*peering.Identity, error) {
 }
 
 // Certify adds the node's certificate and the authority's certificate, both DER-encoded, to the pending identity.
-func (d Dir) Certify(certificate, root []byte) (*peering.Identity, error) {
+func (d Dir) Certify(certificate, authorityCert []byte) (*peering.Identity, error) {
 	id, err := d.EnsurePending()
 	if err != nil {
 		return nil, err
@@ -101,8 +104,8 @@ func (d Dir) Certify(certificate, root []byte) (*peering.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	content := encode(key, certificate, root)
-	if _, err := decode(content); err != nil { // checked before it is written
+	content := encode(key, certificate, authorityCert)
+	if _, err := decode(content); err != nil { // do not write certificates that are invalid
 		return nil, err
 	}
 	if err := d.write(pendingFile, content); err != nil {
@@ -112,7 +115,7 @@ func (d Dir) Certify(certificate, root []byte) (*peering.Identity, error) {
 }
 
 // Confirm turns the pending identity into the member identity. The caller must first write the cluster, node and store
-// ids durably to the store (I2).
+// ids durably to the data directory (I2).
 func (d Dir) Confirm() error {
 	content, err := encryption.ReadPrivate(d.file(pendingFile))
 	if err != nil {
@@ -154,7 +157,8 @@ func (d Dir) SetGeneration(n uint64) error {
 type Instruction struct {
 	// Init tells the node to make a new cluster.
 	Init bool `json:"init,omitempty"`
-	// Join lists peer addresses of the cluster to join. Token is the join token to present there.
+	// Join lists addresses of nodes of the cluster to join (their ports for other nodes, not for clients). Token is the
+	// join token to present to these nodes.
 	Join  []string `json:"join,omitempty"`
 	Token string   `json:"token,omitempty"`
 }
@@ -206,6 +210,7 @@ func (d Dir) remove(name string) error {
 	return nil
 }
 
+// load reads the identity in the named file. It returns nil, nil if the file does not exist.
 func (d Dir) load(name string) (*peering.Identity, error) {
 	content, err := encryption.ReadPrivate(d.file(name))
 	if errors.Is(err, os.ErrNotExist) {
@@ -230,6 +235,8 @@ func encode(key []byte, certificates ...[]byte) []byte {
 	return out
 }
 
+// decode is the inverse of encode. If there are certificates, it checks that the first is a member certificate for the
+// key, signed by the second.
 func decode(content []byte) (*peering.Identity, error) {
 	id := &peering.Identity{}
 	var certificates []*x509.Certificate
@@ -260,7 +267,7 @@ func decode(content []byte) (*peering.Identity, error) {
 		return nil, err
 	}
 	if !id.Key.PublicKey.Equal(id.Certificate.PublicKey) {
-		return nil, errors.New("the key does not belong to the certificate")
+		return nil, errors.New("the private key does not match the member certificate")
 	}
 	return id, nil
 }
