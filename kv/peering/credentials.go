@@ -13,20 +13,23 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// answerTimeout bounds the called node's side of a handshake, including the time in which the caller sends its Hello.
+// answerTimeout bounds the called node's side of a handshake, including the wait for the caller's Hello.
 const answerTimeout = 5 * time.Second
 
 // handshakesMax bounds the handshakes in progress from one address. The limit is needed because any caller can start a
 // handshake: membership is proved only at its end.
 const handshakesMax = 256
 
-// Client returns the credentials for connections to the given node. Node id 0 accepts any member.
+// Client returns the gRPC transport credentials for connections to the given node. Node id 0 accepts any member.
 func (h *Handshaker) Client(node proto.NodeID) credentials.TransportCredentials {
 	return transport{h: h, node: node}
 }
 
-// Server returns the credentials for the port that other nodes call. If an accepted connection has a Keep method, that
-// method is called once the caller has proved its membership, to tell the listener not to evict the connection.
+// Server returns the gRPC transport credentials for the port that other nodes call.
+//
+// The listener on that port may close connections whose callers have not yet proved their membership. So if an accepted
+// connection has a Keep method, a successful handshake calls Keep, which tells the listener to leave the connection
+// open.
 func (h *Handshaker) Server() credentials.TransportCredentials { return transport{h: h} }
 
 // Greet performs one handshake as the called node and closes the connection. A starting node uses Greet to answer
@@ -64,18 +67,18 @@ func (g *handshakes) end(host string) {
 // transport implements credentials.TransportCredentials.
 type transport struct {
 	h    *Handshaker
-	node proto.NodeID
+	node proto.NodeID // the node that ClientHandshake expects; 0: any member
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (t transport) ClientHandshake(
 	ctx context.Context, _ string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
-	conn, to, err := t.h.Call(ctx, raw, t.node, internalpb.Purpose_TALK)
+	conn, peer, err := t.h.Call(ctx, raw, t.node, internalpb.Purpose_TALK)
 	if err != nil {
 		return nil, nil, errors.Join(err, raw.Close())
 	}
-	return conn, to, nil
+	return conn, peer, nil
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
@@ -85,19 +88,19 @@ func (t transport) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo
 		return nil, nil, errors.Join(errors.New("too many handshakes from one address"), raw.Close())
 	}
 	defer t.h.handshakes.end(host)
-	conn, from, err := t.h.answer(raw)
+	conn, peer, err := t.h.answer(raw)
 	if err != nil {
 		return nil, nil, errors.Join(err, raw.Close())
 	}
 	if k, ok := raw.(interface{ Keep() }); ok {
 		k.Keep()
 	}
-	return conn, from, nil
+	return conn, peer, nil
 }
 
 // Info implements credentials.TransportCredentials.
 func (transport) Info() credentials.ProtocolInfo {
-	return credentials.ProtocolInfo{SecurityProtocol: protocol}
+	return credentials.ProtocolInfo{SecurityProtocol: alpnProtocol}
 }
 
 // Clone implements credentials.TransportCredentials.

@@ -33,12 +33,13 @@ const (
 	// welcomeBytesMax bounds a Welcome. It is large because the Welcome for a joining node lists all members.
 	welcomeBytesMax = 16 << 20
 
-	// protocol is the ALPN name. If a client connects to this port by mistake and asks for another protocol, the TLS
-	// handshake fails.
-	protocol = "vipkv-peer"
+	// alpnProtocol is the application protocol name that TLS negotiates (ALPN). If a client connects to this port by
+	// mistake and asks for another protocol, the TLS handshake fails.
+	alpnProtocol = "vipkv-peer"
 )
 
-// errHandshakeOnly closes a connection that was opened only for the handshake, for example to join.
+// errHandshakeOnly is returned by answer if the connection was opened only for the handshake, for example to join. It
+// is not a failure, but an error is the way to make gRPC close the connection.
 var errHandshakeOnly = errors.New("the connection was opened only for a handshake")
 
 // RefusedError means that a node does not accept another one. A refused join request may succeed later. Other refusals
@@ -65,15 +66,16 @@ type Identity struct {
 
 // Gate decides which processes a node accepts.
 type Gate interface {
-	// Admit returns nil or a *RefusedError. It may call other nodes, within ctx.
+	// Admit returns nil to accept the process, or a *RefusedError. It may call other nodes, but must return when ctx
+	// ends.
 	Admit(ctx context.Context, member authority.Member, p Process) error
 }
 
 // Config configures a Handshaker. All fields are required.
 type Config struct {
 	Identity Identity
-	// Secrets has one secret for each root key in the keyfile. Each side of a connection proves that it knows its
-	// secrets, and the two sides must have at least one in common.
+	// Secrets has one secret derived from each root key in the keyfile. Each side of a connection proves that it knows
+	// its secrets, and the two sides must have at least one in common.
 	Secrets [][]byte
 	// Self returns the current state of this process.
 	Self func() Process
@@ -106,9 +108,9 @@ type Peer struct {
 }
 
 // AuthType implements credentials.AuthInfo.
-func (Peer) AuthType() string { return protocol }
+func (Peer) AuthType() string { return alpnProtocol }
 
-// PeerOf returns the member and process at the other end of a call. ok is false if the connection was not made by
+// PeerOf returns the member and process at the other end of a gRPC call. ok is false if the connection was not made by
 // this package.
 func PeerOf(ctx context.Context) (p Peer, ok bool) {
 	from, _ := peer.FromContext(ctx)
@@ -128,10 +130,11 @@ func newPeer(m authority.Member, p Process) Peer {
 // certificates that this side presents.
 func baseTLSConfig(key *ecdsa.PrivateKey, chain ...[]byte) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
+		MinVersion: tls.VersionTLS13, NextProtos: []string{alpnProtocol},
 		Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}},
-		// Standard verification is off. Instead, memberOf or Join checks the certificate against the cluster's authority,
-		// in a way that does not depend on a clock. TLS still proves that the other side has the private key.
+		// Standard verification is off. Instead, memberOf or Join checks the certificate against the cluster's
+		// authority. That check ignores validity periods, so it works even if a node's clock is wrong. TLS still proves
+		// that the other side has the private key.
 		InsecureSkipVerify: true,
 	}
 }
@@ -146,8 +149,8 @@ func (i *Identity) tlsConfig() *tls.Config {
 	return c
 }
 
-// checkKeyType accepts only ECDSA P-256 keys. Otherwise any caller could waste this node's CPU time by presenting a key
-// whose signatures are expensive to verify.
+// checkKeyType accepts at most two certificates, and only with ECDSA P-256 keys. Otherwise any caller could waste this
+// node's CPU time by presenting a key whose signatures are expensive to verify.
 func checkKeyType(chain [][]byte, _ [][]*x509.Certificate) error {
 	if len(chain) > 2 {
 		return errors.New("the other node presented more than two certificates")
@@ -165,7 +168,8 @@ func checkKeyType(chain [][]byte, _ [][]*x509.Certificate) error {
 }
 
 // prove returns a proof for each secret, which shows that this side has the secret. A proof is valid only on this TLS
-// connection and for this role (caller or called), so it cannot be replayed or sent back.
+// connection and for this role (caller or called), so an attacker can neither replay it on another connection nor echo
+// it back to its sender.
 func prove(state tls.ConnectionState, secrets [][]byte, role string) (proofs [][]byte, err error) {
 	exported, err := state.ExportKeyingMaterial("EXPORTER-vipkv-peer", nil, sha256.Size)
 	if err != nil {
@@ -180,10 +184,11 @@ func prove(state tls.ConnectionState, secrets [][]byte, role string) (proofs [][
 	return proofs, nil
 }
 
-// The two sides of a connection, for prove and checkProofs.
-const caller, called = "caller", "called"
+// The roles of the two sides of a connection. They are part of the input of each proof.
+const roleCaller, roleCalled = "caller", "called"
 
-// checkProofs returns an error unless one of the proofs shows that the other side has one of the secrets.
+// checkProofs returns an error unless one of the proofs shows that the other side has one of the secrets. role is the
+// role of the other side.
 func checkProofs(state tls.ConnectionState, secrets [][]byte, role string, proofs [][]byte) error {
 	want, err := prove(state, secrets, role)
 	if err != nil {
@@ -214,11 +219,15 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 	return m, nil
 }
 
-// Call performs the caller's side of the handshake on a new connection to the given node, and
-// returns the process that answered. Node id 0 accepts any member. The purpose TALK means that gRPC calls follow. For
-// any other purpose, Call does not consult this node's Gate, and the called node closes the connection after the
-// handshake. If either side refuses, the error is a *RefusedError. If the called node refuses, the result's Member
-// field still identifies that node.
+// Call performs the caller's side of the handshake on a new connection to the given node, and returns the process that
+// answered. Node id 0 accepts any member.
+//
+// The purpose TALK means that gRPC calls follow. With CHECK_IN, the caller only asks whether the called node would
+// admit it. With PROBE, the caller only asks which process answers. For these two purposes, Call does not consult this
+// node's Gate, and the called node closes the connection after the handshake.
+//
+// If either side refuses, the error is a *RefusedError. If the called node refuses, the result's Member field still
+// identifies that node.
 func (h *Handshaker) Call(
 	ctx context.Context, raw net.Conn, node proto.NodeID, purpose internalpb.Purpose,
 ) (net.Conn, Peer, error) {
@@ -235,12 +244,12 @@ func (h *Handshaker) Call(
 	if node != 0 && m.Node != node {
 		return nil, Peer{}, Refuse("node %d answers at the address of node %d", m.Node, node)
 	}
-	w, err := exchange(conn, h.cfg.Secrets, &internalpb.Hello{Process: encode(h.cfg.Self()),
+	w, err := exchange(conn, h.cfg.Secrets, &internalpb.Hello{Process: encodeProcess(h.cfg.Self()),
 		Purpose: purpose})
 	if err != nil {
 		return nil, Peer{Member: m}, err
 	}
-	p, err := decode(w.Process)
+	p, err := decodeProcess(w.Process)
 	if err != nil {
 		return nil, Peer{}, err
 	}
@@ -256,19 +265,19 @@ func (h *Handshaker) Call(
 func exchange(
 	conn *tls.Conn, secrets [][]byte, hello *internalpb.Hello,
 ) (w *internalpb.Welcome, err error) {
-	if hello.Proofs, err = prove(conn.ConnectionState(), secrets, caller); err != nil {
+	if hello.Proofs, err = prove(conn.ConnectionState(), secrets, roleCaller); err != nil {
 		return nil, err
 	}
-	if err := write(conn, hello); err != nil {
+	if err := writeMessage(conn, hello); err != nil {
 		return nil, fmt.Errorf("send Hello: %w", err)
 	}
 	w = &internalpb.Welcome{}
-	if err := read(conn, w, welcomeBytesMax); err != nil {
+	if err := readMessage(conn, w, welcomeBytesMax); err != nil {
 		return nil, fmt.Errorf("read Welcome: %w", err)
 	}
-	// Check the proof before trusting a refusal. Otherwise a removed node could use its old certificate to send
-	// refusals that stop other nodes from starting.
-	if err := checkProofs(conn.ConnectionState(), secrets, called, w.Proofs); err != nil {
+	// Check the proof before trusting a refusal. A certificate alone is not enough, because a removed node keeps its
+	// old one. Without the check, such a node could send refusals that stop other nodes from starting.
+	if err := checkProofs(conn.ConnectionState(), secrets, roleCalled, w.Proofs); err != nil {
 		return nil, err
 	}
 	if w.Refusal != "" {
@@ -288,23 +297,25 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	stop := closeOnCancel(ctx, raw)
 	defer stop()
 	hello := &internalpb.Hello{}
-	if err := read(conn, hello, HelloBytesMax); err != nil {
+	if err := readMessage(conn, hello, HelloBytesMax); err != nil {
 		return nil, Peer{}, fmt.Errorf("read Hello: %w", err)
 	}
-	if err := checkProofs(conn.ConnectionState(), h.cfg.Secrets, caller, hello.Proofs); err != nil {
-		return nil, Peer{}, errors.Join(err, h.welcome(conn, &internalpb.Welcome{}, err))
+	err := checkProofs(conn.ConnectionState(), h.cfg.Secrets, roleCaller, hello.Proofs)
+	if err != nil {
+		return nil, Peer{}, errors.Join(err, h.sendWelcome(conn, &internalpb.Welcome{}, err))
 	}
 	if hello.Join != nil {
-		// Certify only the key from the TLS handshake: the caller has proved that it owns that key.
+		// The new member certificate must be for a key that the caller owns. So ignore any key in the request, and use
+		// the key from the TLS handshake, which has proved the ownership.
 		hello.Join.PublicKey = nil
 		if certs := conn.ConnectionState().PeerCertificates; len(certs) > 0 {
 			hello.Join.PublicKey = certs[0].RawSubjectPublicKeyInfo
 		}
 		return nil, Peer{}, h.answerJoin(ctx, conn, hello)
 	}
-	from, err := h.admit(ctx, conn, hello)
-	if err := errors.Join(err, h.welcome(conn, &internalpb.Welcome{Process: encode(h.cfg.Self())},
-		err)); err != nil {
+	from, refusal := h.admit(ctx, conn, hello)
+	sendErr := h.sendWelcome(conn, &internalpb.Welcome{Process: encodeProcess(h.cfg.Self())}, refusal)
+	if err := errors.Join(refusal, sendErr); err != nil {
 		return nil, Peer{}, err
 	}
 	if hello.Purpose != internalpb.Purpose_TALK {
@@ -313,8 +324,10 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	return conn, from, nil
 }
 
-// welcome sends w. If refusal is not nil, it sends a Welcome with the refusal's reason instead.
-func (h *Handshaker) welcome(conn *tls.Conn, w *internalpb.Welcome, refusal error) (err error) {
+// sendWelcome sends w. If refusal is not nil, it sends a Welcome with the refusal's reason instead.
+func (h *Handshaker) sendWelcome(
+	conn *tls.Conn, w *internalpb.Welcome, refusal error,
+) (err error) {
 	if refusal != nil {
 		w = &internalpb.Welcome{Refusal: refusal.Error()}
 		var refused *RefusedError
@@ -322,10 +335,10 @@ func (h *Handshaker) welcome(conn *tls.Conn, w *internalpb.Welcome, refusal erro
 			w.Refusal = refused.Reason
 		}
 	}
-	if w.Proofs, err = prove(conn.ConnectionState(), h.cfg.Secrets, called); err != nil {
+	if w.Proofs, err = prove(conn.ConnectionState(), h.cfg.Secrets, roleCalled); err != nil {
 		return err
 	}
-	return write(conn, w)
+	return writeMessage(conn, w)
 }
 
 // admit checks the certificate of a caller that is not joining, and asks the Gate to admit the caller's process.
@@ -336,19 +349,20 @@ func (h *Handshaker) admit(
 	if err != nil {
 		return Peer{}, err
 	}
-	p, err := decode(hello.Process)
+	p, err := decodeProcess(hello.Process)
 	if err != nil {
 		return Peer{}, err
 	}
-	// A probe only asks which process runs here, so the Gate is not consulted. Gate.Admit may itself send a probe to
-	// the caller, and the two nodes could then wait for each other.
+	// A probe only asks which process runs here, so the Gate is not consulted. Consulting it could deadlock: Gate.Admit
+	// itself sends probes, so two nodes could each wait for the other to answer a probe.
 	if hello.Purpose != internalpb.Purpose_PROBE {
 		err = h.cfg.Gate.Admit(ctx, m, p)
 	}
 	return newPeer(m, p), err
 }
 
-// answerJoin answers a joining node. It always returns an error, because the connection ends with the answer.
+// answerJoin answers a joining node. Even after a successful join it returns an error, errHandshakeOnly, so that the
+// connection is closed.
 func (h *Handshaker) answerJoin(
 	ctx context.Context, conn *tls.Conn, hello *internalpb.Hello,
 ) error {
@@ -357,10 +371,10 @@ func (h *Handshaker) answerJoin(
 		defer func() { <-h.joinSlots }()
 	default:
 		refusal := Refuse("too many nodes are joining at once; try again")
-		return errors.Join(h.welcome(conn, nil, refusal), errHandshakeOnly)
+		return errors.Join(h.sendWelcome(conn, nil, refusal), errHandshakeOnly)
 	}
 	resp, err := h.cfg.Join(ctx, hello.Token, hello.Join)
-	return errors.Join(h.welcome(conn, &internalpb.Welcome{Join: resp}, err), errHandshakeOnly)
+	return errors.Join(h.sendWelcome(conn, &internalpb.Welcome{Join: resp}, err), errHandshakeOnly)
 }
 
 // Joiner describes a node that wants to join a cluster, and has no member certificate yet.
@@ -370,22 +384,22 @@ type Joiner struct {
 	Secrets     [][]byte // as in Config
 }
 
-// Join asks a member for a certificate, on a new connection. It returns a *RefusedError or a network error. A later
-// attempt may succeed after either.
+// Join asks a member for a certificate, on a new connection. An error is usually a *RefusedError or a network error. In
+// both cases a later attempt may succeed.
 func Join(
 	ctx context.Context, raw net.Conn, joiner Joiner, hello *internalpb.Hello,
 ) (*internalpb.JoinResponse, error) {
-	own, err := authority.SelfSigned(joiner.Key)
+	selfSigned, err := authority.SelfSigned(joiner.Key)
 	if err != nil {
 		return nil, err
 	}
-	conn := tls.Client(raw, baseTLSConfig(joiner.Key, own))
+	conn := tls.Client(raw, baseTLSConfig(joiner.Key, selfSigned))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
 	}
 	stop := closeOnCancel(ctx, raw)
 	defer stop()
-	chain := conn.ConnectionState().PeerCertificates
+	chain := conn.ConnectionState().PeerCertificates // the member's certificate, then the authority's
 	if len(chain) != 2 || credential.Fingerprint(chain[1]) != joiner.Fingerprint {
 		return nil, Refuse("the node that answers is not in the cluster that made the join token")
 	}
@@ -410,12 +424,12 @@ func closeOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 		func() { _ = conn.Close() })
 }
 
-func encode(p Process) *internalpb.Process {
+func encodeProcess(p Process) *internalpb.Process {
 	return &internalpb.Process{Boot: p.Boot[:], Generation: p.Generation, History: []byte(p.History),
 		Node: p.Node}
 }
 
-func decode(p *internalpb.Process) (out Process, err error) {
+func decodeProcess(p *internalpb.Process) (out Process, err error) {
 	if len(p.GetBoot()) != len(out.Boot) {
 		return out, Refuse("the other node did not identify its process")
 	}
@@ -424,8 +438,8 @@ func decode(p *internalpb.Process) (out Process, err error) {
 	return out, nil
 }
 
-// write and read transfer one message, preceded by its length in 4 bytes, big endian.
-func write(w io.Writer, m gproto.Message) error {
+// writeMessage writes one message, preceded by its length in 4 bytes, big endian.
+func writeMessage(w io.Writer, m gproto.Message) error {
 	b, err := gproto.Marshal(m)
 	if err != nil {
 		return err
@@ -434,7 +448,8 @@ func write(w io.Writer, m gproto.Message) error {
 	return err
 }
 
-func read(r io.Reader, m gproto.Message, limit uint32) error {
+// readMessage reads a message that writeMessage wrote. It fails if the message has more than limit bytes.
+func readMessage(r io.Reader, m gproto.Message, limit uint32) error {
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return err

@@ -203,11 +203,12 @@ func TestRefusals(t *testing.T) {
 func TestCallerWithoutCertificate(t *testing.T) {
 	server := config(t, newAuthority(t), authority.Member{Node: 1, Store: 1})
 	_, err, serveErr := meet(t, New(server), func(ctx context.Context, raw net.Conn) error {
-		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
+		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true,
+			NextProtos: []string{alpnProtocol}})
 		if err := conn.HandshakeContext(ctx); err != nil {
 			return err
 		}
-		_, err := exchange(conn, server.Secrets, &internalpb.Hello{Process: encode(Process{})})
+		_, err := exchange(conn, server.Secrets, &internalpb.Hello{Process: encodeProcess(Process{})})
 		return err
 	})
 	var refused *RefusedError
@@ -336,7 +337,8 @@ func TestUnprovedKeyIsNotCertified(t *testing.T) {
 		return &internalpb.JoinResponse{}, nil
 	}
 	_, err, _ := meet(t, New(server), func(ctx context.Context, raw net.Conn) error {
-		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
+		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true,
+			NextProtos: []string{alpnProtocol}})
 		if err := conn.HandshakeContext(ctx); err != nil {
 			return err
 		}

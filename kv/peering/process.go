@@ -15,9 +15,9 @@ type Process struct {
 	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
-// DescendsFrom reports whether p is the process with the given boot id, or was started on a data directory in which
-// that process had reached at least the given generation. So it returns false if p runs on a copy of the directory that
-// was made before that point.
+// DescendsFrom reports whether p continues the work of the process with the given boot id. That is true if p is that
+// process. It is also true if that process ran earlier on p's data directory, and reached at least the given generation
+// there. It is false if p runs on a copy of the directory that was made before that generation.
 func (p Process) DescendsFrom(bootID []byte, generation uint64) bool {
 	if string(p.Boot[:]) == string(bootID) {
 		return true
@@ -30,28 +30,32 @@ func (p Process) DescendsFrom(bootID []byte, generation uint64) bool {
 	return false
 }
 
-// The history of a data directory lists the processes that have run on it and that other nodes may remember. Each entry
-// holds the first bytes of the process's boot id, and the last generation that the process wrote.
+// The history of a data directory lists the processes that have run on it and that other nodes may remember, the oldest
+// first. Each entry holds the first bytes of the process's boot id, and the last generation that the process wrote.
 const (
 	bootPrefixLen   = 8
-	entryLen        = bootPrefixLen + 8
+	generationLen   = 8 // big endian
+	entryLen        = bootPrefixLen + generationLen
 	historyBytesMax = 512 * entryLen
 )
 
 // AddToHistory returns a data directory's history with an entry appended for a new process, given by bootID and
 // generation.
 //
-// It first updates the entry of the previous process. heartbeatBootID identifies the last process that may have sent a
-// heartbeat to the placement driver. If that is the previous process, the entry gets that process's final generation,
-// prevGeneration. Otherwise no other node remembers the previous process, and the entry is dropped. The history has a
-// size limit, so without this a node that crashes at every start would push the useful entries out.
+// It first updates or drops the last entry, which belongs to the previous process. Other nodes learn of a process
+// through its heartbeats to the placement driver. heartbeatBootID identifies the last process that may have sent a
+// heartbeat. If that is the previous process, its entry gets its final generation, prevGeneration. Otherwise no other
+// node remembers the previous process, and its entry is dropped.
+//
+// Dropping matters because the history has a size limit: a node that crashes at every start would otherwise push the
+// useful entries out.
 func AddToHistory(
 	history []byte, prevGeneration uint64, heartbeatBootID []byte, bootID [16]byte, generation uint64,
 ) []byte {
 	history = bytes.Clone(history)
 	if n := len(history); n >= entryLen {
-		if bytes.HasPrefix(heartbeatBootID, history[n-entryLen:n-8]) {
-			binary.BigEndian.PutUint64(history[n-8:], prevGeneration)
+		if bytes.HasPrefix(heartbeatBootID, history[n-entryLen:n-generationLen]) {
+			binary.BigEndian.PutUint64(history[n-generationLen:], prevGeneration)
 		} else { // the previous process never sent a heartbeat, so drop its entry
 			history = history[:n-entryLen]
 		}

@@ -18,16 +18,19 @@ const tokenScheme = "vipkvjoin1"
 
 // Token permits nodes to join a cluster. Its text is
 //
-//	vipkvjoin1_<expiry, seconds since 1970>_<node id>_<fingerprint of the authority>_<HMAC-SHA256 of all before it>
+//	vipkvjoin1_<expiry, seconds since 1970>_<node id>_<fingerprint of the authority>_<signature>
 //
-// Any member can check a token without asking other nodes. The joining node uses the fingerprint to verify the cluster.
+// The signature is an HMAC-SHA256 of the other fields, keyed with a secret derived from the keyfile. So any member can
+// check a token without asking other nodes. The joining node uses the fingerprint to verify the cluster.
 type Token struct {
 	Fingerprint string // fingerprint of the cluster's certificate authority
 	Expires     time.Time
-	// Node is 0 in a token for new nodes. Otherwise the token only lets that existing member get a new certificate.
+	// Node is 0 in a token for new nodes. Otherwise Node is the id of an existing member, and the token only lets that
+	// member get a new certificate.
 	Node proto.NodeID
 }
 
+// body returns the token's text without the signature.
 func (t Token) body() string {
 	return fmt.Sprintf("%s_%d_%d_%s", tokenScheme, t.Expires.Unix(), t.Node, t.Fingerprint)
 }
