@@ -17,7 +17,7 @@ import (
 type appender struct {
 	*eval
 	keys   streamKeys
-	h      headRow // the stream's head; evaluation updates it before writing it back
+	h      headRow // the stream's head; updated in memory, then written back
 	window *Window // if the leader has no cached window, nil until loadWindow is called
 }
 
@@ -29,6 +29,7 @@ func (e *eval) load(name []byte) (*appender, error) {
 	return a, err
 }
 
+// conflict returns a StreamConflictError that describes the stream's current head.
 func (a *appender) conflict(reason string) *rpcerr.StreamConflictError {
 	c := &vipkvpb.StreamConflict{LastSeq: a.h.last, Reason: reason, Stream: streamName(a.keys.prefix)}
 	if a.h.version != 0 {
@@ -93,7 +94,7 @@ func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
 // matchedRecord is a stored record that has the id of a record in the request.
 type matchedRecord struct {
 	seq     uint64
-	version proto.Timestamp // of its append; 0 if the record was truncated or lies in another range
+	version proto.Timestamp // its append's timestamp; 0 if it is truncated or in another range
 	same    bool            // its body equals the request's, or the original body is unavailable
 }
 
@@ -104,14 +105,15 @@ type matchedRecord struct {
 func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	var first *matchedRecord
 	for i := range r.Records {
-		k, err := a.find(idOf(r, i), r.Records[i].GetBody())
+		match, err := a.find(idOf(r, i), r.Records[i].GetBody())
 		if err != nil {
 			return nil, err
 		}
 		if i == 0 {
-			first = k
+			first = match
 		}
-		if (k == nil) != (first == nil) || k != nil && (!k.same || k.seq != first.seq+uint64(i)) {
+		if (match == nil) != (first == nil) ||
+			match != nil && (!match.same || match.seq != first.seq+uint64(i)) {
 			return nil, a.mismatchError(r)
 		}
 	}
@@ -161,7 +163,7 @@ func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 		return nil, err
 	}
 	if f.ts == 0 {
-		return nil, errMissing(seq)
+		return nil, errMissingRecord(seq)
 	}
 	rec, err := recordOf(&f)
 	if err != nil {
@@ -170,17 +172,17 @@ func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 	if rec.id.source != id.source || !bytes.Equal(rec.id.id, id.id) {
 		return nil, nil // another id with the same hash
 	}
-	k := &matchedRecord{seq: seq, version: rec.appended, same: true}
+	match := &matchedRecord{seq: seq, version: rec.appended, same: true}
 	if rec.state == recordAppended {
 		_, old, err := a.open(&f.header, key, rec.envelope)
 		if err != nil {
 			return nil, err
 		}
-		if k.same = bytes.Equal(old, body); !k.same {
-			a.wasted += len(old)
+		if match.same = bytes.Equal(old, body); !match.same {
+			a.conflictBytes += len(old)
 		}
 	}
-	return k, nil
+	return match, nil
 }
 
 // write appends the records and replaces the head.
@@ -236,29 +238,29 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 
 // finish updates the tail block. added has the ids of the records that this command appends. If there are enough open
 // records, or saveAll is set, finish saves their ids in an id block. Then it deletes expired id blocks and writes the
-// head. It changes the window last, when no step can fail any more.
+// head. It updates the window only at the end, so that a failure leaves the window unchanged.
 func (a *appender) finish(added []windowID, saveAll bool) error {
 	w := a.window
-	open := len(w.from(a.h.savedSeq+1)) + len(added)
+	openCount := len(w.from(a.h.savedSeq+1)) + len(added)
 	var block *idBlock
 	blocks := w.blocks
-	if open >= idBlockRecords || a.h.openBytes >= idBlockBytes || saveAll {
+	if openCount >= idBlockRecords || a.h.openBytes >= idBlockBytes || saveAll {
 		block, blocks = a.saveIDs(added)
 		a.h.savedSeq, a.h.openBytes = a.h.last, 0
 	}
-	need := int64(0)
+	newBytes := int64(0)
 	var key, value []byte
 	if block != nil && block.count > 0 {
 		payload := block.append(nil)
 		block.size, block.ids = len(payload), nil
 		key, value = keys.Version(a.keys.ids(block.first), a.Now), a.rowValue(payload)
-		need = int64(len(key) + len(value))
+		newBytes = int64(len(key) + len(value))
 	}
-	blocks = a.evict(blocks, need)
-	if a.h.blockBytes+need > TailBytesMax {
+	blocks = a.evict(blocks, newBytes)
+	if a.h.blockBytes+newBytes > TailBytesMax {
 		return a.tailFullError(blocks)
 	}
-	if need > 0 {
+	if newBytes > 0 {
 		a.h.blockBytes += a.set(key, value)
 		blocks = append(blocks[:len(blocks):len(blocks)], *block)
 	}
@@ -298,15 +300,16 @@ func (a *appender) saveIDs(added []windowID) (b *idBlock, others []idBlock) {
 	return b, others
 }
 
+// deleteIDs deletes a stored id block.
 func (a *appender) deleteIDs(b *idBlock) {
 	a.h.blockBytes -= a.drop(keys.Version(a.keys.ids(b.first), b.version), headerBytes+b.size)
 }
 
-// evict deletes expired id blocks and returns the remaining blocks. It stops after evictBlocks deletions, unless more
-// are required to make room for a new block of need bytes.
-func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
+// evict deletes expired id blocks and returns the remaining blocks. It stops after evictBlocksMax deletions, unless
+// more are required to make room for a new block of size newBytes.
+func (a *appender) evict(blocks []idBlock, newBytes int64) []idBlock {
 	for n := 0; len(blocks) > 0 && !remembered(blocks[0].newest, a.Now); n++ {
-		if n >= evictBlocks && a.h.blockBytes+need <= TailBytesMax {
+		if n >= evictBlocksMax && a.h.blockBytes+newBytes <= TailBytesMax {
 			break
 		}
 		a.deleteIDs(&blocks[0])
@@ -315,21 +318,22 @@ func (a *appender) evict(blocks []idBlock, need int64) []idBlock {
 	return blocks
 }
 
-// tailFullError returns the error for a command whose new id block would exceed TailBytesMax. The error tells the
-// client to retry when the oldest block has expired.
+// tailFullError returns the error for a command whose new id block would exceed TailBytesMax. The error's retry delay
+// is the time until the oldest block expires.
 func (a *appender) tailFullError(blocks []idBlock) error {
-	wait := int64(1)
+	waitMs := int64(1)
 	if len(blocks) > 0 {
-		wait = max(wait, blocks[0].newest+rememberMillis+1-a.Now.Physical())
+		waitMs = max(waitMs, blocks[0].newest+rememberMillis+1-a.Now.Physical())
 	}
 	return &rpcerr.TailFullError{TailFull: &vipkvpb.TailFull{
-		Bytes: uint64(a.h.blockBytes), Limit: TailBytesMax, RetryAfterMs: wait,
+		Bytes: uint64(a.h.blockBytes), Limit: TailBytesMax, RetryAfterMs: waitMs,
 	}}
 }
 
-// retain sets how long the stream keeps its records. If the current setting comes from a request that was issued later
-// than r, retain changes nothing. It then refuses r's id, unless the setting is the same. A caller that still waits
-// makes a newer id and tries again.
+// retain sets how long the stream keeps its records. A delayed request must not overwrite a newer setting. So if the
+// current setting comes from a request that was issued after r, retain changes nothing. In that case it succeeds if r
+// asks for the current setting, and otherwise refuses r's id as too old. A client that is still waiting then retries
+// with a new id.
 func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error) {
 	a, err := e.load(r.Stream)
 	if err != nil {
@@ -358,11 +362,11 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 // replaceHead rewrites the head row after a change that does not affect record ids. If the window was up to date, it
 // remains valid for the new version of the head.
 func (a *appender) replaceHead() error {
-	was := a.h.version
+	oldVersion := a.h.version
 	if err := a.writeHead(a.keys, &a.h); err != nil {
 		return err
 	}
-	if a.window != nil && a.window.version == was && a.window.seqs != nil {
+	if a.window != nil && a.window.version == oldVersion && a.window.seqs != nil {
 		a.window.setVersion(a.Now, a.h.last)
 	}
 	return nil

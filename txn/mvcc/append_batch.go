@@ -26,7 +26,7 @@ func (c *Command) batchAppend(r *vipkvpb.BatchAppendRequest) error {
 		return rpcerr.TooLarge("stored size of the appends", c.Price, maxBatchBytes)
 	}
 	c.Kind, c.OneRange, c.Written, c.RequestID = KindWrite, true, r, &r.RequestId
-	c.appendsTo(r.Appends)
+	c.addAppends(r.Appends)
 	c.run = func(e *eval) (gproto.Message, error) { return e.batchAppend(r) }
 	return cmp.Or(validWithoutIDs(r.Appends), validRequestID(r.RequestId))
 }
@@ -62,18 +62,18 @@ func (e *eval) batchAppend(r *vipkvpb.BatchAppendRequest) (*vipkvpb.BatchAppendR
 }
 
 // Detecting a conflict can require decrypting a large stored record, and the tenant is not charged for that work. Once
-// a batch has decrypted wastedMax bytes of conflicting records, its remaining appends are refused, and may be retried
-// after wastedPauseMs.
+// a batch has decrypted conflictBytesMax bytes of conflicting records, its remaining appends are refused, and may be
+// retried after conflictPauseMs.
 const (
-	wastedMax     = 1 << 20
-	wastedPauseMs = 100
+	conflictBytesMax = 1 << 20
+	conflictPauseMs  = 100
 )
 
 // appendOrNothing carries out one append of a batch. If it fails, it adds nothing to the writes of the evaluation.
 func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-	if e.wasted >= wastedMax {
+	if e.conflictBytes >= conflictBytesMax {
 		return nil, &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
-			Reason: "earlier appends conflict with large records", RetryAfterMs: wastedPauseMs}}
+			Reason: "earlier appends conflict with large records", RetryAfterMs: conflictPauseMs}}
 	}
 	a, err := e.loadWithWindow(r.Stream)
 	if err != nil {
@@ -82,7 +82,7 @@ func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendRespons
 	if dup, err := a.check(r); err != nil || dup != nil {
 		return dup, err
 	}
-	a.eval = &eval{Env: e.Env, it: e.it}
+	a.eval = &eval{Env: e.Env, it: e.it} // a separate batch, which is discarded on failure
 	resp, err := a.write(r)
 	if err == nil {
 		e.batch.Append(&a.batch)

@@ -68,13 +68,13 @@ func (e *eval) loadWithWindow(name []byte) (*appender, error) {
 
 // commitAppends carries out a Commit with appends whose keys and streams all lie in this range.
 func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
-	appends, w := WithID(r.Appends, r.RequestId), commitOf(r)
+	appends, c := WithID(r.Appends, r.RequestId), commitOf(r)
 	resp, ts, err := &vipkvpb.CommitResponse{}, proto.Timestamp(0), error(nil)
 	if len(r.Mutations) == 0 {
 		resp.Duplicate, err = e.appendedBefore(appends[0])
 	}
 	if err == nil && !resp.Duplicate {
-		ts, resp.Duplicate, err = e.commit(&w)
+		ts, resp.Duplicate, err = e.commit(&c)
 	}
 	if err != nil {
 		return nil, err
@@ -150,8 +150,8 @@ func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.Append
 }
 
 // checkNew checks one append of a Commit that is known not to be a retry. If the stream already contains the records, a
-// different request must have appended them. There is no way to tell whether that request also made the Commit's other
-// changes, so the Commit is refused.
+// different request must have appended them. It is unknown whether that request also made the Commit's other changes,
+// so the Commit is refused.
 func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
 	a, err := e.loadWithWindow(r.Stream)
 	if err != nil {
@@ -169,21 +169,21 @@ func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
 // lockStream writes the intent for one append on the stream's head, unless the intent already exists, and adds the
 // reserved sequence numbers to resp. It fails with errEnded if the transaction has ended.
 func (e *eval) lockStream(
-	r *internalpb.PrewriteRequest, add *vipkvpb.AppendRequest, resp *internalpb.PrewriteResponse,
+	r *internalpb.PrewriteRequest, req *vipkvpb.AppendRequest, resp *internalpb.PrewriteResponse,
 ) error {
-	key := keys.StreamHead(e.Tenant, add.Stream)
-	if err := e.checkHolds(key); err != nil {
+	key := keys.StreamHead(e.Tenant, req.Stream)
+	if err := e.checkInRange(key); err != nil {
 		return err
 	}
-	in, _, have, err := e.ownIntent(key)
+	in, _, exists, err := e.ownIntent(key)
 	if err != nil {
 		return err
 	}
-	if !have {
+	if !exists {
 		if in, err = e.newIntent(r, key); err != nil {
 			return err
 		}
-		if in.version, err = e.reserve(add); err != nil {
+		if in.version, err = e.reserve(req); err != nil {
 			return err
 		}
 		fault.Reached("stream-locked")
@@ -217,9 +217,9 @@ func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
 
 // checkRoom fails unless the tail block has room for the largest id block that an append of count records can write.
 // Besides the new ids, that block can hold the ids of the open records, and the ids of a small previous block that
-// saveIDs merges into it.
+// saveIDs merges into it. Expired blocks count as free space.
 func (a *appender) checkRoom(count int) error {
-	const idBytesMax = 8 + binary.MaxVarintLen64
+	const idBytesMax = 8 + binary.MaxVarintLen64 // a hash and a time
 	size := a.h.blockBytes +
 		int64(len(a.keys.prefix)+versionOverhead+(2*idBlockRecords+count)*idBytesMax)
 	for blocks := a.window.blocks; size > TailBytesMax; blocks = blocks[1:] {
@@ -232,8 +232,8 @@ func (a *appender) checkRoom(count int) error {
 }
 
 // commitStream appends the records in the intent on a stream's head. The records get the commit timestamp. The rows of
-// the tail block get Env.Now instead. A cached Window is matched to the stream by the head's version, so that version
-// must be unique to this evaluation. The commit timestamp is not unique, because a retry of the command uses it again.
+// the tail block get Env.Now instead, because the head's version identifies the state of a cached Window, and so must
+// be unique to this evaluation. The commit timestamp is not unique: a retry of the command uses it again.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
 	a, err := e.loadWithWindow(streamName(prefix))
 	if err != nil || a.h.lastVersion >= commit { // already committed; see commitIntent

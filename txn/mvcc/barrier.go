@@ -23,9 +23,9 @@ const (
 	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // limit from a barrier's timestamp to its expiry
 	barrierGapMillis  = 250                  // minimum time between changes to a tenant's barriers
 	barrierRetryNanos = barrierGapMillis * 1e6
-	// maxReleased limits the released barriers that a BarriersRecord remembers, so that a delayed SetBarrier cannot
-	// restore them. With at most one release per barrierGapMillis, each is remembered for over a minute. That is longer
-	// than a delayed SetBarrier call can stay in flight.
+	// A BarriersRecord remembers released barriers, so that a delayed SetBarrier cannot restore them. maxReleased
+	// limits their number. With at most one release per barrierGapMillis, each is remembered for over a minute. That is
+	// longer than a delayed SetBarrier call can stay in flight.
 	maxReleased = 256
 )
 
@@ -74,31 +74,32 @@ func (e *eval) barriers(
 	if err != nil {
 		return nil, err
 	}
-	now, was := e.Now.Physical(), &internalpb.BarriersRecord{Tenant: r.Tenant}
+	now, before := e.Now.Physical(), &internalpb.BarriersRecord{Tenant: r.Tenant}
 	if last.exists(now) {
 		_, value, err := e.open(&last.header, key, last.rest)
 		if err != nil {
 			return nil, err
 		}
-		if err := gproto.Unmarshal(value, was); err != nil {
+		if err := gproto.Unmarshal(value, before); err != nil {
 			return nil, rpcerr.Integrity("a record of barriers is malformed")
 		}
 	}
-	was.Barriers = slices.DeleteFunc(was.Barriers,
+	before.Barriers = slices.DeleteFunc(before.Barriers,
 		func(b *vipkvpb.Barrier) bool { return b.ExpiresMs <= now })
-	record := gproto.CloneOf(was)
+	record := gproto.CloneOf(before)
 	if r.Set != nil {
 		err = e.setBarrier(record, r.Set)
 	} else if r.Release != nil {
 		releaseBarrier(record, r.Release)
 	}
-	if err == nil && !gproto.Equal(record, was) {
+	if err == nil && !gproto.Equal(record, before) {
 		err = e.writeBarriers(key, &last, record)
 	}
 	return &vipkvpb.BarriersResponse{Barriers: record.Barriers,
 		SafePoint: uint64(SafePoint(e.Now, e.HistoryMillis, record.Barriers))}, err
 }
 
+// isBarrier returns a predicate that matches the barrier with the given owner and timestamp.
 func isBarrier(owner string, at uint64) func(*vipkvpb.Barrier) bool {
 	return func(b *vipkvpb.Barrier) bool { return b.Owner == owner && b.At == at }
 }

@@ -26,8 +26,8 @@ type Request struct {
 	Continued bool
 	// NoWait makes a command that meets the intent of a transaction return an internalpb.Locked. Otherwise it waits.
 	NoWait bool
-	// KeptMs, if not 0, is the stream's retention time in milliseconds on which the sender based a Truncate. The
-	// Truncate fails if the retention time has changed since.
+	// KeptMs, if not 0, is the retention time in milliseconds that the sender of a Truncate used to decide which
+	// records have expired. The Truncate fails if the retention time has changed since.
 	KeptMs int64
 }
 
@@ -60,20 +60,22 @@ type Command struct {
 	Kind Kind
 	// ReadAt is the timestamp at which a command of KindSnapshot reads; 0: a fresh one.
 	ReadAt uint64
-	// Follower is set if the read may be answered by a follower as well as by the leader. The router first sends such a
-	// read to its own node with Local set, which makes the local replica serve it at a closed timestamp (see package
-	// txn).
+	// Follower is set if any replica may answer the read. The router first sends such a read to its own node, with
+	// Local set. The local replica then serves it at a closed timestamp, that is, one at or below which no more writes
+	// can appear (see package txn).
 	Follower *vipkvpb.FollowerRead
 	Local    bool
 	// AddsData is true if the command stores new values or records. It is refused while the range has no disk space for
 	// new data. Deletions and truncations write too, but they free space.
 	AddsData bool
-	// OwnEntry is true if no other write to the same keys may be in the same log entry. Writes in one entry see each
-	// other's effects through a storage.Overlay, which cannot represent the span deletions that this command makes.
+	// OwnEntry is true if the command needs a log entry of its own. Writes in one entry see each other's effects
+	// through a storage.Overlay, which cannot represent the span deletions that this command makes.
 	OwnEntry bool
 	// NeedsNoSealer is true if the command neither encrypts nor decrypts values. Such a command works even after the
 	// tenant's encryption keys were destroyed.
 	NeedsNoSealer bool
+	// Erases is true if the command removes stored versions, as EraseTenant and EraseHistory do. It implies OwnEntry.
+	Erases bool
 	// HasTimestamp is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one
 	// from the oracle.
 	HasTimestamp bool
@@ -99,8 +101,8 @@ type Command struct {
 	// Newest is the replicated key of a Get that reads the newest version. It is nil for all other commands.
 	Newest []byte
 	// Window identifies the cache of recent ids (type Window) that an evaluation uses. It is the prefix of a stream, or
-	// the plain key whose new version will store the request id. It is nil if the command uses none. That includes a
-	// continued Truncate, which runs in ranges without the stream's tail.
+	// the plain key whose new version will store the request id. It is nil if the command uses no such cache. A
+	// continued Truncate uses none, because it does not touch the stream's tail block.
 	Window []byte
 	// Streams are the prefixes of the streams that a transaction or a batch appends to. The evaluation uses the Window
 	// of each of these streams.
@@ -110,8 +112,8 @@ type Command struct {
 	// RequestID points to the request id field of Message. It is nil if this type of message has no such field.
 	RequestID **vipkvpb.RequestId
 	// Term, if not 0, restricts evaluation to that Raft term. At, if not 0, is used as the write timestamp instead of a
-	// fresh one. At must be above all versions of the keys. It may be below the timestamp of an earlier read, so
-	// repeating a read of these keys at the same timestamp can give a different result.
+	// fresh one. At must be above all versions of the keys, but may be below the timestamp of an earlier read. Reads of
+	// these keys at a timestamp are therefore not repeatable.
 	//
 	// Parse leaves both fields 0. Only the leader of the system range sets them, for its own records, so they are never
 	// sent to other nodes.

@@ -84,12 +84,12 @@ func (c *Command) put(r *vipkvpb.PutRequest) error {
 	c.AddsData, c.Window = true, c.Spans[0].Start
 	c.Price = len(r.Key) + len(r.Value) + versionOverhead
 	c.run = func(e *eval) (gproto.Message, error) {
-		w := change{id: r.RequestId, op: 'p'}
-		w.mutations = []*vipkvpb.Mutation{{Key: r.Key, Value: r.Value, TtlMs: r.TtlMs}}
+		ch := change{id: r.RequestId, op: 'p'}
+		ch.mutations = []*vipkvpb.Mutation{{Key: r.Key, Value: r.Value, TtlMs: r.TtlMs}}
 		if r.IfAbsent || r.IfVersion != 0 {
-			w.conditions = []*vipkvpb.Condition{{Key: r.Key, Version: r.IfVersion}}
+			ch.conditions = []*vipkvpb.Condition{{Key: r.Key, Version: r.IfVersion}}
 		}
-		ts, duplicate, err := e.commit(&w)
+		ts, duplicate, err := e.commit(&ch)
 		return &vipkvpb.PutResponse{Version: uint64(ts), Duplicate: duplicate}, err
 	}
 	return nil
@@ -105,12 +105,12 @@ func (c *Command) delete(r *vipkvpb.DeleteRequest) error {
 	c.initWrite(r, &r.RequestId, keys.Plain(c.Tenant, r.Key))
 	c.Window, c.Price = c.Spans[0].Start, len(r.Key)+versionOverhead
 	c.run = func(e *eval) (gproto.Message, error) {
-		w := change{id: r.RequestId, op: 'd'}
-		w.mutations = []*vipkvpb.Mutation{{Key: r.Key, Delete: true}}
+		ch := change{id: r.RequestId, op: 'd'}
+		ch.mutations = []*vipkvpb.Mutation{{Key: r.Key, Delete: true}}
 		if r.IfVersion != 0 {
-			w.conditions = []*vipkvpb.Condition{{Key: r.Key, Version: r.IfVersion}}
+			ch.conditions = []*vipkvpb.Condition{{Key: r.Key, Version: r.IfVersion}}
 		}
-		ts, duplicate, err := e.commit(&w)
+		ts, duplicate, err := e.commit(&ch)
 		return &vipkvpb.DeleteResponse{Version: uint64(ts), Duplicate: duplicate}, err
 	}
 	return nil
@@ -145,8 +145,8 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 		if len(r.Appends) > 0 {
 			return e.commitAppends(r)
 		}
-		w := commitOf(r)
-		ts, duplicate, err := e.commit(&w)
+		ch := commitOf(r)
+		ts, duplicate, err := e.commit(&ch)
 		return &vipkvpb.CommitResponse{Version: uint64(ts), Duplicate: duplicate}, err
 	}
 	return nil
@@ -160,7 +160,7 @@ func (c *Command) initCommit(r *vipkvpb.CommitRequest) {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, m.Key), true))
 		c.AddsData = c.AddsData || !m.Delete
 	}
-	c.appendsTo(r.Appends)
+	c.addAppends(r.Appends)
 	for _, cond := range r.Conditions {
 		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, cond.Key), false))
 	}

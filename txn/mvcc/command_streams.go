@@ -44,8 +44,8 @@ func (c *Command) append(r *vipkvpb.AppendRequest) error {
 	return nil
 }
 
-// appendsTo adds the streams of several appends to the command.
-func (c *Command) appendsTo(appends []*vipkvpb.AppendRequest) {
+// addAppends adds the streams of several appends to the command.
+func (c *Command) addAppends(appends []*vipkvpb.AppendRequest) {
 	for _, r := range appends {
 		c.Spans = append(c.Spans, pointSpan(c.headKey(r.Stream), true))
 		c.Streams = append(c.Streams, string(keys.StreamPrefix(c.Tenant, r.Stream)))

@@ -51,7 +51,7 @@ func commitOf(r *vipkvpb.CommitRequest) change {
 	return c
 }
 
-// Digest returns the fingerprint of a Commit: a request with the same id but a different fingerprint is not a retry.
+// Digest returns a hash of a Commit's contents. A request with the same id but a different digest is not a retry.
 func Digest(r *vipkvpb.CommitRequest) []byte {
 	c := commitOf(r)
 	return c.digest()
@@ -66,19 +66,19 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 	}
 	c.initCommit(r.Part)
 	c.TxnStep = true
-	read := c.latchReads()
-	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(read)
+	lockOnly := c.latchLockOnlyKeys()
+	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(lockOnly)
 	c.Price += len(r.Primary) * intents // each intent has the primary key
 	for _, k := range r.Others {
 		c.Price += len(k)
 	}
 	c.run = func(e *eval) (gproto.Message, error) {
-		a, err := e.prewrite(r, read)
+		resp, err := e.prewrite(r, lockOnly)
 		if errors.Is(err, errEnded) {
 			e.undo()
-			a.Written, a.Appended, a.Aborted, err = 0, nil, true, nil
+			resp.Written, resp.Appended, resp.Aborted, err = 0, nil, true, nil
 		}
-		return a, err
+		return resp, err
 	}
 	return nil
 }
@@ -95,8 +95,8 @@ func (c *Command) check(r *internalpb.CheckRequest) error {
 	c.Kind, c.ReadAt, c.HasTimestamp = KindSnapshot, r.At, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		e.txnStart = proto.Timestamp(r.Start)
-		w := commitOf(part)
-		return &internalpb.CheckResponse{}, e.checkConditions(&w)
+		ch := commitOf(part)
+		return &internalpb.CheckResponse{}, e.checkConditions(&ch)
 	}
 	return nil
 }
@@ -127,13 +127,13 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	c.Kind, c.HasTimestamp, c.OneRange, c.TxnStep = KindWrite, true, true, true
 	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)
 	c.Settles = commits || r.Step == internalpb.SettleRequest_STEP_ABORT
-	if commits && r.Bytes == 0 {
+	if commits && r.Bytes == 0 { // the sender does not know the transaction's size
 		c.Price = ownEntryPrice
 	}
 	for _, k := range r.Keys {
 		key := keys.FromRouting(c.Tenant, k)
 		c.Spans = append(c.Spans, pointSpan(key, true))
-		if prefix, _, ok := streamPart(key); ok && commits {
+		if prefix, _, ok := splitStreamKey(key); ok && commits {
 			c.Streams, c.HasTimestamp = append(c.Streams, string(prefix)), false // see commitStream
 		}
 	}

@@ -29,7 +29,7 @@ func (c *Command) versions(r *vipkvpb.VersionsRequest) error {
 
 // versions describes the intent of a key, and a page of its versions at or below the timestamp newest.
 func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsResponse, error) {
-	if err := e.checkHolds(key); err != nil {
+	if err := e.checkInRange(key); err != nil {
 		return nil, err
 	}
 	resp := &vipkvpb.VersionsResponse{}
@@ -42,8 +42,8 @@ func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsRe
 		return resp, err
 	}
 	f, err := e.lookup(key, newest)
-	for read, prefix := 0, keys.Data(key); err == nil && f.ts != 0; f, err = e.older(prefix) {
-		if resp.More = len(resp.Versions) == maxListItems || read >= maxScanBytes; resp.More {
+	for readBytes, prefix := 0, keys.Data(key); err == nil && f.ts != 0; f, err = e.older(prefix) {
+		if resp.More = len(resp.Versions) == maxListItems || readBytes >= maxScanBytes; resp.More {
 			break
 		}
 		v := &vipkvpb.StoredVersion{Version: uint64(f.ts), Deleted: f.kind == kindTombstone,
@@ -54,14 +54,15 @@ func (e *eval) versions(key []byte, newest proto.Timestamp) (*vipkvpb.VersionsRe
 		if f.hasID {
 			v.RequestId = bytes.Clone(f.id[:])
 		}
-		resp.Versions, read = append(resp.Versions, v), read+f.size
+		resp.Versions, readBytes = append(resp.Versions, v), readBytes+f.size
 	}
 	return resp, err
 }
 
+// describe converts a LockedError into the description of an intent that clients see.
 func (e *eval) describe(locked *LockedError) *vipkvpb.Lock {
 	lockable := func(key []byte) *vipkvpb.Lockable {
-		if prefix, _, ok := streamPart(key); ok {
+		if prefix, _, ok := splitStreamKey(key); ok {
 			return &vipkvpb.Lockable{Name: streamName(prefix), Stream: true}
 		}
 		return &vipkvpb.Lockable{Name: key[keys.TenantLength+1:]}
@@ -85,10 +86,10 @@ func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	return nil
 }
 
-// locks returns the first intents of a span. The iterator's timestamp filter is set so that no version matches it. Such
-// a filter never excludes intents, so the storage engine can skip every block that has no intent.
+// locks returns the first intents of a span. Its iterator has a timestamp filter that no version passes. Intents pass
+// every filter. So the storage engine reads only the disk blocks that contain intents.
 func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
-	if err := e.checkHolds(s.lo); err != nil {
+	if err := e.checkInRange(s.lo); err != nil {
 		return nil, err
 	}
 	next := e.clip(s.lo, s.hi).hi
@@ -100,26 +101,26 @@ func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	resp = &vipkvpb.LocksResponse{}
-	visits, read, size := 0, 0, 0
+	visits, readBytes, respBytes := 0, 0, 0
 	for ok := it.SeekGE(lower); ok; ok = it.NextPrefix() {
 		k, v := it.Item()
 		key, _, err := keys.ParseData(k)
 		if err != nil {
 			return nil, rpcerr.Integrity(err.Error())
 		}
-		if visits == maxScanVisits || read >= maxScanBytes || size >= maxLocksBytes {
+		if visits == maxScanVisits || readBytes >= maxScanBytes || respBytes >= maxLocksBytes {
 			next = key
 			break
 		}
-		if visits, read = visits+1, read+len(k)+len(v); keys.Split(k) < len(k) {
-			continue
+		if visits, readBytes = visits+1, readBytes+len(k)+len(v); keys.Split(k) < len(k) {
+			continue // the key has a timestamp, so it is not an intent
 		}
 		in, err := parseIntent(v)
 		if err != nil {
 			return nil, err
 		}
 		lock := e.describe(in.lockedError(key))
-		resp.Locks, size = append(resp.Locks, lock), size+gproto.Size(lock)
+		resp.Locks, respBytes = append(resp.Locks, lock), respBytes+gproto.Size(lock)
 	}
 	if bytes.Compare(next, s.hi) < 0 {
 		resp.ResumeToken = bytes.Clone(keys.Routing(next))

@@ -44,11 +44,11 @@ func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResp
 	if at >= e.Now {
 		return nil, rpcerr.Invalid("at", "lies in the future")
 	}
-	if err := e.checkHolds(s.lo); err != nil {
+	if err := e.checkInRange(s.lo); err != nil {
 		return nil, err
 	}
 	resp, next, end := &vipkvpb.DeleteRangeResponse{}, s.lo, e.clip(s.lo, s.hi).hi
-	for visits, read := 0, 0; ; visits++ {
+	for visits, readBytes := 0, 0; ; visits++ {
 		key, err := e.firstKey(next, end)
 		if err != nil {
 			return nil, err
@@ -57,7 +57,7 @@ func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResp
 			next = end
 			break
 		}
-		if visits == maxDeleteVisits || read >= maxScanBytes || e.delta >= maxDeleteBytes {
+		if visits == maxDeleteVisits || readBytes >= maxScanBytes || e.delta >= maxDeleteBytes {
 			break
 		}
 		last, err := e.lookup(key, 0)
@@ -71,7 +71,7 @@ func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResp
 		if err != nil {
 			return nil, err
 		}
-		next, read = append(key, 0), read+len(key)+last.size
+		next, readBytes = append(key, 0), readBytes+len(key)+last.size
 	}
 	if bytes.Compare(next, s.hi) < 0 {
 		resp.ResumeKey = bytes.Clone(next[keys.TenantLength+1:])

@@ -7,17 +7,22 @@
 // Terms:
 //
 //   - A plain key is a key of the KV API. A stream is an append-only sequence of records, numbered from 1.
-//   - A stream's head is the row that holds its state. The stream's floor is the first sequence number that has not
-//     been truncated. The stream's epoch is a random id chosen when the stream is created.
+//   - A row is an unencrypted entry with metadata of a stream. A stream's head is the row that holds its state. The
+//     stream's floor is the first sequence number that has not been truncated. The stream's epoch is a random id chosen
+//     when the stream is created. It is unrelated to a range's epoch (Request.Epoch).
 //   - A replicated key is a key with its tenant prefix, as shown below. The routing form of a key omits the tenant, but
 //     keeps the byte 'k' or 's'. The client's key omits both. An engine key is the encoding of a replicated key on
 //     disk, usually with a timestamp.
 //   - To seal a value is to encrypt and authenticate it. The result is an envelope.
 //   - A request id lets a range recognise a retried write. It contains the time at which the client issued it.
-//   - A client id does the same for one record of a stream. The application chooses it.
+//   - A client id lets a stream recognise a record that is appended again. The application chooses it.
 //   - An intent is a transaction's provisional version of a key, and locks the key. A prewrite is the command that
 //     writes intents. To settle a transaction is to turn its intents into versions, or to remove them.
 //   - Each transaction designates one of its keys as its primary key. A mark on that key records the outcome.
+//   - A transaction's time limit is the time after which any node may recover it, that is, commit or abort it in place
+//     of its coordinator.
+//   - The oracle is the cluster's source of timestamps.
+//   - A span deletion removes all engine keys of a span in one operation (storage.Batch.DeleteRange).
 //   - The safe point is the oldest timestamp that can be read. A barrier temporarily keeps the safe point from
 //     advancing.
 //   - A plan turns a request that spans several ranges into a sequence of commands.
@@ -69,10 +74,11 @@
 //	8     timestamp of the append; absent in state 0, in which the version has this timestamp
 //	...   envelope; absent in state 2
 //
-// The plaintext in an envelope has these fields: 1 byte with the kind, in which bit 7 says that a digest follows; the
-// digest (8, the first bytes of a SHA-256 over the request), if flag 2 is set; the value. Because the kind is also
-// encrypted, a change of the kind on the disk is detected. Because the digest is encrypted, the disk has no hash of a
-// value in clear. An envelope also authenticates the key, expiry and start timestamp of its version (storage.Meta).
+// The plaintext in an envelope consists of a kind byte, a digest and the value. The digest is the first 8 bytes of a
+// SHA-256 over the request. It is present only if the version has a request id, and then bit 7 of the kind byte is set.
+// The kind is repeated in the envelope so that tampering with the header's kind is detected. The digest is encrypted so
+// that the disk holds no readable hash of a value. An envelope also authenticates the key, expiry and start timestamp
+// of its version (storage.Meta).
 //
 // The payload of a head row:
 //
@@ -130,11 +136,11 @@
 // The intent of an append lies on the stream's head row (append_txn.go). Instead of a version, it holds the first
 // sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys.
 //
-// When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp), which is after the intent
-// and before all versions. It is stored like a version. In the mark of a committed transaction, the header is followed
-// by the commit timestamp (8). As long as the transaction may have intents left, the mark also lists the transaction's
-// other keys, encoded as in an intent. Garbage collection removes neither intents nor marks that still list keys. It
-// reports their transactions for recovery (Walk.UnsettledTxns).
+// When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp). That engine key sorts after
+// the intent and before all versions. A mark has the same header as a version. In the mark of a committed transaction,
+// the header is followed by the commit timestamp (8). As long as the transaction may have intents left, the mark also
+// lists the transaction's other keys, encoded as in an intent. Garbage collection removes neither intents nor marks
+// that still list keys. It reports their transactions for recovery (Walk.UnsettledTxns).
 //
 // # Streams over several ranges
 //
@@ -144,10 +150,10 @@
 // names in ResumeKey where the next command continues: a sequence number in 8 bytes, big endian. An empty ResumeKey
 // ends the sequence.
 //
-//   - Read. The first response has the head, and the records of the tail range if the page begins with them. ResumeKey
-//     is the first sequence number that the page still lacks; in a reverse read, it is that number plus 1. The next
-//     command goes to the range that holds this record. That command's after_seq and before_seq select the rest of the
-//     page, excluding records that were appended after the first response. If a Truncate removed records between two
+//   - Read. The first response has the head. It also has records if the page begins in the tail range. ResumeKey is the
+//     first sequence number that the page still lacks; in a reverse read, it is that number plus 1. The next command
+//     goes to the range that holds this record. That command's after_seq and before_seq select the rest of the page,
+//     excluding records that were appended after the first response. If a Truncate removed records between two
 //     commands, ReadPlan finds a gap. It then returns the records before the gap with more = true, or starts again when
 //     there are none.
 //
@@ -156,16 +162,16 @@
 //
 //   - Truncate. The first command moves the floor. Each command deletes up to 10,000 records of its range below the
 //     floor, the newest first. The records below ResumeKey remain to be deleted. The next command has before_seq =
-//     ResumeKey, and goes to the range that holds the keys just before the record with this number. If the caller
-//     stops, records remain below the floor. They are never visible, and garbage collection deletes them.
+//     ResumeKey, and goes to the range that holds the keys just before record ResumeKey (Route.Before). If the caller
+//     stops early, records remain below the floor. They are never visible, and garbage collection deletes them.
 //
 //   - Replace and Redact go to the range of their record. If the head lies in another range, the caller must first
 //     check that the record is not below the floor.
 //
 //   - List. Each range returns the streams that have their tail blocks in it.
 //
-// ScanPlan, ReadPlan, TruncatePlan and ListPlan make these sequences: send the command that Next returns, pass the
-// response to Answer, and repeat until Next returns false.
+// ScanPlan, ReadPlan, TruncatePlan and ListPlan produce these sequences of commands. To use a plan, send the command
+// that Next returns, pass the response to Answer, and repeat until Next returns false.
 //
 // # Invariants
 //
@@ -180,23 +186,23 @@
 //	I5. The key of a stream's next record, its open records and its whole tail block are in the same range.
 //	I6. A request normally commits after the time in its id, so the search for a duplicate can stop at the first
 //	    version older than that time. But a client's clock may be fast: an id stamped 1000 ms may commit at 900 ms.
-//	    The "ahead" field of a key's newest version is an upper bound on this lead (here 100 ms) for all of the key's
-//	    ids that are still accepted, and the search goes back further by that amount. For the first attempt of a
-//	    request, it usually stops at the newest version.
+//	    The "ahead" field of a key's newest version is an upper bound on this lead (here 100 ms). The bound covers all
+//	    of the key's ids that are still accepted. The search goes back further by that amount. For the first attempt
+//	    of a request, the search usually stops at the newest version.
 //	I7. A request id or client id is remembered for as long as a request with that id is accepted. An id is forgotten
 //	    once RequestWindowMillis plus the allowed clock skew (RequestAheadMillis) have passed since the commit. By then,
 //	    requests with that id are refused as too old.
 //	I8. Garbage collection (Walk) does not change the result of any read at or above the range's safe point. For each
 //	    plain key, it keeps the newest version at or below the safe point. If that version is a tombstone or has
-//	    expired, it may be removed, but only together with all older versions. Reads below the safe point are refused. So
-//	    is any request whose id is so old that an earlier attempt could have committed below the safe point. The safe
-//	    point is older than every version that I6 and I7 need.
+//	    expired, it may be removed, but only together with all older versions. Reads below the safe point are refused.
+//	    A request is also refused if its id is so old that an earlier attempt could have committed below the safe
+//	    point. The safe point is older than every version that I6 and I7 need.
 //	I9. While the head of a stream has an intent, the stream's tail block does not change, and the new records are only
 //	    in the intent. So an abort leaves no gap in the sequence numbers, no read finds an uncommitted record, and the
 //	    commit can always use the sequence numbers that the prewrite reserved.
 //	I10. A tenant's safe point (SafePoint) never decreases. A new barrier is accepted only if it is at or above the safe
-//	    point at the time of the barrier's commit. Safe points that were computed earlier, without the barrier, are
-//	    therefore not above it either.
+//	    point at the time of the barrier's commit. So the barrier is also at or above every safe point that was
+//	    computed before it existed.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

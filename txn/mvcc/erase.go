@@ -38,7 +38,7 @@ func (c *Command) eraseTenant(r *internalpb.EraseTenantRequest) error {
 	if c.Tenant == proto.SystemTenant || !bytes.HasPrefix(r.From, keys.TenantPrefix(c.Tenant)) {
 		return rpcerr.Invalid("erase_tenant", "from must be a key of the tenant; tenant must not be 0")
 	}
-	c.Kind, c.OwnEntry, c.NeedsNoSealer = KindWrite, true, true
+	c.Kind, c.Erases, c.OwnEntry, c.NeedsNoSealer = KindWrite, true, true, true
 	c.Spans = []Span{{Start: r.From, End: tenantLimit(c.Tenant), Write: true}}
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.eraseTenant(r)
@@ -55,7 +55,7 @@ func (c *Command) eraseHistory(r *internalpb.EraseHistoryRequest) error {
 		return err
 	}
 	c.initWrite(nil, nil, keys.Plain(c.Tenant, r.Key))
-	c.OwnEntry, c.NeedsNoSealer = true, true
+	c.Erases, c.OwnEntry, c.NeedsNoSealer = true, true, true
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.eraseHistory(r)
 		return a, err
@@ -69,7 +69,7 @@ func (c *Command) eraseHistory(r *internalpb.EraseHistoryRequest) error {
 func (e *eval) eraseTenant(
 	r *internalpb.EraseTenantRequest,
 ) (resp *internalpb.EraseResponse, resume []byte, err error) {
-	if err := e.checkHolds(r.From); err != nil {
+	if err := e.checkInRange(r.From); err != nil {
 		return nil, nil, err
 	}
 	end := tenantLimit(e.Tenant)
@@ -95,7 +95,7 @@ func (e *eval) eraseHistory(
 	r *internalpb.EraseHistoryRequest,
 ) (resp *internalpb.EraseResponse, resume []byte, err error) {
 	key := keys.Plain(e.Tenant, r.Key)
-	if err := e.checkHolds(key); err != nil {
+	if err := e.checkInRange(key); err != nil {
 		return nil, nil, err
 	}
 	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
@@ -109,9 +109,9 @@ func (e *eval) eraseHistory(
 	return &internalpb.EraseResponse{Bytes: n}, resume, nil
 }
 
-// eraseSpan deletes the engine keys in [lower, upper), except for the first few, whose number is given by skip. If it
-// reaches eraseKeysMax or eraseBytesMax, stopped is the first key that it did not get to. Otherwise stopped is nil.
-// size is the number of bytes deleted.
+// eraseSpan deletes the engine keys in [lower, upper). The parameter skip is the number of keys to keep at the start of
+// the span. If eraseSpan reaches eraseKeysMax or eraseBytesMax, stopped is the first key that remains to be deleted.
+// Otherwise stopped is nil. size is the number of bytes deleted.
 func (e *eval) eraseSpan(lower, upper []byte, skip int) (stopped []byte, size uint64, err error) {
 	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {

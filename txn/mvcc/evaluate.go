@@ -12,7 +12,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// ErrNeedTimestamp is returned when the command cannot be evaluated with Env.Now zero. The caller then fetches a
+// ErrNeedTimestamp is returned when Env.Now is 0 and the command needs a timestamp. The caller then fetches a
 // timestamp, takes a new view, and evaluates again.
 var ErrNeedTimestamp = errors.New("the command needs a timestamp")
 
@@ -56,17 +56,17 @@ type Env struct {
 	// HistoryMillis is how long old versions are kept: without barriers, a tenant's safe point lies this far in the
 	// past.
 	HistoryMillis int64
-	// Applied is a log index that covers the finished writes: if a write released its latches before Reader was
-	// created, its log entry is at or below Applied.
+	// Applied is an index in the range's Raft log. If a write released its latches before Reader was created, its log
+	// entry is at or below Applied.
 	Applied uint64
 	// RequestWindow says how old, and how far in the future, an accepted request id may be. The versions that hold the
 	// ids are kept for longer than the ids are accepted.
 	RequestWindow reqid.Window
-	// Draw fills b with random bytes. Only an Append that creates a stream calls it.
+	// Draw fills b with random bytes for a stream's epoch. Only an Append that creates a stream calls it.
 	Draw func(b []byte)
 	// Window is the leader's cache of recent ids for the stream or key that a command writes (Command.Window); nil if
-	// there is none. Windows are the only parts of Env that an evaluation changes. If Window is nil and the key is busy
-	// (it has versions recent enough to hold the request's id), the evaluation creates a Window.
+	// there is none. Windows are the only parts of Env that an evaluation changes. If Window is nil and the key has
+	// versions recent enough to hold the request's id, the evaluation creates a Window.
 	Window *Window
 	// Streams has the windows of Command.Streams, by prefix. A missing window is rebuilt from the stored rows.
 	Streams map[string]*Window
@@ -76,8 +76,8 @@ type Env struct {
 	// intents written after this timestamp, and is thus ordered before their transactions. That keeps new transactions
 	// from starving the read.
 	IntentCutoff proto.Timestamp
-	// Pushed lists, by start timestamp, transactions that can only commit after the read timestamp (or after
-	// IntentCutoff, if that is set). The read ignores their intents.
+	// Pushed has the start timestamps of transactions whose intents the read ignores. Each is certain not to commit at
+	// or below the read timestamp (or IntentCutoff, if that is set).
 	Pushed []proto.Timestamp
 	// Newest is the newest version of Command.Newest if the caller has it cached. In that case Reader is not used and
 	// may be nil.
@@ -128,18 +128,18 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 // eval is the state of one evaluation.
 type eval struct {
 	*Env
-	batch        storage.Batch       // Result.Batch
-	delta        int64               // Result.DeltaBytes
-	txnStart     proto.Timestamp     // start timestamp of the command's transaction; 0: none
-	expires      int64               // earliest expiry passed to trackExpiry, in Unix ms; 0: none
-	chunk        []byte              // memory for alloc; its length is the part that is in use
-	dropped      map[string]struct{} // engine keys that the batch deletes
-	checked      int                 // number of keys that checkUnchanged has visited
-	wasted       int                 // bytes of decrypted bodies that differed from the request
-	it           storage.Iter        // over the range's span, made on first use
-	resume       []byte              // Response.ResumeKey
-	limitReached bool                // Response.LimitReached
-	getsNewest   bool                // the command is a Get of the newest version
+	batch         storage.Batch       // Result.Batch
+	delta         int64               // Result.DeltaBytes
+	txnStart      proto.Timestamp     // start timestamp of the command's transaction; 0: none
+	minExpiry     int64               // earliest expiry passed to trackExpiry, in Unix ms; 0: none
+	chunk         []byte              // memory for alloc; its length is the part that is in use
+	dropped       map[string]struct{} // engine keys that the batch deletes
+	spanVisits    int                 // number of keys that checkUnchanged has visited
+	conflictBytes int                 // decrypted bytes of records that conflicted with the request
+	it            storage.Iter        // over the range's span, made on first use
+	resume        []byte              // Response.ResumeKey
+	limitReached  bool                // Response.LimitReached
+	getsNewest    bool                // the command is a Get of the newest version
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup
 }
@@ -147,8 +147,8 @@ type eval struct {
 // errStale returns the error for a command that was sent to the wrong range. Package txn adds the range's span.
 func errStale() error { return &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}} }
 
-// checkHolds fails unless a replicated key lies in the range.
-func (e *eval) checkHolds(key []byte) error {
+// checkInRange fails unless a replicated key lies in the range.
+func (e *eval) checkInRange(key []byte) error {
 	if !keys.Within(key, e.Start, e.End) {
 		return errStale()
 	}

@@ -22,7 +22,8 @@ const (
 	stepReadBytes  = 4 << 20
 	stepWriteBytes = 512 << 10
 	// progressVersionsMin applies to walks that find no garbage. Such a walk records its progress in the range's state
-	// only if it has visited at least this many versions. Below that, rescanning is cheaper than a log entry.
+	// only if it has visited at least this many versions. With fewer versions, scanning them again is cheaper than a
+	// log entry.
 	progressVersionsMin = 1000
 )
 
@@ -48,8 +49,9 @@ func belowSafePoint(at, safe proto.Timestamp) error {
 // point (I8). Each Step returns one command. A walk normally visits only the keys that were written after the previous
 // walk. It visits all keys if it is the range's first walk, or if enough values have expired (see expiring).
 //
-// A Walk takes no latches, because no other command's outcome depends on the versions that it removes. Commands that
-// remove versions are numbered (Past.removals). If two of them are evaluated on the same state, they get the same
+// A Walk takes no latches, because no other command's outcome depends on the versions that it removes. But two commands
+// could remove the same version, and both subtract its size from the range's size. To prevent that, commands that
+// remove versions are numbered (Past.removals). Two such commands that are evaluated on the same state get the same
 // number, and the second is refused when it is applied.
 type Walk struct {
 	safe      proto.Timestamp // the new safe point
@@ -112,6 +114,7 @@ func (w *Walk) Step(
 	return s.command(state.Past, done), done, nil
 }
 
+// begin initialises the walk from the range's state, and decides whether to scan the whole range.
 func (w *Walk) begin(state *internalpb.RangeState) {
 	w.begun, w.next, w.cleanUpTo = true, state.Desc.Start, w.safe
 	w.since = proto.Timestamp(state.Past.GetCollected())
@@ -149,12 +152,12 @@ type sweep struct {
 	batch storage.Batch
 	delta int64
 	// The work of this step: keys visited, versions visited, and the bytes of these versions.
-	visited, count, read int
+	keyCount, versionCount, readBytes int
 }
 
 // limitReached reports whether the step has reached one of its limits.
 func (s *sweep) limitReached() bool {
-	return s.visited+s.count >= s.stepLimit || s.read >= stepReadBytes ||
+	return s.keyCount+s.versionCount >= s.stepLimit || s.readBytes >= stepReadBytes ||
 		s.batch.SizeBytes() >= stepWriteBytes
 }
 
@@ -165,21 +168,21 @@ func (s *sweep) run() (done bool, err error) {
 		if err != nil || key == nil {
 			return err == nil, err
 		}
-		first := s.count == 0
-		s.visited++
-		p, complete, err := s.gather(key)
+		first := s.versionCount == 0 // this key has the step's whole budget
+		s.keyCount++
+		history, complete, err := s.gather(key)
 		if err != nil {
 			return false, err
 		}
 		if !complete {
 			if first {
-				s.removeOldest(&p)
+				s.removeOldest(&history)
 			}
 			s.next = key // the next step visits this key again
 			return false, nil
 		}
-		s.remove(&p)
-		if prefix, _, ok := streamPart(key); ok {
+		s.remove(&history)
+		if prefix, _, ok := splitStreamKey(key); ok {
 			if err := s.stream(streamKeys{prefix}); err != nil {
 				return false, err
 			}
@@ -204,7 +207,7 @@ func (s *sweep) candidate() ([]byte, error) {
 		if len(key) > keys.TenantLength && key[keys.TenantLength] == byte(keys.SpacePlain) {
 			return bytes.Clone(key), nil
 		}
-		if prefix, _, ok := streamPart(key); ok {
+		if prefix, _, ok := splitStreamKey(key); ok {
 			if head := (streamKeys{prefix}).row(rowHead); bytes.Compare(key, head) <= 0 {
 				return head, nil
 			}
@@ -219,8 +222,8 @@ func (s *sweep) candidate() ([]byte, error) {
 	return nil, nil
 }
 
-// nextPlainSpace returns the start of the next span of plain keys after key: that of key's own tenant, or of the next
-// tenant. key must not be a plain key. more is false if there is no such span.
+// nextPlainSpace returns the start of the next span of plain keys after key: the span belongs either to key's tenant or
+// to the next tenant. key must not be a plain key. more is false if there is no such span.
 func nextPlainSpace(key []byte) (start []byte, more bool) {
 	tenant := keys.TenantOf(key)
 	if len(key) <= keys.TenantLength || key[keys.TenantLength] < byte(keys.SpacePlain) {
@@ -256,7 +259,7 @@ func (s *sweep) gather(key []byte) (p keyHistory, complete bool, err error) {
 		if !bytes.Equal(k[:n], prefix) {
 			break
 		}
-		if n == len(k) {
+		if n == len(k) { // no timestamp: an intent
 			if err := s.intent(key, v); err != nil {
 				return p, false, err
 			}
@@ -285,9 +288,9 @@ func (s *sweep) gather(key []byte) (p keyHistory, complete bool, err error) {
 		if p.visible.key != nil && s.limitReached() {
 			return p, false, nil
 		}
-		s.count++
+		s.versionCount++
 		s.versionsSeen++
-		s.read += len(k) + len(v)
+		s.readBytes += len(k) + len(v)
 		p.add(versionRef{bytes.Clone(k), int64(len(k) + len(v))}, &f, s.safe.Physical())
 		ok = s.all.Next()
 	}
@@ -304,7 +307,8 @@ func (s *sweep) intent(key, stored []byte) error {
 }
 
 // mark handles the mark under the iterator and advances the iterator. Marks above the safe point are skipped. If the
-// transaction may have intents left, it is added to s.unsettled. Otherwise the mark is added to p for removal.
+// transaction may have intents left, it is added to s.unsettled. Otherwise the mark is added to p for removal. ok
+// reports whether the iterator is still valid.
 func (s *sweep) mark(p *keyHistory, k []byte, f *foundVersion) (ok bool) {
 	if keys.TimeOf(f.ts) > s.safe {
 		return s.all.SeekGE(keys.Mark(p.key, s.safe))
@@ -314,7 +318,7 @@ func (s *sweep) mark(p *keyHistory, k []byte, f *foundVersion) (ok bool) {
 		s.unsettled = append(s.unsettled, primary.lockedError(p.key))
 		s.cleanUpTo = min(s.cleanUpTo, primary.start-1) // the recovery may fail
 	} else {
-		s.count++
+		s.versionCount++
 		s.versionsSeen++
 		p.marks = append(p.marks, versionRef{bytes.Clone(k), int64(len(k) + f.size)})
 	}
@@ -322,12 +326,12 @@ func (s *sweep) mark(p *keyHistory, k []byte, f *foundVersion) (ok bool) {
 }
 
 // add adds the next older version.
-func (p *keyHistory) add(one versionRef, f *foundVersion, safeMillis int64) {
+func (p *keyHistory) add(ref versionRef, f *foundVersion, safeMillis int64) {
 	if p.visible.key != nil {
-		p.older = append(p.older, one)
+		p.older = append(p.older, ref)
 		return
 	}
-	p.visible, p.dead, p.expiry = one, !f.exists(safeMillis), f.expiry
+	p.visible, p.dead, p.expiry = ref, !f.exists(safeMillis), f.expiry
 }
 
 // end returns the first engine key after all versions of p.key.
@@ -351,39 +355,38 @@ func (s *sweep) remove(p *keyHistory) {
 		s.drop(doomed)
 		return
 	}
-	for _, one := range doomed {
-		s.delta -= one.size
+	for _, ref := range doomed {
+		s.delta -= ref.size
 	}
 	s.batch.DeleteRange(doomed[0].key, p.end())
 }
 
 func (s *sweep) drop(list []versionRef) {
-	for _, one := range list {
-		s.batch.Delete(one.key)
-		s.delta -= one.size
+	for _, ref := range list {
+		s.batch.Delete(ref.key)
+		s.delta -= ref.size
 	}
 }
 
 // removeOldest handles a key with too many versions for one step. It removes as many as the step's limits allow, oldest
-// first. The version that a read at the safe point finds stays until a later step can handle all remaining versions at
-// once.
+// first. It keeps p.visible until a later step can handle all remaining versions at once.
 func (s *sweep) removeOldest(p *keyHistory) {
 	if p.visible.key == nil {
 		s.drop(p.marks)
 		return
 	}
 	var oldest []byte
-	count, read := 0, 0
+	count, readBytes := 0, 0
 	for ok := s.all.SeekLT(p.end()); ok; ok = s.all.Prev() {
 		k, v := s.all.Item()
-		if keys.Compare(k, p.visible.key) <= 0 || count == s.stepLimit || read >= stepReadBytes {
+		if keys.Compare(k, p.visible.key) <= 0 || count == s.stepLimit || readBytes >= stepReadBytes {
 			break
 		}
 		oldest = append(oldest[:0], k...)
-		count, read = count+1, read+len(k)+len(v)
+		count, readBytes = count+1, readBytes+len(k)+len(v)
 	}
 	if count > 0 {
-		s.delta -= int64(read)
+		s.delta -= int64(readBytes)
 		s.batch.DeleteRange(oldest, p.end())
 	}
 }

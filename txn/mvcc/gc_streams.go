@@ -36,7 +36,7 @@ func (s *sweep) stream(k streamKeys) error {
 	if err := h.parse(f.rest); err != nil {
 		return err
 	}
-	if h.idsExpired(s.safe) || s.mayHaveBelow(k, h.floor) {
+	if h.idsExpired(s.safe) || s.mayHaveRecordsBelow(k, h.floor) {
 		s.streams = append(s.streams, &TruncatePlan{tenant: keys.TenantOf(key),
 			req: &vipkvpb.TruncateRequest{Stream: streamName(k.prefix), BeforeSeq: 1}})
 		s.changed = true
@@ -48,9 +48,9 @@ func (s *sweep) stream(k streamKeys) error {
 	return nil
 }
 
-// mayHaveBelow reports whether the stream may still have records below the floor. If the stream begins in an earlier
-// range, which this walk cannot read, it assumes that such records exist.
-func (s *sweep) mayHaveBelow(k streamKeys, floor uint64) bool {
+// mayHaveRecordsBelow reports whether the stream may still have records below the floor. If the stream begins in an
+// earlier range, which this walk cannot read, it assumes that such records exist.
+func (s *sweep) mayHaveRecordsBelow(k streamKeys, floor uint64) bool {
 	if floor <= 1 {
 		return false
 	}
@@ -69,8 +69,8 @@ func (h *headRow) idsExpired(now proto.Timestamp) bool {
 	return h.blockBytes > 0 && !remembered(h.lastVersion.Physical(), now)
 }
 
-// rangeDeleteIDBytes is the total size of id blocks above which they are removed with a single range deletion instead
-// of one by one. A block is about 1 KiB.
+// rangeDeleteIDBytes is the total size of id blocks above which they are removed with a single span deletion instead of
+// one by one. A block is about 1 KiB.
 const rangeDeleteIDBytes = rangeDeleteMin << 10
 
 // dropExpiredIDs deletes all id blocks if all their ids have expired. The head's new version invalidates the window.

@@ -19,15 +19,15 @@ import (
 // intent is the provisional version of a key, written by a transaction that has not been settled yet. It locks the key.
 // It is stored under the engine key without a timestamp, which sorts before all versions.
 type intent struct {
-	start       proto.Timestamp // of the transaction, which is also its id
-	written     proto.Timestamp // of the prewrite: the transaction commits at this timestamp or later
+	start       proto.Timestamp // the transaction's start timestamp, which is also its id
+	written     proto.Timestamp // the prewrite's timestamp; the commit is at or above it
 	untilMillis int64           // the transaction's time limit; after it, any node may end it
 	primary     bool            // this is the transaction's primary key
 	oneRound    bool            // primary key only: committed once all intents are written
 	large       bool            // the transaction writes its intents in several batches
 	lockOnly    bool            // the transaction has only read the key, and version is empty
-	// keys holds just the transaction's primary key, except in the primary key's own intent, where it lists all the
-	// other keys. The keys are in routing form.
+	// keys are in routing form. In the primary key's intent, they are all other keys of the transaction. Every other
+	// intent has only the primary key here.
 	keys [][]byte
 	// version is the version to write on commit, with header.ahead unset. For a stream, it is the encoding of a pending
 	// append (pendingAppend).
@@ -140,8 +140,8 @@ func badIntent(b []byte) error {
 // the read timestamp, or 0 for a read of the newest version. An intent is ignored if it belongs to the command's own
 // transaction or to one in Env.Pushed, or if it is newer than the read timestamp or Env.IntentCutoff.
 //
-// Reads and conditions also ignore a lock-only intent: they pass a read timestamp or set e.getsNewest. Writes do
-// neither, so a lock-only intent blocks them.
+// A lock-only intent blocks only writes. checkIntent recognises a read or a condition by a nonzero read timestamp or by
+// e.getsNewest.
 func (e *eval) checkIntent(key, stored []byte, at proto.Timestamp) error {
 	in, err := parseIntent(stored)
 	if err != nil {
@@ -174,13 +174,13 @@ func (e *eval) ownIntent(key []byte) (in intent, size int, ok bool, err error) {
 	if err != nil {
 		return intent{}, 0, false, err
 	}
-	bare := keys.Data(key)
-	if bytes.Equal(bare, e.noIntent) || !it.SeekGE(bare) {
+	intentKey := keys.Data(key)
+	if bytes.Equal(intentKey, e.noIntent) || !it.SeekGE(intentKey) {
 		return intent{}, 0, false, nil
 	}
 	k, v := it.Item()
-	if !bytes.Equal(k, bare) {
-		e.noIntent = bare
+	if !bytes.Equal(k, intentKey) {
+		e.noIntent = intentKey
 		return intent{}, 0, false, nil
 	}
 	in, err = parseIntent(bytes.Clone(v))
@@ -196,33 +196,34 @@ type txnMark struct {
 	others    [][]byte // keys that may still have intents of the committed transaction
 }
 
-func (o *txnMark) append(start proto.Timestamp) []byte {
+func (m *txnMark) append(start proto.Timestamp) []byte {
 	h := header{kind: kindMark, start: start}
 	b := h.append(nil)
-	if o.committed == 0 {
+	if m.committed == 0 {
 		return b
 	}
-	if b = binary.BigEndian.AppendUint64(b, uint64(o.committed)); o.settled {
+	if b = binary.BigEndian.AppendUint64(b, uint64(m.committed)); m.settled {
 		return b
 	}
-	return appendKeys(b, o.others)
+	return appendKeys(b, m.others)
 }
 
-// mayHaveIntents reports whether a mark is that of a committed transaction which may have intents left.
+// mayHaveIntents reports whether f is the mark of a committed transaction that may have intents left. Such a mark has a
+// list of keys after the 8 bytes of its commit timestamp.
 func (f *foundVersion) mayHaveIntents() bool { return f.kind == kindMark && len(f.rest) > 8 }
 
 // readMark returns the mark of the command's transaction on a key. ok is false if there is none.
-func (e *eval) readMark(key []byte) (o txnMark, ok bool, err error) {
+func (e *eval) readMark(key []byte) (mark txnMark, ok bool, err error) {
 	it, err := e.iter()
 	if err != nil {
 		return txnMark{}, false, err
 	}
-	place := keys.Mark(key, e.txnStart)
-	if !it.SeekGE(place) {
+	markKey := keys.Mark(key, e.txnStart)
+	if !it.SeekGE(markKey) {
 		return txnMark{}, false, nil
 	}
 	k, v := it.Item()
-	if !bytes.Equal(k, place) {
+	if !bytes.Equal(k, markKey) {
 		return txnMark{}, false, nil
 	}
 	h, rest, err := parseVersion(bytes.Clone(v))
@@ -232,37 +233,37 @@ func (e *eval) readMark(key []byte) (o txnMark, ok bool, err error) {
 	if h.kind != kindMark {
 		return txnMark{}, false, badVersion(v)
 	}
-	o.size = len(v)
+	mark.size = len(v)
 	if len(rest) == 0 {
-		return o, true, nil
+		return mark, true, nil
 	}
 	if len(rest) < 8 {
 		return txnMark{}, false, badVersion(v)
 	}
-	o.committed = proto.Timestamp(binary.BigEndian.Uint64(rest))
-	if o.settled = len(rest) == 8; o.settled {
-		return o, true, nil
+	mark.committed = proto.Timestamp(binary.BigEndian.Uint64(rest))
+	if mark.settled = len(rest) == 8; mark.settled {
+		return mark, true, nil
 	}
-	if o.others, _, ok = parseKeys(rest[8:]); !ok {
+	if mark.others, _, ok = parseKeys(rest[8:]); !ok {
 		return txnMark{}, false, badVersion(v)
 	}
-	return o, true, nil
+	return mark, true, nil
 }
 
 // writeMark writes the mark with the outcome of the command's transaction on a key. A mark has two purposes: to give
-// the outcome for the remaining intents of a committed transaction, and to reject a late prewrite. If there are no such
-// intents and the transaction started at or below the safe point, writeMark writes nothing, because prewrite rejects so
-// old a transaction anyway.
+// the outcome for the remaining intents of a committed transaction, and to reject a late prewrite. writeMark writes
+// nothing if neither applies. That is the case if no committed intents remain and the transaction started at or below
+// the safe point, because prewrite rejects such a transaction even without a mark.
 func (e *eval) writeMark(key []byte, o txnMark) {
 	if o.committed != 0 && !o.settled || e.txnStart > e.SafePoint {
 		e.set(keys.Mark(key, e.txnStart), o.append(e.txnStart))
 	}
 }
 
-// prewrite writes the intents for the keys of a request. It is idempotent.
-// The parameter read lists the replicated keys that get lock-only intents.
+// prewrite writes the intents for the keys of a request. It is idempotent. lockOnly lists the replicated keys that get
+// lock-only intents.
 func (e *eval) prewrite(
-	r *internalpb.PrewriteRequest, read [][]byte,
+	r *internalpb.PrewriteRequest, lockOnly [][]byte,
 ) (*internalpb.PrewriteResponse, error) {
 	resp := &internalpb.PrewriteResponse{}
 	e.txnStart = proto.Timestamp(r.Start)
@@ -287,7 +288,7 @@ func (e *eval) prewrite(
 	for i, m := range c.mutations {
 		id := c.id
 		if i > 0 {
-			id = nil
+			id = nil // only the first mutation's version holds the request id
 		}
 		written, err := e.lock(r, m, id)
 		if err != nil {
@@ -295,20 +296,22 @@ func (e *eval) prewrite(
 		}
 		resp.Written = max(resp.Written, uint64(written))
 	}
-	for _, key := range read {
+	for _, key := range lockOnly {
 		written, err := e.lockRead(r, key)
 		if err != nil {
 			return resp, err
 		}
 		resp.Written = max(resp.Written, uint64(written))
 	}
-	resp.ExpiresMs = e.expires
-	// A value on which the prewrite depends may expire before the commit. Abort, unless the coordinator checks that.
-	if resp.Expiring = e.expires != 0 && e.expires <= r.UntilMs && !r.ChecksExpiry; resp.Expiring {
+	resp.ExpiresMs = e.minExpiry
+	// A value on which the prewrite depends may expire before the commit. Abort in that case, unless the coordinator
+	// compares the expiry with the commit timestamp itself.
+	resp.Expiring = e.minExpiry != 0 && e.minExpiry <= r.UntilMs && !r.ChecksExpiry
+	if resp.Expiring {
 		return resp, errEnded
 	}
-	for _, add := range r.Part.Appends {
-		if err := e.lockStream(r, add, resp); err != nil {
+	for _, req := range r.Part.Appends {
+		if err := e.lockStream(r, req, resp); err != nil {
 			return resp, err
 		}
 	}
@@ -321,13 +324,13 @@ func (e *eval) lock(
 	r *internalpb.PrewriteRequest, m *vipkvpb.Mutation, id *vipkvpb.RequestId,
 ) (written proto.Timestamp, err error) {
 	key := keys.Plain(e.Tenant, m.Key)
-	in, _, have, err := e.ownIntent(key)
-	if have && m.Number != nil { // a repeated prewrite must report the same expiry as the first
+	in, _, exists, err := e.ownIntent(key)
+	if exists && m.Number != nil { // a repeated prewrite must report the same expiry as the first
 		h, _, err := parseVersion(in.version)
 		e.trackExpiry(h.expiry)
 		return in.written, err
 	}
-	if err != nil || have {
+	if err != nil || exists {
 		return in.written, err
 	}
 	if in, err = e.newIntent(r, key); err != nil {
@@ -337,7 +340,7 @@ func (e *eval) lock(
 	if err != nil {
 		return 0, err
 	}
-	if last.start == e.txnStart {
+	if last.start == e.txnStart { // the transaction has already committed this key
 		fault.Reached("prewrite-after-the-end")
 		return 0, errEnded
 	}
@@ -383,7 +386,7 @@ func (e *eval) newIntent(r *internalpb.PrewriteRequest, key []byte) (intent, err
 // neither an intent nor a mark, the key has not been prewritten yet. This command is a read at Env.Now, so any later
 // prewrite of the key gets a timestamp above Env.Now, and so does the commit.
 func (e *eval) push(primary []byte) (bool, error) {
-	if err := e.checkHolds(primary); err != nil {
+	if err := e.checkInRange(primary); err != nil {
 		return false, err
 	}
 	in, _, ok, err := e.ownIntent(primary)

@@ -13,7 +13,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const seqBytes = 8 // of a record's sequence number in its key
+const seqBytes = 8 // length of the sequence number in a record's key
 
 // plainSpan returns the span of replicated keys for plain keys in [start, end); an empty end includes all of the
 // tenant's remaining plain keys.
@@ -68,8 +68,8 @@ func prefixEnd(prefix []byte) []byte {
 	return end
 }
 
-// seqCeil returns the smallest sequence number with a record key at or after key. ok is false if all record keys lie
-// before it.
+// seqCeil returns the smallest sequence number with a record key at or after key. ok is false if all of the stream's
+// record keys lie before key.
 func seqCeil(prefix, key []byte) (seq uint64, ok bool) {
 	base := append(bytes.Clone(prefix), keys.PartRecords)
 	if !bytes.HasPrefix(key, base) {
@@ -87,9 +87,9 @@ func seqCeil(prefix, key []byte) (seq uint64, ok bool) {
 	return seq, true
 }
 
-// streamPart splits a replicated key of the stream space into the stream's prefix and the rest. ok is false if the key
-// belongs to no stream.
-func streamPart(key []byte) (prefix, rest []byte, ok bool) {
+// splitStreamKey splits a replicated key of the stream space into the stream's prefix and the rest. ok is false if the
+// key belongs to no stream.
+func splitStreamKey(key []byte) (prefix, rest []byte, ok bool) {
 	if len(key) <= keys.TenantLength || key[keys.TenantLength] != byte(keys.SpaceStreams) {
 		return nil, nil, false
 	}
@@ -106,13 +106,13 @@ func streamPart(key []byte) (prefix, rest []byte, ok bool) {
 }
 
 // SplitPoint returns the first valid split point at or after key, or nil if there is none. A range is never split
-// inside the system tenant, nor between a stream's first open record and the end of its tail block (I5). Earlier parts
-// of a stream are split only at existing records.
+// inside the system tenant, nor between a stream's first open record and the end of its tail block (I5). Before the
+// first open record, a stream is split only at the keys of existing records.
 func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	if len(key) < keys.TenantLength || keys.TenantOf(key) == proto.SystemTenant {
 		return nil, nil
 	}
-	prefix, rest, ok := streamPart(key)
+	prefix, rest, ok := splitStreamKey(key)
 	if !ok || len(rest) == 0 || rest[0] < keys.PartRecords {
 		return bytes.Clone(key), nil
 	}
@@ -151,9 +151,9 @@ var errForeignKey = errors.New("not a plain key of the tenant")
 
 // plainUserKey is the inverse of keys.Plain. It aliases key.
 func plainUserKey(tenant proto.TenantID, key []byte) ([]byte, error) {
-	id, space, own, err := keys.ParseReplicated(key)
+	id, space, userKey, err := keys.ParseReplicated(key)
 	if err != nil || id != tenant || space != keys.SpacePlain {
 		return nil, errForeignKey
 	}
-	return own, nil
+	return userKey, nil
 }

@@ -38,21 +38,21 @@ const (
 	RequestAheadMillis = reqid.AheadMillis
 
 	// Limits of the versions that one request may read to find out whether it is a duplicate.
-	recordedVersionsMax = 10_000
-	recordedBytesMax    = 16 << 20
+	searchVersionsMax = 10_000
+	searchBytesMax    = 16 << 20
 
-	defaultScanItems = 1000
-	defaultReadItems = 100
-	maxScanVisits    = 1 << 16  // keys that one Scan command visits
-	maxScanBytes     = 32 << 20 // bytes of their values
-	maxTruncateSweep = 10_000   // records that one Truncate command deletes
-	rangeDeleteMin   = 64       // at least this many deletes become one range deletion
-	defaultListItems = 100
-	idBlockRecords   = 128      // an id block is written once there are this many open records
-	idBlockBytes     = 16 << 10 // or once the open records reach this size
-	evictBlocks      = 16       // usual limit of expired id blocks deleted per command
-	minKeepMillis    = 60_000   // shortest retention time of a stream
-	maxTTLMillis     = 100 * 366 * 24 * 3600 * 1000
+	defaultScanItems   = 1000
+	defaultReadItems   = 100
+	maxScanVisits      = 1 << 16  // keys that one Scan command visits
+	maxScanBytes       = 32 << 20 // bytes of their values
+	maxTruncateRecords = 10_000   // records that one Truncate command deletes
+	rangeDeleteMin     = 64       // at least this many deletes become one span deletion
+	defaultListItems   = 100
+	idBlockRecords     = 128      // an id block is written once there are this many open records
+	idBlockBytes       = 16 << 10 // or once the open records reach this size
+	evictBlocksMax     = 16       // usual limit of expired id blocks deleted per command
+	minKeepMillis      = 60_000   // shortest retention time of a stream
+	maxTTLMillis       = 100 * 366 * 24 * 3600 * 1000
 )
 
 func validKey(field string, key []byte) error {
@@ -182,10 +182,11 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 
 // fitsOneEntry reports whether a valid Commit is small enough to be one log entry.
 //
-// Each intent holds a copy of the primary key, which is the first key. The coordinator refuses a Commit if these copies
-// are too large in total. fitsOneEntry returns false for such a Commit too, so that the coordinator refuses it even if
-// its keys lie in one range. Otherwise one attempt could succeed, and a retry after a split could fail with a
-// TooLargeError. That error would wrongly tell the client that no attempt has taken effect (rpcerr.Settles).
+// In a transaction over several ranges, each intent holds a copy of the primary key, which is the first key. The
+// coordinator refuses a Commit if these copies are too large in total. The same Commit must also be refused in a single
+// range, so fitsOneEntry returns false for it, which sends it to the coordinator. Otherwise one attempt could succeed,
+// and a retry after a split could fail with a TooLargeError. The client would wrongly conclude from that error that no
+// attempt has taken effect (rpcerr.Settles).
 func fitsOneEntry(r *vipkvpb.CommitRequest) bool {
 	if n := len(r.Mutations); n > 0 && n*len(r.Mutations[0].Key) > maxBatchBytes {
 		return false
@@ -255,8 +256,8 @@ func validAppend(r *vipkvpb.AppendRequest) error {
 	if bytes > maxRequestBytes {
 		return rpcerr.TooLarge("request", bytes, maxRequestBytes)
 	}
-	sent := len(r.Stream) + bytes + recordFraming*len(r.Records)
-	limit := min(appendRatioMax*sent, appendSlackBytes+2*bytes)
+	sentBytes := len(r.Stream) + bytes + recordFraming*len(r.Records)
+	limit := min(appendRatioMax*sentBytes, appendSlackBytes+2*bytes)
 	if price := priceAppend(r); price > limit {
 		return rpcerr.TooLarge("stored size of the records and their stream names", price, limit)
 	}
@@ -288,6 +289,7 @@ func validAppends(appends []*vipkvpb.AppendRequest, limit int) (bytes int, err e
 	return bytes, nil
 }
 
+// validWithoutIDs checks that the appends inside a Commit or BatchAppend have no request ids of their own.
 func validWithoutIDs(appends []*vipkvpb.AppendRequest) error {
 	for _, r := range appends {
 		if r.RequestId != nil {

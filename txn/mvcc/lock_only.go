@@ -6,25 +6,25 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// latchReads returns the replicated keys that have a condition but no mutation in a prewrite. They get lock-only
-// intents, so latchReads turns their read latches into write latches. It does not set AddsData: the intents are small
-// and temporary, and a range with a full disk must not refuse a transaction that only reads from that range.
-func (c *Command) latchReads() (read [][]byte) {
+// latchLockOnlyKeys returns the replicated keys that have a condition but no mutation in a prewrite. They get lock-only
+// intents, so latchLockOnlyKeys turns their read latches into write latches. It does not set AddsData: the intents are
+// small and temporary, and a range with a full disk must not refuse a transaction that only reads from that range.
+func (c *Command) latchLockOnlyKeys() (lockOnly [][]byte) {
 	latched := make(map[string]bool, len(c.Spans))
 	for i, s := range c.Spans { // Command.initCommit puts the write latches first
 		if !s.Write && !latched[string(s.Start)] {
-			c.Spans[i].Write, read = true, append(read, s.Start)
+			c.Spans[i].Write, lockOnly = true, append(lockOnly, s.Start)
 			c.Price += len(s.Start) + versionOverhead
 		}
 		latched[string(s.Start)] = true
 	}
-	return read
+	return lockOnly
 }
 
 // lockRead writes a lock-only intent on a key, which need not exist, and returns the intent's timestamp.
 func (e *eval) lockRead(r *internalpb.PrewriteRequest, key []byte) (proto.Timestamp, error) {
-	in, _, have, err := e.ownIntent(key)
-	if err != nil || have {
+	in, _, exists, err := e.ownIntent(key)
+	if err != nil || exists {
 		return in.written, err
 	}
 	if _, err := e.lookup(key, 0); err != nil { // fails on any intent of another transaction

@@ -32,7 +32,7 @@ func numberDigest(op byte, key []byte, operand int64) []byte {
 	return d.sum()
 }
 
-// adding returns the numberChange.change function of an Add.
+// adding returns the function for numberChange.change that implements an Add.
 func adding(by int64) func(int64) (int64, bool) {
 	return func(was int64) (next int64, ok bool) {
 		next = was + by
@@ -40,7 +40,7 @@ func adding(by int64) func(int64) (int64, bool) {
 	}
 }
 
-// raising returns the numberChange.change function of a SetMax.
+// raising returns the function for numberChange.change that implements a SetMax.
 func raising(to int64) func(int64) (int64, bool) {
 	return func(was int64) (next int64, ok bool) { return max(was, to), true }
 }
@@ -75,8 +75,8 @@ func (c *Command) number(n *numberChange) error {
 // Otherwise a delayed copy of the request could raise the number after another write has lowered it.
 func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	key := keys.Plain(e.Tenant, n.key)
-	w := change{mutations: []*vipkvpb.Mutation{{Key: n.key}}, id: *n.id}
-	ts, err := e.findDuplicate(&w, n.digest)
+	ch := change{mutations: []*vipkvpb.Mutation{{Key: n.key}}, id: *n.id}
+	ts, err := e.findDuplicate(&ch, n.digest)
 	if err != nil {
 		return nil, err
 	}

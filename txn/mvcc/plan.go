@@ -37,6 +37,9 @@ var ErrMultiRange = errors.New("the keys lie in several ranges")
 // bytes), and the key to continue from.
 const tokenFormat = 1
 
+// tokenKeyOffset is the position of the key in a resume token.
+const tokenKeyOffset = 2 + 8
+
 // ScanPlan drives a Scan over the ranges of its span, all at one timestamp, until a page is full.
 type ScanPlan struct {
 	tenant     proto.TenantID
@@ -73,12 +76,14 @@ func NewScanPlan(tenant proto.TenantID, req *vipkvpb.ScanRequest) (*ScanPlan, er
 	return p, nil
 }
 
+// resume narrows the span to the part that the resume token leaves unread, and adopts the token's timestamp.
 func (p *ScanPlan) resume(token []byte) error {
 	bad := rpcerr.Invalid("resume_token", "does not belong to this scan")
-	if len(token) < 11 || len(token) > 10+MaxKeyBytes+1 || token[0] != tokenFormat || (token[1] == 1) != p.req.Reverse {
+	if len(token) <= tokenKeyOffset || len(token) > tokenKeyOffset+MaxKeyBytes+1 ||
+		token[0] != tokenFormat || (token[1] == 1) != p.req.Reverse {
 		return bad
 	}
-	at, key := binary.BigEndian.Uint64(token[2:]), token[10:]
+	at, key := binary.BigEndian.Uint64(token[2:]), token[tokenKeyOffset:]
 	if at == 0 || (p.at != 0 && p.at != at) || bytes.Compare(key, p.start) < 0 ||
 		(len(p.end) > 0 && bytes.Compare(key, p.end) > 0) {
 		return bad
@@ -103,21 +108,21 @@ func (p *ScanPlan) token() []byte {
 }
 
 // Next returns the command to send; ok is false when the scan is done.
-func (p *ScanPlan) Next() (c Step, ok bool) {
+func (p *ScanPlan) Next() (step Step, ok bool) {
 	if p.done {
 		return Step{}, false
 	}
 	from, to := plainSpan(p.tenant, p.start, p.end)
-	c.Route = Route{Key: from}
+	step.Route = Route{Key: from}
 	if p.req.Reverse {
-		c.Route = Route{Key: to, Before: true}
+		step.Route = Route{Key: to, Before: true}
 	}
-	c.Request = Request{Tenant: p.tenant, Message: &vipkvpb.ScanRequest{
+	step.Request = Request{Tenant: p.tenant, Message: &vipkvpb.ScanRequest{
 		Start: p.start, End: p.end, Reverse: p.req.Reverse, KeysOnly: p.req.KeysOnly, At: p.at,
 		Limit: uint32(p.limit - len(p.resp.Items)), MaxBytes: uint32(p.bytesLeft),
 		Follower: p.req.Follower,
 	}}
-	return c, true
+	return step, true
 }
 
 // Answer takes the response to the command that Next returned.
@@ -161,6 +166,7 @@ func (p *ScanPlan) Answer(resp *Response) error {
 	return nil
 }
 
+// finish ends the page. If more is true, the response gets a resume token.
 func (p *ScanPlan) finish(more bool) {
 	p.done = true
 	if more {
@@ -210,20 +216,21 @@ func (p *ReadPlan) start() {
 }
 
 // Next returns the command to send; ok is false when the read is done.
-func (p *ReadPlan) Next() (c Step, ok bool) {
+func (p *ReadPlan) Next() (step Step, ok bool) {
 	if p.done {
 		return Step{}, false
 	}
-	c.Request = Request{Tenant: p.tenant, Message: p.part, Continued: p.resp != nil}
+	step.Request = Request{Tenant: p.tenant, Message: p.part, Continued: p.resp != nil}
 	switch {
 	case p.resp == nil:
-		c.Route.Key = keys.StreamTail(p.tenant, p.req.Stream)
+		step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream)
 	case p.req.Reverse:
-		c.Route = Route{Key: keys.StreamRecord(p.tenant, p.req.Stream, p.part.BeforeSeq), Before: true}
+		step.Route.Key = keys.StreamRecord(p.tenant, p.req.Stream, p.part.BeforeSeq)
+		step.Route.Before = true
 	default:
-		c.Route.Key = keys.StreamRecord(p.tenant, p.req.Stream, p.part.AfterSeq+1)
+		step.Route.Key = keys.StreamRecord(p.tenant, p.req.Stream, p.part.AfterSeq+1)
 	}
-	return c, true
+	return step, true
 }
 
 // Answer takes the response to the command that Next returned.
@@ -263,7 +270,8 @@ func (p *ReadPlan) Answer(resp *Response) error {
 	return p.nextCommand(first, next, resp.ResumeKey)
 }
 
-// expected returns the sequence number that the first record of a response must have.
+// expected returns the sequence number that the first record of a response must have. The parameter first is true for
+// the response to the plan's first command.
 func (p *ReadPlan) expected(first bool, part *vipkvpb.ReadResponse, resume []byte) (uint64, error) {
 	if len(resume) != 0 && len(resume) != seqBytes {
 		return 0, errAnswer
@@ -287,8 +295,8 @@ func (p *ReadPlan) expected(first bool, part *vipkvpb.ReadResponse, resume []byt
 	return seq, nil
 }
 
-// nextCommand prepares the next command after all records of a response were taken. next is the sequence number that
-// follows them.
+// nextCommand prepares the next command after all records of a response were added to the page. next is the sequence
+// number that follows them. first is true for the response to the plan's first command.
 func (p *ReadPlan) nextCommand(first bool, next uint64, resume []byte) error {
 	if len(resume) == 0 {
 		if !first && !p.reachedEnd(next) {
@@ -354,8 +362,8 @@ func (p *ReadPlan) Response() *vipkvpb.ReadResponse { return p.resp }
 // from the newest to the oldest. After the first response (FloorMoved) the Truncate has taken effect for every reader.
 // The other commands only free disk space; if the caller gives up, garbage collection deletes the remaining records.
 type TruncatePlan struct {
-	// KeptMs, if not 0, is the retention time on which the caller based this Truncate. If the stream's retention time
-	// has changed since, the Truncate fails with a conflict.
+	// KeptMs, if not 0, is the retention time that the caller used to decide which records have expired. If the
+	// stream's retention time has changed since, the Truncate fails with a conflict.
 	KeptMs int64
 
 	tenant proto.TenantID
@@ -374,19 +382,19 @@ func NewTruncatePlan(tenant proto.TenantID, req *vipkvpb.TruncateRequest) (*Trun
 }
 
 // Next returns the command to send; ok is false when the truncation is done.
-func (p *TruncatePlan) Next() (c Step, ok bool) {
+func (p *TruncatePlan) Next() (step Step, ok bool) {
 	if p.done {
 		return Step{}, false
 	}
 	if p.resp == nil {
-		c.Request = Request{Tenant: p.tenant, Message: p.req, KeptMs: p.KeptMs}
-		c.Route.Key = keys.StreamTail(p.tenant, p.req.Stream)
-		return c, true
+		step.Request = Request{Tenant: p.tenant, Message: p.req, KeptMs: p.KeptMs}
+		step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream)
+		return step, true
 	}
-	c.Request = Request{Tenant: p.tenant, Continued: true,
+	step.Request = Request{Tenant: p.tenant, Continued: true,
 		Message: &vipkvpb.TruncateRequest{Stream: p.req.Stream, BeforeSeq: p.below}}
-	c.Route = Route{Key: keys.StreamRecord(p.tenant, p.req.Stream, p.below), Before: true}
-	return c, true
+	step.Route = Route{Key: keys.StreamRecord(p.tenant, p.req.Stream, p.below), Before: true}
+	return step, true
 }
 
 // Answer takes the response to the command that Next returned.
@@ -442,7 +450,7 @@ func NewListPlan(tenant proto.TenantID, req *vipkvpb.ListRequest) (*ListPlan, er
 }
 
 // Next returns the command to send; ok is false when the page is full or there are no more streams.
-func (p *ListPlan) Next() (c Step, ok bool) {
+func (p *ListPlan) Next() (step Step, ok bool) {
 	if p.done {
 		return Step{}, false
 	}
@@ -451,12 +459,12 @@ func (p *ListPlan) Next() (c Step, ok bool) {
 	if n := len(p.resp.Streams); n > 0 {
 		part.After = p.resp.Streams[n-1].Stream
 	}
-	c.Request = Request{Tenant: p.tenant, Message: part, Continued: p.next != nil}
-	c.Route.Key, _ = listSpan(p.tenant, part)
+	step.Request = Request{Tenant: p.tenant, Message: part, Continued: p.next != nil}
+	step.Route.Key, _ = listSpan(p.tenant, part)
 	if p.next != nil {
-		c.Route.Key = p.next
+		step.Route.Key = p.next
 	}
-	return c, true
+	return step, true
 }
 
 // Answer takes the response to the command that Next returned.

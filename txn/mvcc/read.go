@@ -26,10 +26,9 @@ func (f *foundVersion) exists(millis int64) bool {
 // lookup finds the newest version of a key at or below the timestamp at (0: the newest of all) and leaves the iterator
 // on it. It fails with a *LockedError if the reader meets an intent that it may not ignore.
 //
-// The storage engine keeps deleted intents until a compaction, and a contended key has thousands. Two operations are
-// slow because they step over all of these: calling Next on the key's current intent, and seeking to the intent of a
-// key that has none. lookup avoids the first by moving past an intent with a seek. It avoids repeating the second by
-// remembering in e.noIntent that the key has no intent.
+// The storage engine keeps deleted intents until a compaction, and a contended key has thousands. Calling Next on the
+// key's current intent would step over all of them, so lookup seeks instead. Seeking to the intent of a key that has
+// none is just as slow, so lookup records such a key in e.noIntent and does not repeat the seek.
 func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 	it, err := e.iter()
 	if err != nil {
@@ -52,7 +51,7 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 		if !bytes.Equal(k[:n], prefix) {
 			break
 		}
-		if n == len(k) {
+		if n == len(k) { // no timestamp: an intent
 			e.noIntent = nil
 			if err := e.checkIntent(key, v, at); err != nil {
 				return foundVersion{}, err
@@ -70,6 +69,7 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 	return foundVersion{}, nil
 }
 
+// parseItem parses the engine key and the value of a stored version.
 func parseItem(k, v []byte) (foundVersion, error) {
 	_, ts, err := keys.ParseData(k)
 	if err != nil {
@@ -101,7 +101,7 @@ func (e *eval) newest(key []byte) (foundVersion, error) {
 
 func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	key := keys.Plain(e.Tenant, r.Key)
-	if err := e.checkHolds(key); err != nil {
+	if err := e.checkInRange(key); err != nil {
 		return nil, err
 	}
 	readTime, find := e.Now, e.newest
@@ -139,9 +139,9 @@ func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, error) {
 	resp := &vipkvpb.BatchGetResponse{At: uint64(e.Now)}
 	size := 0
-	for _, user := range r.Keys {
-		key := keys.Plain(e.Tenant, user)
-		if err := e.checkHolds(key); err != nil {
+	for _, userKey := range r.Keys {
+		key := keys.Plain(e.Tenant, userKey)
+		if err := e.checkInRange(key); err != nil {
 			return nil, err
 		}
 		f, err := e.lookup(key, e.Now)
@@ -151,7 +151,7 @@ func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, 
 		if !f.exists(e.Now.Physical()) {
 			continue
 		}
-		item, err := e.item(user, key, &f, false)
+		item, err := e.item(userKey, key, &f, false)
 		if err != nil {
 			return nil, err
 		}
@@ -163,11 +163,10 @@ func (e *eval) batchGet(r *vipkvpb.BatchGetRequest) (*vipkvpb.BatchGetResponse, 
 	return resp, nil
 }
 
-// item converts a live version into an item of a response. user is the key as the client knows it, and key is the
-// replicated key.
-func (e *eval) item(user, key []byte, f *foundVersion, keyOnly bool) (*vipkvpb.Item, error) {
-	user = append(e.alloc(len(user)), user...)
-	item := &vipkvpb.Item{Key: user, Version: uint64(f.ts), ExpiresMs: f.expiry}
+// item converts a live version into an item of a response. userKey is the client's key, and key is the replicated key.
+func (e *eval) item(userKey, key []byte, f *foundVersion, keyOnly bool) (*vipkvpb.Item, error) {
+	userKey = append(e.alloc(len(userKey)), userKey...)
+	item := &vipkvpb.Item{Key: userKey, Version: uint64(f.ts), ExpiresMs: f.expiry}
 	if keyOnly {
 		return item, nil
 	}

@@ -18,7 +18,7 @@ const recentMin = 8
 type recentIDs struct {
 	versions []recentVersion // all versions of the key newer than recentIDs.since, oldest first
 	since    proto.Timestamp // the newest version that is not in versions; 0: there is none
-	full     bool            // the search limit is reached: older versions are not read
+	full     bool            // searchVersionsMax or searchBytesMax is reached; read no older ones
 }
 
 type recentVersion struct {
@@ -47,12 +47,12 @@ func (r *recentIDs) find(id reqid.ID, oldest int64) proto.Timestamp {
 }
 
 // add appends v, the key's new version. The parameter newest is the timestamp of the version before v. add does nothing
-// if r is out of date.
+// if r is out of date. When r has grown to twice searchVersionsMax, add discards the older half.
 func (r *recentIDs) add(newest proto.Timestamp, v recentVersion) {
 	if !r.isCurrent(newest) {
 		return
 	}
-	if n := len(r.versions); n == 2*recordedVersionsMax {
+	if n := len(r.versions); n == 2*searchVersionsMax {
 		r.since, r.full = r.versions[n/2-1].ts, true
 		r.versions = append(r.versions[:0], r.versions[n/2:]...)
 	}

@@ -86,7 +86,7 @@ func recordSeq(s streamKeys, engineKey []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(key[len(key)-seqBytes:]), nil
 }
 
-func errMissing(seq uint64) error {
+func errMissingRecord(seq uint64) error {
 	return rpcerr.Integrity(fmt.Sprintf("record %d of a stream is missing", seq))
 }
 
@@ -130,16 +130,16 @@ type amendment func(
 func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timestamp, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, stream)}
 	key := s.record(seq)
-	if err := e.checkHolds(key); err != nil {
+	if err := e.checkInRange(key); err != nil {
 		return 0, err
 	}
-	if e.checkHoldsTail(s) == nil { // otherwise the sender has checked seq against the floor
+	if e.checkTailInRange(s) == nil { // otherwise the sender has checked seq against the floor
 		h, err := e.readHead(s)
 		if err != nil {
 			return 0, err
 		}
 		if seq < h.floor && h.version != 0 {
-			return 0, errBelow(h.floor)
+			return 0, errBelowFloor(h.floor)
 		}
 	}
 	f, err := e.lookup(key, 0)
@@ -147,7 +147,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 		return 0, err
 	}
 	if f.ts == 0 {
-		return 0, errBelow(seq + 1) // the record was truncated after the sender checked the floor
+		return 0, errBelowFloor(seq + 1) // the record was truncated after the sender checked the floor
 	}
 	if f.ts >= e.Now {
 		return 0, errTimestampOrder(e.Now, f.ts)
@@ -165,7 +165,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 	return e.Now, nil
 }
 
-func errBelow(floor uint64) error {
+func errBelowFloor(floor uint64) error {
 	return &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: floor}}
 }
 
@@ -184,8 +184,8 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 	) (*header, []byte, error) {
 		if f.hasID && r.RequestId != nil && bytes.Equal(f.id[:], r.RequestId.Id) &&
 			rec.state == recordReplaced {
-			was, _, err := e.open(&f.header, key, rec.envelope)
-			if err == nil && !bytes.Equal(was, d.sum()) {
+			storedDigest, _, err := e.open(&f.header, key, rec.envelope)
+			if err == nil && !bytes.Equal(storedDigest, d.sum()) {
 				err = errReused()
 			}
 			resp.Duplicate = true

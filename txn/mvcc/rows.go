@@ -57,7 +57,7 @@ const (
 	// headStateNormal is the state of every head. Other values are reserved.
 	headStateNormal = 0
 
-	headPayload = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8
+	headPayloadBytes = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8
 )
 
 func (h *headRow) append(b []byte) []byte {
@@ -74,7 +74,7 @@ func (h *headRow) append(b []byte) []byte {
 }
 
 func (h *headRow) parse(b []byte) error {
-	if len(b) != headPayload || b[0] != headStateNormal {
+	if len(b) != headPayloadBytes || b[0] != headStateNormal {
 		return badRow("head", b)
 	}
 	b = b[1:]
@@ -107,8 +107,8 @@ func badRow(what string, b []byte) error {
 type idBlock struct {
 	first  uint64 // sequence number of the first record
 	count  int
-	newest int64 // when the last record was appended, in milliseconds since 1970
-	ids    []windowID
+	newest int64      // when the last record was appended, in milliseconds since 1970
+	ids    []windowID // nil in Window.blocks
 
 	version proto.Timestamp // of the row
 	size    int             // of the row's payload
@@ -119,11 +119,11 @@ func (b *idBlock) last() uint64 { return b.first + uint64(b.count) - 1 }
 // append appends the block's payload to out. For each record, it writes the hash of the id (0 if there is none) and the
 // milliseconds since the previous record. The first record's time is relative to 1970.
 func (b *idBlock) append(out []byte) []byte {
-	before := int64(0)
+	prevMs := int64(0)
 	for _, id := range b.ids {
 		out = binary.BigEndian.AppendUint64(out, uint64(id.hash))
-		out = binary.AppendUvarint(out, uint64(id.at-before))
-		before = id.at
+		out = binary.AppendUvarint(out, uint64(id.at-prevMs))
+		prevMs = id.at
 	}
 	return out
 }
@@ -131,7 +131,7 @@ func (b *idBlock) append(out []byte) []byte {
 func (b *idBlock) parse(payload []byte) error {
 	b.ids, b.size = make([]windowID, 0, len(payload)/9), len(payload)
 	for rest := payload; len(rest) > 0; b.count++ {
-		if len(rest) < 9 {
+		if len(rest) < 9 { // a hash and at least one byte of time
 			return badRow("id block", payload)
 		}
 		ms, w := binary.Uvarint(rest[8:])
@@ -151,13 +151,13 @@ func (b *idBlock) parse(payload []byte) error {
 // maxMillis bounds the times in an id block. All valid timestamps are below it.
 const maxMillis = 1 << 46
 
-// rowValue returns the stored form of a tail row.
+// rowValue returns the stored form of a tail block row.
 func (e *eval) rowValue(payload []byte) []byte {
 	h := header{kind: kindRow, start: e.Now}
 	return append(h.append(make([]byte, 0, headerBytes+len(payload))), payload...)
 }
 
-// row reads a tail row; ts is 0 if there is none. payload is valid until the iterator moves.
+// row reads a tail block row; ts is 0 if there is none. payload is valid until the iterator moves.
 func (e *eval) row(key []byte) (payload []byte, ts proto.Timestamp, size int, err error) {
 	f, err := e.lookup(key, 0)
 	if err != nil || f.ts == 0 {
@@ -169,10 +169,10 @@ func (e *eval) row(key []byte) (payload []byte, ts proto.Timestamp, size int, er
 	return f.rest, f.ts, f.size, nil
 }
 
-func errRowKind() error { return rpcerr.Integrity("a stored tail row has an unexpected kind") }
+func errRowKind() error { return rpcerr.Integrity("a row of a tail block has the wrong kind") }
 
-// checkHoldsTail checks that the range holds all of the stream's tail block.
-func (e *eval) checkHoldsTail(s streamKeys) error {
+// checkTailInRange checks that the range holds all of the stream's tail block.
+func (e *eval) checkTailInRange(s streamKeys) error {
 	if !keys.Within(append(bytes.Clone(s.prefix), keys.PartTail), e.Start, e.End) {
 		return errStale()
 	}
@@ -180,7 +180,7 @@ func (e *eval) checkHoldsTail(s streamKeys) error {
 }
 
 func (e *eval) readHead(s streamKeys) (headRow, error) {
-	if err := e.checkHoldsTail(s); err != nil {
+	if err := e.checkTailInRange(s); err != nil {
 		return headRow{}, err
 	}
 	payload, ts, size, err := e.row(s.row(rowHead))
@@ -266,12 +266,12 @@ func (e *eval) listPage(
 		if err != nil {
 			return false, rpcerr.Integrity(err.Error())
 		}
-		prefix, _, isStream := streamPart(key)
+		prefix, _, isStream := splitStreamKey(key)
 		if !isStream {
 			return false, rpcerr.Integrity("a stored key in the stream space belongs to no stream")
 		}
 		s := streamKeys{bytes.Clone(prefix)}
-		if e.checkHoldsTail(s) == nil {
+		if e.checkTailInRange(s) == nil {
 			h, err := e.readHead(s)
 			if err != nil {
 				return false, err

@@ -35,7 +35,7 @@ type scanner struct {
 	reverse      bool
 	ok           bool   // the iterator is on an item
 	visits       int    // number of keys visited
-	read         int    // bytes of the values visited
+	readBytes    int    // bytes of the values visited
 	limitReached bool   // the command has reached maxScanVisits or maxScanBytes
 	key          []byte // replicated key visited last
 	reseek       bool   // reverse scans only: advance must seek to the next smaller key
@@ -46,11 +46,11 @@ type scanner struct {
 // has reached its limits.
 func (s *scanner) next() (f foundVersion, done bool, err error) {
 	for ; s.ok; s.visits++ {
-		if s.limitReached = s.visits >= maxScanVisits || s.read >= maxScanBytes; s.limitReached {
+		if s.limitReached = s.visits >= maxScanVisits || s.readBytes >= maxScanBytes; s.limitReached {
 			return foundVersion{}, false, nil
 		}
 		k, v := s.it.Item()
-		s.read += len(v)
+		s.readBytes += len(v)
 		key, _, err := keys.ParseData(k)
 		if err != nil {
 			return foundVersion{}, false, rpcerr.Integrity(err.Error())
@@ -108,7 +108,7 @@ func (s *scanner) visitForward() (foundVersion, error) {
 		if !bytes.Equal(key, s.key) {
 			return foundVersion{}, nil
 		}
-		if keys.Split(k) == len(k) {
+		if keys.Split(k) == len(k) { // no timestamp: an intent
 			if err := s.e.checkIntent(key, v, s.at); err != nil {
 				return foundVersion{}, err
 			}
@@ -148,7 +148,7 @@ func (s *scanner) visitReverse() (foundVersion, error) {
 		if steps == stepsBeforeSeek {
 			return s.seekVisible()
 		}
-		if keys.Split(k) == len(k) {
+		if keys.Split(k) == len(k) { // no timestamp: an intent
 			if err := s.e.checkIntent(key, v, s.at); err != nil {
 				return foundVersion{}, err
 			}
@@ -175,7 +175,7 @@ func (s *scanner) seekVisible() (foundVersion, error) {
 		if n := keys.Split(k); !bytes.Equal(k[:n], prefix) {
 			break
 		}
-		if len(k) == len(prefix) {
+		if len(k) == len(prefix) { // no timestamp: an intent
 			if err := s.e.checkIntent(s.key, v, s.at); err != nil {
 				return foundVersion{}, err
 			}
@@ -237,29 +237,29 @@ func (s *scanner) page(r *vipkvpb.ScanRequest, resp *vipkvpb.ScanResponse) (done
 	if r.MaxBytes != 0 {
 		bytesLeft = int(r.MaxBytes)
 	}
-	before := []byte(nil)
+	prevKey := []byte(nil)
 	for {
 		f, done, err := s.next()
 		if err != nil || done || f.ts == 0 {
 			return done, err
 		}
-		user, err := plainUserKey(s.e.Tenant, s.key)
+		userKey, err := plainUserKey(s.e.Tenant, s.key)
 		if err != nil {
 			return false, err
 		}
-		item, err := s.e.item(user, s.key, &f, r.KeysOnly)
+		item, err := s.e.item(userKey, s.key, &f, r.KeysOnly)
 		if err != nil {
 			return false, err
 		}
 		if bytesLeft -= itemBytes(item); bytesLeft < 0 && len(resp.Items) > 0 {
-			s.key = append(s.key[:0], before...)
+			s.key = append(s.key[:0], prevKey...) // the item does not fit; resume after prevKey
 			return false, nil
 		}
 		resp.Items = append(resp.Items, item)
 		if len(resp.Items) == limit || bytesLeft <= 0 {
 			return false, nil
 		}
-		before = append(before[:0], s.key...)
+		prevKey = append(prevKey[:0], s.key...)
 		s.advance()
 	}
 }

@@ -19,7 +19,7 @@ func (e *eval) settle(r *internalpb.SettleRequest) (*internalpb.SettleResponse, 
 			break
 		}
 		key := keys.FromRouting(e.Tenant, k)
-		if err := e.checkHolds(key); err != nil {
+		if err := e.checkInRange(key); err != nil {
 			return nil, err
 		}
 		if err := e.settleKey(r, key, resp); err != nil {
@@ -76,7 +76,7 @@ func (e *eval) settleMissing(
 		resp.Aborted = r.Step == internalpb.SettleRequest_STEP_CHECK
 		return nil
 	}
-	o, marked, err := e.readMark(key)
+	mark, marked, err := e.readMark(key)
 	if err != nil {
 		return err
 	}
@@ -84,12 +84,13 @@ func (e *eval) settleMissing(
 		// Garbage collection may have removed the mark of a commit, so the outcome is unknown.
 		return belowSafePoint(e.txnStart, e.SafePoint)
 	}
-	if o.settled && r.Step == internalpb.SettleRequest_STEP_CHECK {
+	if mark.settled && r.Step == internalpb.SettleRequest_STEP_CHECK {
 		// The transaction is committed and all its intents were settled. Any intent that the caller has met since comes
 		// from a late prewrite. Report an abort, so that the caller removes that intent.
-		o.committed = 0
+		mark.committed = 0
 	}
-	resp.Committed, resp.Others, resp.Aborted = uint64(o.committed), o.others, o.committed == 0
+	resp.Committed, resp.Others = uint64(mark.committed), mark.others
+	resp.Aborted = mark.committed == 0
 	if !marked {
 		e.writeMark(key, txnMark{}) // write an abort mark, in case the prewrite is still in flight
 	}
@@ -100,7 +101,7 @@ func (e *eval) settleMissing(
 // that timestamp, commitIntent writes nothing: the transaction has committed this key before, and the intent comes from
 // a copy of the prewrite that was delivered late.
 func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) error {
-	if prefix, _, ok := streamPart(key); ok {
+	if prefix, _, ok := splitStreamKey(key); ok {
 		return e.commitStream(prefix, in, commit)
 	}
 	last, err := e.lookup(key, 0)
@@ -125,20 +126,21 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 // forget removes the list of keys from the mark of a committed transaction, once all its intents are gone.
 func (e *eval) forget(t *internalpb.ForgetRequest_Transaction) error {
 	key := keys.FromRouting(e.Tenant, t.Primary)
-	if err := e.checkHolds(key); err != nil {
+	if err := e.checkInRange(key); err != nil {
 		return err
 	}
 	e.txnStart = proto.Timestamp(t.Start)
-	o, _, err := e.readMark(key)
-	if err != nil || o.committed == 0 || o.settled {
+	mark, _, err := e.readMark(key)
+	if err != nil || mark.committed == 0 || mark.settled {
 		return err
 	}
-	mark := keys.Mark(key, e.txnStart)
+	markKey := keys.Mark(key, e.txnStart)
 	if e.txnStart <= e.SafePoint { // no mark is needed any more (see writeMark)
-		e.drop(mark, o.size)
-	} else if e.discount(mark, o.size) > 0 { // 0 if the request lists the transaction twice
-		// Only garbage collection deletes a settled mark, never a write of the same group (see storage.Overlay.Apply).
-		e.writeMark(key, txnMark{committed: o.committed, settled: true})
+		e.drop(markKey, mark.size)
+	} else if e.discount(markKey, mark.size) > 0 { // 0 if the request lists the transaction twice
+		// This overwrites the mark in place. storage.Overlay.Apply allows that only if no later write in the same log
+		// entry deletes the mark. None does, because only garbage collection deletes a settled mark.
+		e.writeMark(key, txnMark{committed: mark.committed, settled: true})
 	}
 	return nil
 }

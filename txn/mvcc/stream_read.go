@@ -20,8 +20,8 @@ type seqSpan struct{ lo, hi uint64 }
 
 func (s seqSpan) empty() bool { return s.lo >= s.hi }
 
-// ownSeqs returns the sequence numbers of the record keys that lie in the range.
-func (e *eval) ownSeqs(s streamKeys) seqSpan {
+// seqsInRange returns the sequence numbers of the record keys that lie in the range.
+func (e *eval) seqsInRange(s streamKeys) seqSpan {
 	own := seqSpan{0, math.MaxUint64}
 	if lo, ok := seqCeil(s.prefix, e.Start); ok {
 		own.lo = lo
@@ -69,7 +69,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 	if want.empty() {
 		return resp, nil, nil
 	}
-	own := e.ownSeqs(s)
+	own := e.seqsInRange(s)
 	here := seqSpan{max(want.lo, own.lo), min(want.hi, own.hi)}
 	beginsHere, begin := here.lo == want.lo, want.lo
 	if r.Reverse {
@@ -101,7 +101,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 	return resp, resume, nil
 }
 
-// checkNoGaps checks that a page begins with the span's first record (its last one in a reverse read) and has no gap.
+// checkNoGaps checks that a page has consecutive records from the start of the span, or from its end in a reverse read.
 func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 	if n := uint64(len(resp.Records)); !resp.More && n != here.hi-here.lo {
 		return rpcerr.Integrity(fmt.Sprintf("found %d records of a stream, want %d", n, here.hi-here.lo))
@@ -112,7 +112,7 @@ func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 			seq = here.hi - 1 - uint64(i)
 		}
 		if rec.Seq != seq {
-			return errMissing(seq)
+			return errMissingRecord(seq)
 		}
 	}
 	return nil
@@ -173,7 +173,7 @@ func (e *eval) truncate(
 	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
 	floor := r.BeforeSeq
 	if continued {
-		if own := e.ownSeqs(s); floor <= own.lo || floor-1 >= own.hi {
+		if own := e.seqsInRange(s); floor <= own.lo || floor-1 >= own.hi {
 			return nil, nil, errStale()
 		}
 	} else {
@@ -218,10 +218,10 @@ func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 	return a.h.floor, a.replaceHead()
 }
 
-// deleteBelow deletes up to maxTruncateSweep records below a floor, newest first. It returns the resume key (see
+// deleteBelow deletes up to maxTruncateRecords records below a floor, newest first. It returns the resume key (see
 // truncateResume).
 func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
-	own := e.ownSeqs(s)
+	own := e.seqsInRange(s)
 	here := seqSpan{own.lo, min(below, own.hi)}
 	if here.empty() {
 		return truncateResume(below), nil
@@ -231,23 +231,23 @@ func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read records: %w", err)
 	}
-	type doomed struct {
+	type recordRef struct {
 		key  []byte
 		size int
 	}
-	var list []doomed
+	var list []recordRef
 	ok := it.SeekLT(upper)
-	for ; ok && len(list) < maxTruncateSweep; ok = it.Prev() {
+	for ; ok && len(list) < maxTruncateRecords; ok = it.Prev() {
 		k, v := it.Item()
-		list = append(list, doomed{bytes.Clone(k), len(v)})
+		list = append(list, recordRef{bytes.Clone(k), len(v)})
 	}
 	if err := it.Close(); err != nil {
 		return nil, fmt.Errorf("read records: %w", err)
 	}
 	next := here.lo
 	if n := len(list); n > 0 {
-		// Start the range deletion at the first existing record. If every truncation started at the same key, the
-		// overlapping range tombstones would slow down later reads.
+		// Start the span deletion at the first existing record. If every truncation started at the same key, the
+		// overlapping span deletions would slow down later reads.
 		first, err := recordSeq(s, list[n-1].key)
 		if err != nil {
 			return nil, err

@@ -46,9 +46,9 @@ type header struct {
 }
 
 // ahead records how far the clocks of a key's writers were ahead (I6): the largest amount by which the time in a
-// request id exceeded the commit time of the request's version. The lower aheadBits hold this amount in milliseconds.
-// The upper bits hold the latest commit time of an id that was ahead, in seconds since 1970 modulo aheadPeriod. 0 means
-// that no id was ahead.
+// request id exceeded the commit time of the request's version. The lower aheadBits bits hold this amount in
+// milliseconds. The upper bits say when a request with such an id last committed, in seconds since 1970 modulo
+// aheadPeriod. 0 means that no id was ahead.
 type ahead uint32
 
 const (
@@ -65,11 +65,11 @@ func newAhead(ms int64, now proto.Timestamp) ahead {
 
 func (a ahead) millis() int64 { return int64(a % (1 << aheadBits)) }
 
-// carried returns the value to store in the key's next version. The value stays the same as long as one of the ids that
-// were ahead can still be accepted, and becomes 0 afterwards.
+// carried returns the amount to carry over into the key's next version. That is the receiver itself as long as an id
+// that was ahead can still be accepted, and 0 afterwards.
 func (a ahead) carried(now proto.Timestamp) ahead {
-	age := (now.Physical()/1000 - int64(a>>aheadBits) + aheadPeriod) % aheadPeriod
-	if a == 0 || age > rememberMillis/1000+1 {
+	ageSeconds := (now.Physical()/1000 - int64(a>>aheadBits) + aheadPeriod) % aheadPeriod
+	if a == 0 || ageSeconds > rememberMillis/1000+1 {
 		return 0
 	}
 	return a

@@ -13,12 +13,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// rememberMillis is how long a stream remembers the ids of its records: as long as an id is accepted, plus the time by
-// which it may have been issued in the future (I7).
+// rememberMillis is how long a stream remembers the ids of its records: the time for which an id is accepted, plus the
+// time by which a client's clock may be ahead (I7).
 const rememberMillis = RequestWindowMillis + RequestAheadMillis
 
-// idHash is the first 8 bytes of a SHA-256 over the stream's epoch and a record's id; 0 stands for no id. When a hash
-// matches, the full id is compared with the id in the stored record, if that record can still be read.
+// idHash is the first 8 bytes of a SHA-256 over the stream's epoch and a record's id; 0 means that the record has no
+// id. When a hash matches, the full id is compared with the id in the stored record, if that record can still be read.
 type idHash uint64
 
 // recordID identifies a record when a client retries its Append.
@@ -55,8 +55,8 @@ func (id recordID) hash(epoch [epochBytes]byte) idHash {
 	return max(1, idHash(binary.BigEndian.Uint64(sum[:8])))
 }
 
-// Window is the leader's cache of the ids of a stream's newest records, so that an Append need not read them. For a
-// plain key see recentIDs.
+// Window is the leader's cache of the ids of a stream's newest records, so that an Append need not read them. A Window
+// can also hold the request ids of a plain key (recentIDs). It is unrelated to Env.RequestWindow.
 //
 // A window is valid for one version of the stream's head. If the stored head has another version, the evaluation rolls
 // the window back to that version, or rebuilds the window from the stored rows. A stale window is therefore never used,
@@ -153,6 +153,7 @@ func (w *Window) setVersion(version proto.Timestamp, last uint64) {
 	w.checkpoints = append(w.checkpoints, checkpoint{version, last})
 }
 
+// readBlocks adds the stream's stored id blocks and their ids to w.
 func (a *appender) readBlocks(w *Window) error {
 	lower, upper := keys.DataSpan(a.keys.row(rowIDs), a.keys.row(rowIDs+1))
 	return a.each(lower, upper, func(k, v []byte) error {
@@ -190,13 +191,13 @@ func (a *appender) readOpen(w *Window) error {
 			return err
 		}
 		if seq++; rec.seq != seq {
-			return errMissing(seq)
+			return errMissingRecord(seq)
 		}
 		w.add(seq, windowID{rec.id.hash(a.h.epoch), rec.appended.Physical()})
 		return nil
 	})
 	if err == nil && seq != a.h.last {
-		return errMissing(seq + 1)
+		return errMissingRecord(seq + 1)
 	}
 	return err
 }

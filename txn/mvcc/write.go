@@ -61,7 +61,7 @@ func (e *eval) commit(c *change) (ts proto.Timestamp, duplicate bool, err error)
 // findDuplicate returns the timestamp at which an earlier attempt of the request wrote the mutations, or 0.
 func (e *eval) findDuplicate(c *change, digest []byte) (proto.Timestamp, error) {
 	for _, m := range c.mutations {
-		if err := e.checkHolds(keys.Plain(e.Tenant, m.Key)); err != nil {
+		if err := e.checkInRange(keys.Plain(e.Tenant, m.Key)); err != nil {
 			return 0, err
 		}
 	}
@@ -80,11 +80,11 @@ func (e *eval) findDuplicate(c *change, digest []byte) (proto.Timestamp, error) 
 	if err != nil || f.ts == 0 {
 		return 0, err
 	}
-	was, _, err := e.open(&f.header, key, f.rest)
+	storedDigest, _, err := e.open(&f.header, key, f.rest)
 	if err != nil {
 		return 0, err
 	}
-	if !bytes.Equal(was, digest) {
+	if !bytes.Equal(storedDigest, digest) {
 		return 0, errReused()
 	}
 	fault.Reached("request-recorded")
@@ -123,8 +123,8 @@ func (e *eval) checkUnchanged(index int, u *vipkvpb.Unchanged) (err error) {
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.SeekGE(lower); ok; {
-		if e.checked++; e.checked > maxUnchangedKeys {
-			return rpcerr.TooLarge("number of keys in unchanged spans", e.checked, maxUnchangedKeys)
+		if e.spanVisits++; e.spanVisits > maxUnchangedKeys {
+			return rpcerr.TooLarge("number of keys in unchanged spans", e.spanVisits, maxUnchangedKeys)
 		}
 		k, v := it.Item()
 		key, ts, err := keys.ParseData(k)
@@ -149,9 +149,10 @@ func (e *eval) checkUnchanged(index int, u *vipkvpb.Unchanged) (err error) {
 	return nil
 }
 
+// condition checks one condition at Env.Now. index is reported in the ConditionFailedError.
 func (e *eval) condition(index int, c *vipkvpb.Condition) error {
 	key := keys.Plain(e.Tenant, c.Key)
-	if err := e.checkHolds(key); err != nil {
+	if err := e.checkInRange(key); err != nil {
 		return err
 	}
 	f, err := e.lookup(key, e.Now)
@@ -175,11 +176,12 @@ func (e *eval) condition(index int, c *vipkvpb.Condition) error {
 
 // trackExpiry notes the expiry of a value on which the command depends.
 func (e *eval) trackExpiry(expiry int64) {
-	if expiry != 0 && (e.expires == 0 || expiry < e.expires) {
-		e.expires = expiry
+	if expiry != 0 && (e.minExpiry == 0 || expiry < e.minExpiry) {
+		e.minExpiry = expiry
 	}
 }
 
+// mutate writes the version for one mutation of c. id is nil unless this version stores the request id.
 func (e *eval) mutate(
 	c *change, m *vipkvpb.Mutation, id *vipkvpb.RequestId, digest []byte,
 ) (err error) {
@@ -198,7 +200,7 @@ func (e *eval) mutate(
 	return e.write(key, &last, &h, digest, value)
 }
 
-// write adds a version at Env.Now after a key's newest version. It sets h.ahead.
+// write adds a version of key at Env.Now, and sets h.ahead. last must be the key's newest version.
 func (e *eval) write(key []byte, last *foundVersion, h *header, digest, value []byte) error {
 	if last.ts >= e.Now {
 		return errTimestampOrder(e.Now, last.ts)
@@ -245,8 +247,8 @@ func (e *eval) sealVersion(h *header, key, digest, value []byte) ([]byte, error)
 }
 
 // aheadAfter returns header.ahead for a new version h that follows last, the key's newest version (I6). The result is
-// the greater of two amounts: how far h's request id is ahead of commit, and last.ahead. last.ahead is ignored once the
-// request ids of all existing versions are too old to be accepted.
+// the amount by which h's request id is ahead of commit, or last.ahead if that is greater. last.ahead is ignored once
+// the request ids of all existing versions are too old to be accepted.
 func (e *eval) aheadAfter(last *foundVersion, h *header, commit proto.Timestamp) (a ahead) {
 	w := e.RequestWindow
 	if last.ts.Physical() >= commit.Physical()-w.AgeMillis-w.AheadMillis {
@@ -280,24 +282,24 @@ func (e *eval) checkIssued(id *vipkvpb.RequestId) error {
 // The request cannot have committed more than f.ahead before the time in its id (I6), so the search stops there. If
 // there are too many versions to search, versionOf refuses the id as too old.
 func (e *eval) versionOf(key []byte, id reqid.ID, f foundVersion) (foundVersion, error) {
-	oldest := id.Millis() - f.ahead.millis()
+	oldestMs := id.Millis() - f.ahead.millis()
 	if e.Window == nil {
-		if f.ts.Physical() < oldest { // even the newest version is too old to hold the id
+		if f.ts.Physical() < oldestMs { // even the newest version is too old to hold the id
 			return foundVersion{}, nil
 		}
 		e.Window = &Window{}
 	}
 	r := &e.Window.recent
-	if !r.isCurrent(f.ts) || !r.full && r.since.Physical() >= oldest {
-		if err := e.readRecent(key, f, oldest); err != nil {
+	if !r.isCurrent(f.ts) || !r.full && r.since.Physical() >= oldestMs {
+		if err := e.readRecent(key, f, oldestMs); err != nil {
 			return foundVersion{}, err
 		}
 	}
-	ts := r.find(id, oldest)
+	ts := r.find(id, oldestMs)
 	switch {
 	case ts != 0: // the version exists: it is kept for longer than its id is accepted
 		return e.lookup(key, ts)
-	case r.full && r.since.Physical() >= oldest:
+	case r.full && r.since.Physical() >= oldestMs:
 		now := e.Now.Physical()
 		return foundVersion{}, reqid.OutsideWindow(id.Millis(), now, now-r.since.Physical())
 	case len(r.versions) < recentMin:
@@ -306,30 +308,30 @@ func (e *eval) versionOf(key []byte, id reqid.ID, f foundVersion) (foundVersion,
 	return foundVersion{}, nil
 }
 
-// readRecent loads the key's versions into the window, starting with the newest. It stops at the search limit, or at
-// the first version committed before the parameter oldest (Unix milliseconds). It resumes where an earlier request
-// stopped, so each version is read only once while the window stays cached.
-func (e *eval) readRecent(key []byte, newest foundVersion, oldest int64) error {
+// readRecent loads the key's versions into the window, starting with the newest. It stops at searchVersionsMax or
+// searchBytesMax, or at the first version committed before oldestMs. It resumes where an earlier request stopped, so
+// each version is read only once while the window stays cached.
+func (e *eval) readRecent(key []byte, newest foundVersion, oldestMs int64) error {
 	r, f, err := &e.Window.recent, newest, error(nil)
 	if r.isCurrent(newest.ts) {
 		f, err = e.lookup(key, r.since)
 	} else {
 		*r = recentIDs{}
 	}
-	var read []recentVersion
+	var loaded []recentVersion
 	size, prefix := 0, keys.Data(key)
-	for err == nil && f.ts != 0 && f.ts.Physical() >= oldest && !r.full {
-		read = append(read, recentVersion{f.ts, f.id})
+	for err == nil && f.ts != 0 && f.ts.Physical() >= oldestMs && !r.full {
+		loaded = append(loaded, recentVersion{f.ts, f.id})
 		size += f.size
-		r.full = len(read)+len(r.versions) >= recordedVersionsMax || size > recordedBytesMax
+		r.full = len(loaded)+len(r.versions) >= searchVersionsMax || size > searchBytesMax
 		f, err = e.older(prefix)
 	}
 	if err != nil {
 		*r = recentIDs{}
 		return err
 	}
-	slices.Reverse(read)
-	r.since, r.versions = f.ts, append(read, r.versions...)
+	slices.Reverse(loaded)
+	r.since, r.versions = f.ts, append(loaded, r.versions...)
 	return nil
 }
 
@@ -371,8 +373,8 @@ func (d digester) bytes(b []byte) {
 
 func (d digester) sum() []byte { return d.h.Sum(nil)[:digestBytes] }
 
-// digest returns a fingerprint of the request. It is stored only encrypted: a hash in clear would let a reader of the
-// disk test guesses of the value.
+// digest returns a hash of the request. It is stored only in encrypted form, because a readable hash would let a reader
+// of the disk test guesses of the value.
 func (c *change) digest() []byte {
 	d := newDigester(c.op)
 	if len(c.appends) > 0 {
@@ -388,6 +390,7 @@ func (c *change) digest() []byte {
 		d.bytes(m.Key)
 		d.bytes(m.Value)
 		d.number(uint64(m.TtlMs))
+		// Each kind of mutation has a tag: 0 put, 1 delete, 2 Add, 3 SetMax.
 		if n, ok := m.Number.(*vipkvpb.Mutation_Add); ok {
 			d.number(2)
 			d.number(uint64(n.Add))
