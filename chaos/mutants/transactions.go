@@ -121,7 +121,7 @@ func transactionMutants() []Mutant {
 			Focus:   "bank crash-all",
 			Edits: []Edit{
 				{"txn/coordinator.Coordinator.recover", "until, err := ",
-					"if MUTANT { _, _ = s.keepAlive(ctx, now.Physical()+lockMillis) }; until, err := "},
+					"if MUTANT { _, _ = s.keepAlive(ctx, now.Physical()+timeLimitMillis) }; until, err := "},
 			},
 		},
 		{

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// lockMillis is a transaction's time limit: its coordinator must commit or send a heartbeat within this time.
+	// timeLimitMillis is a transaction's time limit: its coordinator must commit or send a heartbeat within this time.
 	// Afterwards, any node may commit or abort the transaction.
-	lockMillis = 3000
+	timeLimitMillis = 3000
 	// oneRoundKeys and oneRoundBytes limit the number and total size of the keys of a transaction that commits in one
 	// round. Recovery must check every key of such a transaction.
 	oneRoundKeys  = 256
@@ -32,14 +32,14 @@ const (
 	// drainTimeout is how long Drain lets background work run before cancelling it.
 	drainTimeout = time.Second
 	// settlingMax is the number of slots for settling transactions in the background; each transaction takes one. For
-	// fairness, a tenant gets another slot only while it uses fewer slots than remain free. Transactions without a slot
-	// are settled before their callers get the answer.
+	// fairness, a tenant gets another slot only while it uses fewer slots than remain free. A transaction without a
+	// slot is settled before Commit returns.
 	settlingMax = 1000
 	// Each attempt writes all intents again, at no extra charge to the tenant. To bound this cost, a Commit gives up
-	// once it has made at least attemptsMin attempts and they have written at least attemptsBytes. The caller may
+	// once it has made at least attemptsMin attempts and they have written at least attemptsBytesMax. The caller may
 	// retry, and is then charged for a new request.
-	attemptsMin   = 4
-	attemptsBytes = 1 << 20
+	attemptsMin      = 4
+	attemptsBytesMax = 1 << 20
 )
 
 // Config of a Coordinator.
@@ -143,16 +143,16 @@ func (c *Coordinator) Commit(
 			n*len(req.Mutations[0].Key), primaryBytesMax)
 	}
 	pause, deferChecks := c.cfg.BackoffMin, false
-	var firstLimit int64 // the time limit of the first attempt
-	for attempt, written := 1, 0; ; attempt++ {
+	var firstLimitMs int64 // the time limit of the first attempt
+	for attempt, writtenBytes := 1, 0; ; attempt++ {
 		start, err := c.cfg.Oracle.Timestamps(ctx, 1)
 		if err != nil {
 			return nil, fmt.Errorf("take a timestamp: %w", err)
 		}
 		t := newTransaction(c, tenant, req, start, deferChecks)
 		if attempt == 1 {
-			firstLimit = start.Physical() + t.ttlMillis
-		} else if t.oneRound && start.Physical() > firstLimit {
+			firstLimitMs = start.Physical() + t.ttlMillis
+		} else if t.oneRound && start.Physical() > firstLimitMs {
 			fault.Reached("two-rounds-after-all")
 			t.oneRound = false // the request needs more time than one round allows
 		}
@@ -161,34 +161,35 @@ func (c *Coordinator) Commit(
 			t.lockReads()
 		}
 		resp, err := t.commit(ctx, inOrder)
-		var again *retryError
-		if !errors.As(err, &again) {
+		var retry *retryError
+		if !errors.As(err, &retry) {
 			return resp, err
 		}
 		fault.Reached("transaction-again")
-		written += t.bytes + len(t.locks)*len(t.primary)
-		if written >= attemptsBytes {
+		writtenBytes += t.bytes + len(t.locks)*len(t.primary)
+		if writtenBytes >= attemptsBytesMax {
 			if attempt >= attemptsMin {
-				return nil, again.cause
+				return nil, retry.cause
 			}
 			pause = c.cfg.BackoffMax
 		}
 		if attempt > 1 {
-			// The check within an attempt cannot wait, so it meets only one abandoned transaction.
-			// This one waits, and thereby recovers them all. The next attempt repeats the check.
+			// The check inside an attempt stops at the first intent, so it starts the recovery of only one abandoned
+			// transaction. This extra check waits for every intent, and so recovers all such transactions. Its result
+			// is ignored, because the next attempt checks again.
 			_ = t.check(ctx, start, false)
 		}
 		deferChecks = deferChecks || t.answers.expiring
 		if c.cfg.Wait.Sleep(ctx, pause/2+c.cfg.Jitter(pause)) != nil {
-			return nil, again.cause
+			return nil, retry.cause
 		}
 		pause = min(2*pause, c.cfg.BackoffMax)
 	}
 }
 
 // inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax). A large
-// transaction never gets a slot, because it holds much memory, which counts against the tenant's limits only until
-// Commit returns.
+// transaction never gets a slot. It holds much memory, and that memory would no longer count against the tenant's
+// limits once Commit has returned.
 func (t *transaction) inBackground(ctx context.Context, f func(context.Context)) {
 	c, tenant := t.c, t.tenant
 	ctx, cancel := c.detach(ctx)

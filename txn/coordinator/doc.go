@@ -9,6 +9,8 @@
 //   - The primary key is the one key of a transaction on which its outcome is decided. Every other intent points to it.
 //   - A mark is the record of that outcome, stored with the primary key.
 //   - A condition requires a key to have a certain version. The transaction commits only if all its conditions hold.
+//   - A transaction's time limit is the time after which other nodes may recover it, that is, commit or abort it.
+//   - The safe point is the oldest timestamp that can be read. Garbage collection removes older versions and marks.
 //   - A transaction's part is the subset of its keys that lie in one range.
 //   - To settle a transaction is to turn its intents into versions after a commit, or to remove them after an abort.
 //   - A one-round transaction is committed as soon as all its intents are written. A two-round transaction needs a
@@ -19,14 +21,14 @@
 //  1. The coordinator takes a start timestamp from the oracle. The timestamp also serves as the transaction's id.
 //  2. It sends a prewrite to each range, in parallel. The range checks the conditions on the keys that it will change,
 //     and writes their intents. In the first attempt of a small transaction, the range also checks the keys that have a
-//     condition but no mutation, and gives them lock-only intents. This is skipped if other transactions are using
-//     those keys (transaction.lockReads).
+//     condition but no mutation, and gives them lock-only intents. The coordinator does not ask for lock-only intents
+//     if other transactions are using those keys (transaction.lockReads).
 //  3. If the transaction is small and has no conditions left to check, it is now committed, in one round. Otherwise the
 //     coordinator checks the remaining conditions by reading at the commit timestamp, and commits the primary key in a
 //     second round.
 //  4. The transaction is settled in the background, starting with the primary key. The mark must be kept as long as any
-//     intent is left. Afterwards, one command for many transactions flags their marks as no longer needed, so that
-//     garbage collection can remove them (forget.go).
+//     intent is left. Then the coordinator forgets the transaction: it flags the mark as no longer needed, so that
+//     garbage collection can remove it. One command does this for many transactions (forget.go).
 //
 // An append to a stream counts as a mutation of the stream's head, the row that holds the stream's state. The primary
 // key is that of the first mutation or, without mutations, the head of the first stream. Only the primary key's range
@@ -43,10 +45,10 @@
 // two rounds, and is settled before Commit returns, unless a range stalls (transaction.commitLarge). Until its primary
 // key has an intent, reads can ignore its other intents (Coordinator.Push).
 //
-// A command that meets an intent waits (package txn). After the transaction's time limit (lockMillis), the command's
-// node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round transaction
-// extends its limit by sending heartbeats. If the coordinator is still retrying a request after the time limit of its
-// first attempt, further attempts use two rounds so that they can send heartbeats.
+// A command that meets an intent waits (package txn). After the transaction's time limit (timeLimitMillis), the
+// command's node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round
+// transaction extends its limit by sending heartbeats. A one-round transaction cannot extend its limit. So if a request
+// is still being retried after the time limit of its first attempt, further attempts use two rounds.
 //
 // Invariants:
 //
@@ -58,19 +60,19 @@
 //	    writes the mark. While the primary key has its intent, no other intent of the transaction has become a version.
 //	C3. A committed transaction keeps its mark until all its intents are gone. So if the primary key has neither an
 //	    intent nor a commit mark, any other intent of the transaction can be aborted. But a missing mark proves an
-//	    abort only if the transaction started above the safe point. Otherwise it may have committed, and its coordinator
-//	    reports an unknown outcome.
-//	C4. Other nodes recover a transaction only after its time limit (lockMillis). Ranges reject the prewrites of a
-//	    one-round transaction after that limit, so an intent that is missing during recovery can never appear later.
-//	    The prewrites of a two-round transaction are accepted even after the limit. So if recovery finds neither an
-//	    intent nor a mark on the primary key, it writes an abort mark, which makes a later prewrite of that key fail.
+//	    abort only if the transaction started above the safe point. An older transaction may have committed and lost
+//	    its mark to garbage collection, so its coordinator reports an unknown outcome.
+//	C4. Other nodes recover a transaction only after its time limit. Ranges reject the prewrites of a one-round
+//	    transaction after that limit, so an intent that is missing during recovery can never appear later. The
+//	    prewrites of a two-round transaction are accepted even after the limit. So if recovery finds neither an intent
+//	    nor a mark on the primary key, it writes an abort mark, which makes a later prewrite of that key fail.
 //	C5. Prewrite and settle commands are idempotent, and may be delivered late. A late prewrite of the primary key is
 //	    rejected because of the mark. A late prewrite of another key may leave a stray intent. That intent never
 //	    becomes a version, and is removed when a command meets it.
 //	C6. A key with a lock-only intent does not change between its prewrite and the commit timestamp. The intent is
-//	    removed only after the outcome is decided, so the next write gets a greater timestamp. The prewrite fails if
-//	    the value may expire within the time limit. For C1 to C5, a lock-only intent counts like any other, except
-//	    that reads do not wait for it.
+//	    removed only after the outcome is decided, so the next write gets a greater timestamp. Nor can the value
+//	    expire meanwhile: the prewrite fails if the value may expire within the time limit. For C1 to C5, a lock-only
+//	    intent counts like any other, except that reads do not wait for it.
 //	C7. A failed condition is reported only if no other attempt of the same request had committed when the condition was
 //	    checked. Otherwise the request's own writes could be the cause of the failure. The primary key's prewrite checks
 //	    for an earlier commit, and from then on its intent keeps other attempts from committing. If recovery has removed

@@ -24,7 +24,7 @@ func (t *transaction) startHeartbeats(ctx context.Context) (stop func()) {
 		defer t.c.goroutines.Done()
 		for cfg.Wait.Sleep(ctx, time.Duration(t.ttlMillis)*time.Millisecond/3) == nil {
 			if now, err := cfg.Oracle.Timestamps(ctx, 1); err == nil {
-				_, _ = t.keepAlive(ctx, now.Physical()+t.ttlMillis) // on failure, the next one retries
+				_, _ = t.keepAlive(ctx, now.Physical()+t.ttlMillis) // errors: the next heartbeat retries
 			}
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 const (
 	// A transaction has one batch of prewrites in flight at a time. A batch is full when it has batchKeys keys or
-	// reaches batchBytes. A transaction with several batches is large.
+	// reaches batchBytes bytes. A transaction with several batches is large.
 	batchKeys  = 2048
 	batchBytes = 1 << 20
 	// A committed transaction has stalled if none of its intents has become a version for stallTime. Up to stalledMax
@@ -46,13 +46,14 @@ func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
 
 func (t *transaction) large() bool { return len(t.batches) > 1 }
 
-// prewriteBatches sends the prewrites, batch by batch. Unless inOrder is true, the batch with the primary key is sent
-// last, because reads need not wait for the transaction until the primary key has its intent (see Push).
+// prewriteBatches sends the prewrites, batch by batch. If inOrder is true, they are sent in key order. Otherwise the
+// batch with the primary key is sent last, because reads can ignore the transaction's intents as long as the primary
+// key has none (see Push).
 func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err error) {
 	key := func(i int) []byte { return t.locks[i] }
 	send := func(part []int) error { return t.prewritePart(ctx, part, inOrder) }
 	first := 0
-	if !inOrder {
+	if !inOrder { // start after the batch with index 0, the primary key
 		first = 1 + slices.IndexFunc(t.batches, func(batch []int) bool { return batch[0] == 0 })
 	}
 	for i := 0; i < len(t.batches) && err == nil; i++ {
@@ -90,7 +91,7 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 			c.mu.stalled--
 		}
 	})
-	for waits := true; waits; {
+	for waiting := true; waiting; {
 		before := s.progress.committed.Load()
 		pause, stop := c.cfg.Wait.WithTimeout(context.WithoutCancel(ctx), stallTime)
 		_ = c.cfg.Wait.Await(pause, done) // completion is checked below, under c.mu
@@ -100,7 +101,7 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 			c.mu.stalled++
 			detached = true
 		}
-		waits = !ended && !detached
+		waiting = !ended && !detached
 		c.mu.Unlock()
 	}
 }

@@ -55,6 +55,7 @@ func PerRangeParallel[T any](
 	return errors.Join(errs...)
 }
 
+// sendPart calls send for the items of one range, and divides them again if the range has split.
 func sendPart[T any](
 	ctx context.Context, ranges Ranges, part []T, key func(T) []byte, send func([]T) error,
 ) error {

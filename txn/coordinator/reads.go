@@ -11,8 +11,8 @@ import (
 const (
 	// lockedReadsMax is the greatest number of conditions that a transaction protects by lock-only intents.
 	lockedReadsMax = 16
-	// A key counts as hot for hotMillis after a transaction has read it, because it may still have that transaction's
-	// lock-only intent. Most transactions are settled within this time.
+	// A key counts as hot for hotMillis after a transaction has read it, because the key may still have that
+	// transaction's lock-only intent. Most transactions are settled within this time.
 	hotMillis = 100
 )
 
@@ -29,32 +29,33 @@ func (r *recentReads) note(key []byte, millis int64) (hot bool) {
 	return uint32(last>>32) == hash && -hotMillis < age && age < hotMillis
 }
 
-// lockReads adds the keys that the transaction has only read to t.locks, if that lets it commit in one round (C6). It
-// does nothing if one of these keys is hot or contended. Such a key probably has another transaction's intent, which
-// would abort the attempt. lockReads must only be called for a first, parallel attempt.
+// lockReads gives lock-only intents to the keys that the transaction has only read, by adding them to t.locks. It does
+// so only if the transaction can then commit in one round (C6). It does nothing if one of these keys is hot or
+// contended. Such a key probably has another transaction's intent, which would abort the attempt. lockReads must only
+// be called for a first, parallel attempt.
 func (t *transaction) lockReads() {
 	if n := len(t.deferred); n == 0 || n > lockedReadsMax || len(t.locks) == 0 {
 		return
 	}
-	var read [][]byte
+	var readKeys [][]byte
 	conditions, size, hot := map[string][]int{}, 0, false
 	for _, i := range t.deferred {
 		name := t.req.Conditions[i].Key
 		key := keys.Plain(t.tenant, name)
 		if conditions[string(key)] == nil {
-			read, size = append(read, key), size+len(name)
+			readKeys, size = append(readKeys, key), size+len(name)
 			hot = t.c.recentReads.note(key, t.start.Physical()) || hot
 		}
 		conditions[string(key)] = append(conditions[string(key)], i)
 	}
-	if !t.fitsOneRound(len(read), size) ||
-		(hot || t.c.contended.Any(read)) && !fault.Buggify("lock-hot-reads") {
+	if !t.fitsOneRound(len(readKeys), size) ||
+		(hot || t.c.contended.Any(readKeys)) && !fault.Buggify("lock-hot-reads") {
 		return
 	}
-	for _, key := range read {
+	for _, key := range readKeys {
 		t.batches[0] = append(t.batches[0], len(t.locks))
-		t.add(key)
-		t.reads = append(t.reads, conditions[string(key)])
+		t.addLock(key)
+		t.lockOnlyConditions = append(t.lockOnlyConditions, conditions[string(key)])
 	}
 	t.deferred, t.oneRound, t.bytes = nil, true, t.bytes+size
 }

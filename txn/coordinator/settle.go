@@ -58,7 +58,7 @@ func (s *settler) settle(
 	ctx context.Context, r *internalpb.SettleRequest,
 ) (*internalpb.SettleResponse, error) {
 	var mu sync.Mutex
-	out := &internalpb.SettleResponse{}
+	merged := &internalpb.SettleResponse{}
 	key := func(k []byte) []byte { return keys.FromRouting(s.tenant, k) }
 	send := func(part [][]byte) error {
 		for len(part) > 0 {
@@ -70,24 +70,24 @@ func (s *settler) settle(
 			if err != nil {
 				return err
 			}
-			a := mvcc.AnswerOf[*internalpb.SettleResponse](resp)
-			done := len(batch) - int(a.GetLeft())
+			got := mvcc.AnswerOf[*internalpb.SettleResponse](resp)
+			done := len(batch) - int(got.GetLeft())
 			part = part[done:]
-			if s.progress != nil && r.Step == internalpb.SettleRequest_STEP_COMMIT && !a.GetAborted() {
+			if s.progress != nil && r.Step == internalpb.SettleRequest_STEP_COMMIT && !got.GetAborted() {
 				s.progress.committed.Add(uint32(done))
 			}
 			mu.Lock()
-			out.Committed = max(out.Committed, a.GetCommitted())
-			out.Written = max(out.Written, a.GetWritten())
-			out.Aborted = out.Aborted || a.GetAborted()
-			out.OneRound = out.OneRound || a.GetOneRound()
-			out.Others = append(out.Others, a.GetOthers()...)
+			merged.Committed = max(merged.Committed, got.GetCommitted())
+			merged.Written = max(merged.Written, got.GetWritten())
+			merged.Aborted = merged.Aborted || got.GetAborted()
+			merged.OneRound = merged.OneRound || got.GetOneRound()
+			merged.Others = append(merged.Others, got.GetOthers()...)
 			mu.Unlock()
 		}
 		return nil
 	}
 	sorted := slices.SortedFunc(slices.Values(r.Keys), bytes.Compare)
-	return out, PerRangeParallel(ctx, s.c, sorted, key, send)
+	return merged, PerRangeParallel(ctx, s.c, sorted, key, send)
 }
 
 // settlePrimary sends a step to the range of the primary key, which decides the outcome. commit is the commit
@@ -99,6 +99,7 @@ func (s *settler) settlePrimary(
 		Step: step, Version: uint64(commit), Keys: [][]byte{s.primary}, Primary: true})
 }
 
+// settleOthers is like settlePrimary, for keys other than the primary key.
 func (s *settler) settleOthers(
 	ctx context.Context, step internalpb.SettleRequest_Step, commit proto.Timestamp,
 	others [][]byte,
@@ -167,37 +168,37 @@ func (c *Coordinator) recover(
 		return nil
 	}
 	fault.Reached("transaction-recovered")
-	ended, err := s.decide(ctx)
+	outcome, err := s.decide(ctx)
 	if err != nil {
 		return fmt.Errorf("decide the outcome of a transaction: %w", err)
 	}
-	left := ended.Others
-	here := keys.Routing(locked.Key)
-	if !slices.ContainsFunc(left, func(k []byte) bool { return bytes.Equal(k, here) }) {
-		left = append(left, here) // not listed by the primary key, for example after a late prewrite
+	remaining := outcome.Others
+	metKey := keys.Routing(locked.Key)
+	if !slices.ContainsFunc(remaining, func(k []byte) bool { return bytes.Equal(k, metKey) }) {
+		remaining = append(remaining, metKey) // unlisted, for example after a late prewrite
 	}
-	// If settling takes several batches, start with the key that the command is waiting for.
-	if len(left) > batchKeys {
+	// If settling takes several batches, start with metKey, for which the command is waiting.
+	if len(remaining) > batchKeys {
 		step := internalpb.SettleRequest_STEP_ABORT
-		if ended.Committed != 0 {
+		if outcome.Committed != 0 {
 			step = internalpb.SettleRequest_STEP_COMMIT
 		}
-		_, _ = s.settleOthers(ctx, step, proto.Timestamp(ended.Committed), [][]byte{here})
+		_, _ = s.settleOthers(ctx, step, proto.Timestamp(outcome.Committed), [][]byte{metKey})
 	}
-	if ended.Committed != 0 {
-		s.commitOthers(ctx, proto.Timestamp(ended.Committed), left)
+	if outcome.Committed != 0 {
+		s.commitOthers(ctx, proto.Timestamp(outcome.Committed), remaining)
 		return nil
 	}
-	_, err = s.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, left)
-	if err != nil || len(ended.Others) > 0 {
+	_, err = s.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, remaining)
+	if err != nil || len(outcome.Others) > 0 {
 		return err
 	}
 	return s.abortRange(ctx, locked.Key)
 }
 
 // abortRange removes all intents of an aborted transaction from the range that holds a key. It is used when the primary
-// key's list of the other keys is gone or was never written. Without it, a scan would have to wait and start a recovery
-// for each of these intents in turn.
+// key's list of the other keys is gone or was never written. Otherwise a scan would have to wait for each of these
+// intents in turn, and start a recovery for each.
 func (s *settler) abortRange(ctx context.Context, key []byte) error {
 	d, err := s.c.cfg.Ranges.Range(ctx, key)
 	if err != nil {

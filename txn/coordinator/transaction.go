@@ -30,15 +30,16 @@ type transaction struct {
 	locks   [][]byte
 	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
 	batches [][]int  // indexes into locks: see makeBatches
-	// The next three fields hold indexes into req.Conditions. conditions maps each changed key to the conditions
-	// that its prewrite checks. deferred lists the remaining conditions, which are checked at the commit timestamp.
-	conditions  map[string][]int
-	deferred    []int
-	reads       [][]int // for each key with a lock-only intent, the indexes of its conditions
-	keyBytes    int     // total size of the changed keys
-	oneRound    bool    // the transaction is committed as soon as all its intents are written
-	deferChecks bool    // see newTransaction
-	ttlMillis   int64   // time limit, relative to the start or the last heartbeat
+
+	// The next three fields hold indexes into req.Conditions.
+	conditions         map[string][]int // by changed key: checked by the key's prewrite
+	lockOnlyConditions [][]int          // for each key that lockReads adds: checked by its prewrite
+	deferred           []int            // all others: checked at the commit timestamp
+
+	keyBytes    int   // total size of the changed keys
+	oneRound    bool  // the transaction is committed as soon as all its intents are written
+	deferChecks bool  // see newTransaction
+	ttlMillis   int64 // time limit, relative to the start or the last heartbeat
 	answers     answers
 }
 
@@ -49,10 +50,10 @@ type answers struct {
 	duplicate uint64          // commit timestamp of an earlier attempt of the request, or 0
 	// hasRecords is true if the request has only appends, and its first stream already contains the records.
 	hasRecords       bool
-	notDuplicate     bool        // the primary key's range found no earlier commit
+	notDuplicate     bool        // the primary key's range has answered, and reported no duplicate
 	refusal          error       // an error that no retry can fix
 	refusedByPrimary bool        // the refusal came from the primary key's range
-	retry            *retryError // another attempt may succeed
+	retry            *retryError // set if another attempt may succeed
 	expiring         bool        // a value that the attempt relies on may expire before the commit
 	expires          int64       // earliest expiry of such values, in Unix ms; 0: none expires
 
@@ -79,7 +80,7 @@ func newTransaction(
 	deferChecks bool,
 ) *transaction {
 	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req,
-		conditions: map[string][]int{}, deferChecks: deferChecks, ttlMillis: lockMillis}
+		conditions: map[string][]int{}, deferChecks: deferChecks, ttlMillis: timeLimitMillis}
 	if fault.Buggify("short-time-to-live") {
 		t.ttlMillis = 15
 	}
@@ -87,14 +88,14 @@ func newTransaction(
 	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
 	sizes := make([]int, 0, len(req.Mutations)+len(req.Appends))
 	for _, m := range req.Mutations {
-		t.add(keys.Plain(tenant, m.Key))
+		t.addLock(keys.Plain(tenant, m.Key))
 		t.conditions[string(m.Key)] = nil
 		t.keyBytes += len(m.Key)
 		sizes = append(sizes, len(m.Key)+len(m.Value))
 	}
 	for _, a := range req.Appends {
 		head := keys.StreamHead(tenant, a.Stream)
-		t.add(head)
+		t.addLock(head)
 		t.keyBytes += len(head)
 		sizes = append(sizes, gproto.Size(a)+len(a.Records)*(len(head)+recordOverhead))
 	}
@@ -120,8 +121,8 @@ func (t *transaction) fitsOneRound(n, size int) bool {
 		len(t.others)+n < oneRoundKeys && t.keyBytes+size <= oneRoundBytes
 }
 
-// add adds a key to locks.
-func (t *transaction) add(key []byte) {
+// addLock adds a key to t.locks. The first key becomes the primary key.
+func (t *transaction) addLock(key []byte) {
 	if t.locks = append(t.locks, key); len(t.locks) == 1 {
 		t.primary = keys.Routing(key)
 	} else {
@@ -169,29 +170,29 @@ func (t *transaction) commit(
 
 // abort ends an attempt that failed with err, and returns the result for the caller.
 func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResponse, error) {
-	var ended *internalpb.SettleResponse
+	var outcome *internalpb.SettleResponse
 	abortErr := ctx.Err()
 	if abortErr == nil {
-		ended, abortErr = t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
+		outcome, abortErr = t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
 	}
-	if ended.GetCommitted() != 0 {
+	if outcome.GetCommitted() != 0 {
 		fault.Reached("committed-after-all")
-		if commit := proto.Timestamp(ended.Committed); t.large() {
+		if commit := proto.Timestamp(outcome.Committed); t.large() {
 			t.commitLarge(ctx, commit)
 		} else {
 			t.inBackground(ctx, func(ctx context.Context) { t.commitOthers(ctx, commit, t.others) })
 		}
-		return t.committedResponse(ctx, ended.Committed, false)
+		return t.committedResponse(ctx, outcome.Committed, false)
 	}
-	version, known := t.answers.duplicate, t.answers.hasRecords
+	version, hasRecords := t.answers.duplicate, t.answers.hasRecords
 	t.inBackground(ctx, func(ctx context.Context) {
 		if abortErr != nil {
-			ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
+			outcome, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
 			if err != nil {
 				return // the transaction is recovered when a command meets one of its intents
 			}
-			if ended.Committed != 0 {
-				t.commitOthers(ctx, proto.Timestamp(ended.Committed), t.others)
+			if outcome.Committed != 0 {
+				t.commitOthers(ctx, proto.Timestamp(outcome.Committed), t.others)
 				return
 			}
 		}
@@ -203,35 +204,38 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	if abortErr != nil {
 		return nil, rpcerr.Ambiguous("a part of the transaction got no answer")
 	}
-	if version != 0 || known {
+	if version != 0 || hasRecords {
 		return t.committedResponse(ctx, version, true)
 	}
-	if rpcerr.RetryOf(err) == rpcerr.Final && t.lostPrimary(ctx, ended) {
+	if rpcerr.RetryOf(err) == rpcerr.Final && t.mayHaveLostPrimary(ctx, outcome) {
 		return nil, t.c.conflict() // the next attempt repeats the check for a duplicate (C7)
 	}
 	return nil, err
 }
 
-// lostPrimary reports whether recovery may have removed the primary key's intent before the attempt aborted itself. If
-// so, another attempt of the request may have committed and caused a condition to fail (C7). The parameter ended is the
-// response to the abort.
+// mayHaveLostPrimary reports whether recovery may have removed the primary key's intent before the attempt aborted
+// itself. If so, another attempt of the request may have committed and caused a condition to fail (C7). abortResp is
+// the response to the abort.
 //
-// lostPrimary returns false for a one-round attempt and for an attempt with a single intent. Both evaluate their
+// mayHaveLostPrimary returns false for a one-round attempt and for an attempt with a single intent. Both evaluate their
 // conditions only at timestamps before any recovery.
-func (t *transaction) lostPrimary(ctx context.Context, ended *internalpb.SettleResponse) bool {
-	locked := t.answers.notDuplicate && !t.answers.refusedByPrimary
-	if !locked || t.oneRound || len(t.others) == 0 || len(ended.Others) > 0 {
+func (t *transaction) mayHaveLostPrimary(
+	ctx context.Context, abortResp *internalpb.SettleResponse,
+) bool {
+	hadIntent := t.answers.notDuplicate && !t.answers.refusedByPrimary
+	if !hadIntent || t.oneRound || len(t.others) == 0 || len(abortResp.Others) > 0 {
 		return false
 	}
-	// The abort found no intent. Recovery cannot run within the time limit (C4), so until then the only explanation is
-	// that the abort was delivered twice.
+	// The abort found no intent on the primary key. Either recovery removed it, or the abort was delivered twice.
+	// Recovery is possible only after the time limit (C4).
 	now, err := t.c.cfg.Oracle.Timestamps(ctx, 1)
 	return err != nil || now.Physical() > t.start.Physical()+t.ttlMillis
 }
 
 // committedResponse returns the response of a request that turns out to be committed already, by an earlier attempt or
 // despite an error in this one. It reads the sequence numbers of the appended records from the streams. version is the
-// commit timestamp, or 0 if only the first stream is known to have its records.
+// commit timestamp, or 0 if it is unknown because the commit was detected by the records in the first stream. duplicate
+// is true if an earlier attempt committed.
 func (t *transaction) committedResponse(
 	ctx context.Context, version uint64, duplicate bool,
 ) (*vipkvpb.CommitResponse, error) {
@@ -254,7 +258,7 @@ func (t *transaction) committedResponse(
 	switch {
 	case version == 0 && (errors.As(err, &conflict) || errors.As(err, &reused)):
 		return nil, err // another request has appended to the first stream
-	case err != nil: // returning err itself would tell the caller that nothing was written
+	case err != nil: // err itself would wrongly imply that nothing was written
 		return nil, rpcerr.Ambiguous("the sequence numbers of the appended records could not be read")
 	case version == 0:
 		version = appended[0].Version
@@ -277,7 +281,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 		return 0, a.refusal
 	case a.retry != nil:
 		return 0, a.retry
-	case a.expires != 0 && a.expires <= a.written.Physical():
+	case a.expires != 0 && a.expires <= a.written.Physical(): // a value expired before the commit
 		return 0, t.c.conflict()
 	}
 	return a.written, err
@@ -299,7 +303,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	var conditions, appends []int
 	for _, i := range part {
 		if n := i - len(t.req.Mutations) - len(t.appends); n >= 0 {
-			conditions = append(conditions, t.reads[n]...)
+			conditions = append(conditions, t.lockOnlyConditions[n]...)
 			continue
 		}
 		if n := i - len(t.req.Mutations); n >= 0 {
@@ -315,7 +319,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	if errors.Is(err, mvcc.ErrMultiRange) {
 		return err
 	}
-	p := mvcc.AnswerOf[*internalpb.PrewriteResponse](resp)
+	prewritten := mvcc.AnswerOf[*internalpb.PrewriteResponse](resp)
 	a := &t.answers
 	a.Lock()
 	defer a.Unlock()
@@ -328,21 +332,21 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		}
 	case err != nil && retry == rpcerr.Later:
 		a.retry = &retryError{err}
-	case err != nil || p == nil || p.Aborted:
-		a.retry, a.expiring = t.c.conflict(), a.expiring || p.GetExpiring()
-	case p.Duplicate != 0 || p.Known:
-		a.duplicate, a.hasRecords = p.Duplicate, p.Known
+	case err != nil || prewritten == nil || prewritten.Aborted:
+		a.retry, a.expiring = t.c.conflict(), a.expiring || prewritten.GetExpiring()
+	case prewritten.Duplicate != 0 || prewritten.Known:
+		a.duplicate, a.hasRecords = prewritten.Duplicate, prewritten.Known
 	default:
 		for n, i := range appends {
-			a.appended[i] = p.Appended[n]
+			a.appended[i] = prewritten.Appended[n]
 		}
-		if p.ExpiresMs != 0 && (a.expires == 0 || p.ExpiresMs < a.expires) {
-			a.expires = p.ExpiresMs
+		if prewritten.ExpiresMs != 0 && (a.expires == 0 || prewritten.ExpiresMs < a.expires) {
+			a.expires = prewritten.ExpiresMs
 		}
 		if t.progress != nil {
 			t.progress.prepared.Add(uint32(len(part)))
 		}
-		a.written = max(a.written, proto.Timestamp(p.Written))
+		a.written = max(a.written, proto.Timestamp(prewritten.Written))
 		a.notDuplicate = a.notDuplicate || primary
 		return nil
 	}
@@ -352,16 +356,16 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 // errStop makes prewriteBatches stop sending. The reason is in transaction.answers.
 var errStop = errors.New("the transaction cannot be committed")
 
-// refuse records that a range has refused the request, and chooses which refusal to report. Among failed conditions,
-// the one with the lowest index wins.
+// refuse records that a range has refused the request, and chooses which refusal to report. The parameter primary is
+// true if err comes from the primary key's range. Among failed conditions, the one with the lowest index is reported.
 //
 // A refusal from the primary key's range overrides all others, because only that range detects duplicates. A condition
 // in another range may have failed merely because an earlier attempt of the same request has committed and changed the
-// key. Reporting that failure would wrongly tell the client that the request had no effect.
+// key. Reporting that failure would make the client believe that the request had no effect.
 func (a *answers) refuse(err error, primary bool) {
-	var was, now *rpcerr.ConditionFailedError
-	first := errors.As(a.refusal, &was) && errors.As(err, &now) && now.Index < was.Index
-	if primary || !a.refusedByPrimary && (a.refusal == nil || first) {
+	var old, next *rpcerr.ConditionFailedError
+	lowerIndex := errors.As(a.refusal, &old) && errors.As(err, &next) && next.Index < old.Index
+	if primary || !a.refusedByPrimary && (a.refusal == nil || lowerIndex) {
 		a.refusal, a.refusedByPrimary = err, primary
 	}
 }
@@ -412,6 +416,7 @@ func (t *transaction) checkSpan(
 		}
 		part := &vipkvpb.Unchanged{Start: start, End: u.End, Since: u.Since}
 		_, end, _ := keys.Clip(t.tenant, d.Start, d.End)
+		// end is in routing form. more is true if the span continues in the next range.
 		more := len(end) > 1 && end[0] == byte(keys.SpacePlain) &&
 			(len(u.End) == 0 || bytes.Compare(end[1:], u.End) < 0)
 		if more {
@@ -431,6 +436,7 @@ func (t *transaction) checkSpan(
 	}
 }
 
+// checkPart sends a check to one range. It fails with a retryError if noWait is set and the check meets an intent.
 func (t *transaction) checkPart(
 	ctx context.Context, at proto.Timestamp, noWait bool, r *internalpb.CheckRequest,
 ) error {
@@ -446,10 +452,10 @@ func (t *transaction) checkPart(
 // transaction has been aborted meanwhile.
 func (t *transaction) commitPrimary(ctx context.Context, commit proto.Timestamp) error {
 	if fault.Buggify("coordinator-sleeps") {
-		_ = t.c.cfg.Wait.Sleep(ctx, 2*lockMillis*time.Millisecond)
+		_ = t.c.cfg.Wait.Sleep(ctx, 2*timeLimitMillis*time.Millisecond)
 	}
-	ended, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_COMMIT, commit)
-	if err == nil && ended.Committed == 0 {
+	outcome, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_COMMIT, commit)
+	if err == nil && outcome.Committed == 0 {
 		return t.c.conflict()
 	}
 	return err
