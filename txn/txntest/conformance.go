@@ -48,32 +48,35 @@ type subject struct{ Subject }
 
 func (s *subject) begin(t *testing.T) txn.Evaluation {
 	t.Helper()
-	at, err := s.Engine.Begin(t.Context(), s.Range)
+	state, err := s.Engine.Begin(t.Context(), s.Range)
 	if err != nil {
 		t.Fatalf("begin: %v", err)
 	}
-	if at.Term == 0 || at.Descriptor.GetRangeId() != uint64(s.Range) || at.Descriptor.GetEpoch().GetVersion() == 0 {
-		t.Fatalf("Begin returned no term, no epoch or the wrong range: %v", at)
+	if state.Term == 0 || state.Descriptor.GetRangeId() != uint64(s.Range) ||
+		state.Descriptor.GetEpoch().GetVersion() == 0 {
+		t.Fatalf("Begin returned no term, no epoch or the wrong range: %v", state)
 	}
-	return at
+	return state
 }
 
 func subjectKey(name string) []byte {
 	return keys.Version(keys.Plain(subjectTenant, []byte(name)), 100)
 }
 
-func write(at txn.Evaluation, name string) *internalpb.Command {
+// write returns a command that writes the key with the given name, as if it had been evaluated under state.
+func write(state txn.Evaluation, name string) *internalpb.Command {
 	b := &storage.Batch{}
 	key := subjectKey(name)
 	b.Set(key, []byte("value"))
 	return &internalpb.Command{
-		EpochVersion: at.Descriptor.GetEpoch().GetVersion(), EvalTerm: at.Term,
+		EpochVersion: state.Descriptor.GetEpoch().GetVersion(), EvalTerm: state.Term,
 		Kind: &internalpb.Command_Write{Write: &internalpb.WriteCommand{
 			Tenant: uint32(subjectTenant), Batch: b.Bytes(), DeltaBytes: int64(len(key) + len("value")),
 		}},
 	}
 }
 
+// seen reports whether the view contains the key with the given name.
 func (s *subject) seen(t *testing.T, v storage.View, name string) bool {
 	t.Helper()
 	_, err := v.Get(subjectKey(name))
@@ -91,10 +94,10 @@ func (s *subject) seenNow(t *testing.T, name string) bool {
 }
 
 func appliedIsSeen(t *testing.T, s *subject) {
-	at := s.begin(t)
+	state := s.begin(t)
 	before := s.Engine.NewView()
 	defer before.Close()
-	if err := s.Engine.Propose(t.Context(), s.Range, write(at, "a")); err != nil {
+	if err := s.Engine.Propose(t.Context(), s.Range, write(state, "a")); err != nil {
 		t.Fatal(err)
 	}
 	if !s.seenNow(t, "a") {
@@ -113,15 +116,15 @@ func withoutEffect(err error) bool {
 }
 
 func staleIsWithoutEffect(t *testing.T, s *subject) {
-	at := s.begin(t)
-	epoch := write(at, "epoch")
-	epoch.EpochVersion++
-	if err := s.Engine.Propose(t.Context(), s.Range, epoch); !withoutEffect(err) {
+	state := s.begin(t)
+	wrongEpoch := write(state, "epoch")
+	wrongEpoch.EpochVersion++
+	if err := s.Engine.Propose(t.Context(), s.Range, wrongEpoch); !withoutEffect(err) {
 		t.Fatalf("Propose with a wrong epoch returned %v, want a refusal", err)
 	}
-	term := write(at, "term")
-	term.EvalTerm--
-	if err := s.Engine.Propose(t.Context(), s.Range, term); !withoutEffect(err) {
+	oldTerm := write(state, "term")
+	oldTerm.EvalTerm--
+	if err := s.Engine.Propose(t.Context(), s.Range, oldTerm); !withoutEffect(err) {
 		t.Fatalf("Propose with an old term returned %v, want a refusal", err)
 	}
 	if s.seenNow(t, "epoch") || s.seenNow(t, "term") {
@@ -130,21 +133,23 @@ func staleIsWithoutEffect(t *testing.T, s *subject) {
 }
 
 func confirm(t *testing.T, s *subject) {
-	at := s.begin(t)
-	if err := s.Engine.Confirm(t.Context(), s.Range, at.Term); err != nil {
+	state := s.begin(t)
+	if err := s.Engine.Confirm(t.Context(), s.Range, state.Term); err != nil {
 		t.Fatalf("Confirm of the current term: %v", err)
 	}
-	if err := s.Engine.Confirm(t.Context(), s.Range, at.Term-1); err == nil {
-		t.Fatal("confirmed a term that is over")
+	if err := s.Engine.Confirm(t.Context(), s.Range, state.Term-1); err == nil {
+		t.Fatal("Confirm of an old term succeeded")
 	}
 }
 
 func concurrent(t *testing.T, s *subject) {
-	at := s.begin(t)
+	state := s.begin(t)
 	var wg sync.WaitGroup
 	errs := make([]error, 20)
 	for i := range errs {
-		wg.Go(func() { errs[i] = s.Engine.Propose(context.Background(), s.Range, write(at, fmt.Sprint(i))) })
+		wg.Go(func() {
+			errs[i] = s.Engine.Propose(context.Background(), s.Range, write(state, fmt.Sprint(i)))
+		})
 	}
 	wg.Wait()
 	for i, err := range errs {
@@ -157,8 +162,8 @@ func concurrent(t *testing.T, s *subject) {
 // removalRaisesSafePoint checks that the removal of versions and the new safe point take effect at the same moment: a
 // view without the versions has a safe point above them.
 func removalRaisesSafePoint(t *testing.T, s *subject) {
-	at := s.begin(t)
-	if err := s.Engine.Propose(t.Context(), s.Range, write(at, "a")); err != nil {
+	initial := s.begin(t)
+	if err := s.Engine.Propose(t.Context(), s.Range, write(initial, "a")); err != nil {
 		t.Fatal(err)
 	}
 	safePoint := func(v storage.View) uint64 {
@@ -173,7 +178,7 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 	b := &storage.Batch{}
 	b.Delete(subjectKey("a"))
 	if err := s.Engine.Propose(t.Context(), s.Range, &internalpb.Command{
-		EpochVersion: at.Descriptor.GetEpoch().GetVersion(), EvalTerm: at.Term,
+		EpochVersion: initial.Descriptor.GetEpoch().GetVersion(), EvalTerm: initial.Term,
 		Kind: &internalpb.Command_Collect{Collect: &internalpb.CollectCommand{
 			Batch: b.Bytes(), DeltaBytes: -int64(len(subjectKey("a")) + len("value")),
 			Past: &internalpb.Past{SafePoint: 200, Removals: 1},
@@ -188,8 +193,8 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 		t.Fatalf("want the version at safe point 0, then no version at 200; got safe points %d, %d",
 			safePoint(before), safePoint(after))
 	}
-	if got := s.begin(t).SafePoint; at.SafePoint != 0 || got != 200 {
-		t.Fatalf("Begin returned the safe points %d and %d, want 0 and 200", at.SafePoint, got)
+	if got := s.begin(t).SafePoint; initial.SafePoint != 0 || got != 200 {
+		t.Fatalf("Begin returned the safe points %d and %d, want 0 and 200", initial.SafePoint, got)
 	}
 	if _, err := s.Engine.StateIn(after, s.Range+1000); !withoutEffect(err) {
 		t.Fatalf("StateIn of an unknown range returned %v, want a refusal", err)
@@ -207,18 +212,18 @@ func afterSplit(t *testing.T, s *subject) {
 		t.Logf("not tested: Subject.Split is nil")
 		return
 	}
-	at := s.begin(t)
+	before := s.begin(t)
 	if err := s.Split(keys.Plain(subjectTenant, []byte("m"))); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Engine.Propose(t.Context(), s.Range, write(at, "a")); !withoutEffect(err) {
+	if err := s.Engine.Propose(t.Context(), s.Range, write(before, "a")); !withoutEffect(err) {
 		t.Fatalf("Propose with the epoch from before the split returned %v, want a refusal", err)
 	}
-	now := s.begin(t)
-	if now.Descriptor.GetEpoch().GetVersion() <= at.Descriptor.GetEpoch().GetVersion() {
-		t.Fatalf("the epoch did not grow: %v, %v", at, now)
+	after := s.begin(t)
+	if after.Descriptor.GetEpoch().GetVersion() <= before.Descriptor.GetEpoch().GetVersion() {
+		t.Fatalf("the epoch did not grow: %v, %v", before, after)
 	}
-	if err := s.Engine.Propose(t.Context(), s.Range, write(now, "a")); err != nil {
+	if err := s.Engine.Propose(t.Context(), s.Range, write(after, "a")); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -228,15 +233,16 @@ func afterLeaving(t *testing.T, s *subject) {
 		t.Logf("not tested: Subject.Leave is nil")
 		return
 	}
-	at := s.begin(t)
+	state := s.begin(t)
 	s.Leave()
 	if _, err := s.Engine.Begin(t.Context(), s.Range); !withoutEffect(err) {
 		t.Fatalf("Begin after the loss of leadership returned %v, want a refusal", err)
 	}
-	if err := s.Engine.Confirm(t.Context(), s.Range, at.Term); err == nil {
-		t.Fatal("confirmed a term after the store had lost the leadership")
+	if err := s.Engine.Confirm(t.Context(), s.Range, state.Term); err == nil {
+		t.Fatal("Confirm succeeded after the loss of leadership")
 	}
-	if err := s.Engine.Propose(t.Context(), s.Range, write(at, "a")); !withoutEffect(err) || s.seenNow(t, "a") {
+	err := s.Engine.Propose(t.Context(), s.Range, write(state, "a"))
+	if !withoutEffect(err) || s.seenNow(t, "a") {
 		t.Fatalf("Propose after the loss of leadership returned %v, want a refusal without effect", err)
 	}
 }

@@ -29,8 +29,8 @@ const (
 	Refused            // not applied; the proposer gets a NotLeaderError
 )
 
-// Engine is an in-memory txn.Engine without replicas: one store that leads all ranges. Each Fault other than None
-// simulates an election that this store wins, so the range moves to the next term.
+// Engine is an in-memory txn.Engine without replicas: one store that leads all ranges. Each Fault other than None also
+// simulates an election, which this store wins. So the range moves to the next term.
 type Engine struct {
 	store *Store
 	fault func(id ids.RangeID, cmd *internalpb.Command) Fault
@@ -82,7 +82,7 @@ func NewEngine(fault func(ids.RangeID, *internalpb.Command) Fault) *Engine {
 	e := &Engine{store: NewStore(), fault: fault}
 	e.mu.ranges = map[ids.RangeID]*ledRange{ids.FirstUserRange: {
 		desc: &internalpb.Descriptor{RangeId: uint64(ids.FirstUserRange), Epoch: &internalpb.Epoch{Version: 1, Conf: 1}},
-		term: 5,
+		term: 5, // arbitrary, but leaves room for older terms
 	}}
 	e.mu.next = ids.FirstUserRange + 1
 	e.mustSave(e.mu.ranges[ids.FirstUserRange])
@@ -92,7 +92,7 @@ func NewEngine(fault func(ids.RangeID, *internalpb.Command) Fault) *Engine {
 // Store returns the store with the applied writes.
 func (e *Engine) Store() *Store { return e.store }
 
-// Bytes returns the range's size as the sum of its commands' deltas.
+// Bytes returns the range's size, computed from the DeltaBytes of the applied commands.
 func (e *Engine) Bytes(id ids.RangeID) int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -140,6 +140,7 @@ func (e *Engine) RangeOf(key []byte) *internalpb.Descriptor {
 	panic("the ranges have a gap")
 }
 
+// ledLocked returns the range if the store leads it, and a NotLeaderError otherwise.
 func (e *Engine) ledLocked(id ids.RangeID) (*ledRange, error) {
 	r := e.mu.ranges[id]
 	if r == nil || r.away {
@@ -185,8 +186,8 @@ func (e *Engine) StateIn(view storage.Reader, id ids.RangeID) (*internalpb.Range
 
 // Confirm implements txn.Engine.
 func (e *Engine) Confirm(ctx context.Context, id ids.RangeID, term uint64) error {
-	at, err := e.Begin(ctx, id)
-	if err == nil && at.Term != term {
+	state, err := e.Begin(ctx, id)
+	if err == nil && state.Term != term {
 		err = notLeader(id)
 	}
 	return err
@@ -223,6 +224,7 @@ func (e *Engine) Propose(_ context.Context, id ids.RangeID, cmd *internalpb.Comm
 	return nil
 }
 
+// applyLocked applies a write or a garbage collection command, after the checks that a real replica makes.
 func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if cmd.EpochVersion != r.desc.Epoch.Version {
 		return &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}

@@ -12,7 +12,11 @@ import (
 // with a different storage.Meta.
 type Sealer struct{}
 
-const sealerTag = 8 // length in bytes of an envelope's checksum
+// An envelope consists of envelopeFormat, a checksum, and the obscured plaintext.
+const (
+	envelopeFormat = 0xE1
+	checksumBytes  = 8
+)
 
 // pad derives from m the bytes with which a plaintext is XORed.
 func (Sealer) pad(m storage.Meta) []byte {
@@ -29,8 +33,8 @@ func (Sealer) pad(m storage.Meta) []byte {
 // Seal implements mvcc.Sealer.
 func (s Sealer) Seal(dst []byte, m storage.Meta, plaintext []byte) ([]byte, error) {
 	pad := s.pad(m)
-	tag := sha256.Sum256(append(s.pad(m), plaintext...))
-	dst = append(append(dst, 0xE1), tag[:sealerTag]...)
+	sum := sha256.Sum256(append(s.pad(m), plaintext...))
+	dst = append(append(dst, envelopeFormat), sum[:checksumBytes]...)
 	for i, b := range plaintext {
 		dst = append(dst, b^pad[i%len(pad)])
 	}
@@ -39,16 +43,16 @@ func (s Sealer) Seal(dst []byte, m storage.Meta, plaintext []byte) ([]byte, erro
 
 // Open implements mvcc.Sealer.
 func (s Sealer) Open(dst []byte, m storage.Meta, envelope []byte) ([]byte, error) {
-	if len(envelope) < 1+sealerTag || envelope[0] != 0xE1 {
+	if len(envelope) < 1+checksumBytes || envelope[0] != envelopeFormat {
 		return nil, rpcerr.Integrity("not an envelope")
 	}
-	pad, sealed := s.pad(m), envelope[1+sealerTag:]
+	pad, sealed := s.pad(m), envelope[1+checksumBytes:]
 	plain := make([]byte, len(sealed))
 	for i, b := range sealed {
 		plain[i] = b ^ pad[i%len(pad)]
 	}
-	tag := sha256.Sum256(append(s.pad(m), plain...))
-	if string(tag[:sealerTag]) != string(envelope[1:1+sealerTag]) {
+	sum := sha256.Sum256(append(s.pad(m), plain...))
+	if string(sum[:checksumBytes]) != string(envelope[1:1+checksumBytes]) {
 		return nil, rpcerr.Integrity("the envelope's checksum does not match")
 	}
 	return append(dst, plain...), nil

@@ -47,12 +47,12 @@ func (s *Store) Apply(b *storage.Batch) error {
 }
 
 func (s *Store) deleteRangeLocked(lower, upper []byte) {
-	var doomed []item
+	var inSpan []item
 	s.mu.tree.AscendRange(item{key: lower}, item{key: upper}, func(i item) bool {
-		doomed = append(doomed, i)
+		inSpan = append(inSpan, i)
 		return true
 	})
-	for _, i := range doomed {
+	for _, i := range inSpan {
 		s.mu.tree.Delete(i)
 	}
 }
@@ -103,8 +103,9 @@ type iter struct {
 	key, value   []byte
 }
 
-// at moves the iterator to found, and reports whether the iterator is valid: ok is true and found is within the bounds.
-func (i *iter) at(found item, ok bool) bool {
+// moveTo moves the iterator to found, and reports whether the iterator is valid. It is valid if ok is true and found is
+// within the bounds. moveTo first fills the previous item's buffers with garbage.
+func (i *iter) moveTo(found item, ok bool) bool {
 	for n := range i.key {
 		i.key[n] = 0xDB
 	}
@@ -135,7 +136,7 @@ func (i *iter) SeekGE(key []byte) bool {
 		found, ok = x, true
 		return false
 	})
-	return i.at(found, ok)
+	return i.moveTo(found, ok)
 }
 
 func (i *iter) SeekLT(key []byte) bool {
@@ -151,7 +152,7 @@ func (i *iter) SeekLT(key []byte) bool {
 		found, ok = x, true
 		return false
 	})
-	return i.at(found, ok)
+	return i.moveTo(found, ok)
 }
 
 func (i *iter) Next() bool {
@@ -167,7 +168,7 @@ func (i *iter) Next() bool {
 		found, ok = x, true
 		return false
 	})
-	return i.at(found, ok)
+	return i.moveTo(found, ok)
 }
 
 func (i *iter) Prev() bool { return i.ok && i.SeekLT(i.cur.key) }
