@@ -20,16 +20,18 @@ import (
 const (
 	// advisoryTTL is the time after which an owner loses its lock.
 	advisoryTTL = time.Second
-	// advisoryWait is the longest time that one call of KV.Lock waits for the lock. It is shorter than the timeout of
-	// one attempt in a router or a client, which would mistake a longer wait for a failure of this node.
+	// advisoryWait is how long one call of KV.Lock normally waits for the lock. It is shorter than the timeout of one
+	// attempt in a router or a client. They would mistake a longer wait for a failure of this node.
 	advisoryWait = 250 * time.Millisecond
-	// advisoryWaitLong replaces advisoryWait for a call with at least advisoryFront waiters ahead of it. A caller whose
-	// wait times out calls again, and frequent calls from a long queue would take processor time from the lock's owner.
-	// The longer wait does not delay the release of an expired lock, because the calls at the front notice the expiry.
-	advisoryWaitLong = 750 * time.Millisecond
-	advisoryFront    = 4
+	// advisoryWaitLong replaces advisoryWait for a call with at least advisoryLongQueue waiters ahead of it. A caller
+	// whose wait times out calls again, and frequent calls from a long queue would take processor time from the lock's
+	// owner. The longer wait does not delay the release of an expired lock, because the calls at the front notice the
+	// expiry.
+	advisoryWaitLong  = 750 * time.Millisecond
+	advisoryLongQueue = 4
 	// advisoryWaitShort replaces advisoryWait if the caller already holds other locks. The gateway (the node that
-	// received the client's call) checks for a deadlock when the call returns.
+	// received the client's call) checks for a deadlock whenever the call returns, so a short wait finds deadlocks
+	// sooner.
 	advisoryWaitShort = 50 * time.Millisecond
 	// waitKeyBytesMax limits the total size of the keys that one tenant stores in advisoryLock.waitsFor for deadlock
 	// detection. Waits beyond the limit are not recorded, so a deadlock that involves them lasts until a lock expires.
@@ -95,22 +97,23 @@ func (a *advisory) lock(
 		a.release(key, owner)
 		return &mvcc.Response{Message: &vipkvpb.LockResponse{}}, nil
 	}
-	w, err := a.enter(key, owner)
+	waiter, err := a.enter(key, owner)
 	if err != nil {
 		return nil, err
 	}
-	if w != nil {
+	if waiter != nil {
 		timeout := advisoryWait
 		if len(r.Holds) > 0 {
 			timeout = advisoryWaitShort
-		} else if w.ahead >= advisoryFront {
+		} else if waiter.ahead >= advisoryLongQueue {
 			timeout = advisoryWaitLong
 		}
-		short, cancel := a.wait.WithTimeout(ctx, timeout)
+		waitCtx, cancel := a.wait.WithTimeout(ctx, timeout)
 		defer cancel()
-		_ = a.wait.Await(short, w.granted) // a.leave reports whether the lock was granted
+		_ = a.wait.Await(waitCtx, waiter.granted) // a.leave reports whether the lock was granted
 	}
-	return &mvcc.Response{Message: &vipkvpb.LockResponse{Held: w == nil || a.leave(key, w)}}, nil
+	held := waiter == nil || a.leave(key, waiter)
+	return &mvcc.Response{Message: &vipkvpb.LockResponse{Held: held}}, nil
 }
 
 // enter grants the lock to owner if it is free. It returns nil if owner now holds the lock. Otherwise it adds and
@@ -164,8 +167,8 @@ func (a *advisory) release(key advisoryKey, owner string) {
 // ownerWait returns the lock that the owner of key was last known to be waiting for, or nil. The gateway follows these
 // waits to detect deadlocks.
 //
-// ownerWait also records waits. reported, if not nil, says that a transaction is waiting for another key. If that
-// transaction owns key, reported replaces the stored wait before the lookup.
+// The parameter reported, if not nil, describes a transaction that is waiting for another lock. If that transaction is
+// the owner of key, ownerWait first stores reported as the owner's latest wait.
 func (a *advisory) ownerWait(
 	tenant proto.TenantID, key advisoryKey, reported *vipkvpb.LockWait,
 ) *vipkvpb.LockWait {
@@ -223,6 +226,6 @@ func (a *advisory) passOnLocked(l *advisoryLock) {
 }
 
 func (a *advisory) grantLocked(l *advisoryLock, owner string) {
-	hold, stop := a.wait.WithTimeout(context.Background(), advisoryTTL)
-	l.owner, l.expiryErr, l.stop, l.element = owner, hold.Err, stop, a.byAge.PushBack(l)
+	ttl, stop := a.wait.WithTimeout(context.Background(), advisoryTTL)
+	l.owner, l.expiryErr, l.stop, l.element = owner, ttl.Err, stop, a.byAge.PushBack(l)
 }

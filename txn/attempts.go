@@ -51,7 +51,7 @@ func (l *lane) addCaller(w *write) *write {
 func (l *lane) leave(w *write) (dropped bool) {
 	l.attempts.Lock()
 	defer l.attempts.Unlock()
-	if w.callers--; w.callers > 0 || w.ended {
+	if w.callers--; w.callers > 0 || w.answered {
 		return false
 	}
 	fits := l.attempts.orphanedBytes == 0 || l.attempts.orphanedBytes+w.bytes <= groupBytesMax
@@ -63,9 +63,9 @@ func (l *lane) leave(w *write) (dropped bool) {
 	return true
 }
 
-// answer delivers the outcomes of writes to their callers. err is non-nil if the whole group failed. The results of
-// the evaluation are then unconfirmed, so err replaces each result that reveals stored state (I4, revealsState). Other
-// results are errors that only make a node run the command again, and are kept.
+// answer delivers the outcomes of writes to their callers. err is non-nil if the whole group failed. The results of the
+// evaluation may then be based on stale state, so err replaces each result that reveals stored state (I4,
+// revealsState). The remaining results are kept, because they are errors that only make a node run the command again.
 //
 // A retry that arrives after answer runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {
@@ -79,7 +79,7 @@ func (l *lane) answer(err error, writes ...*write) {
 			l.attempts.orphanedBytes -= w.bytes
 		}
 		delete(l.attempts.byID, w.id)
-		w.ended = true
+		w.answered = true
 		close(w.done)
 	}
 }

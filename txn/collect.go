@@ -14,14 +14,14 @@ import (
 // lead the range. done is true after the last step. After an error the caller must start a new walk, which finds the
 // remaining garbage. A range may have only one walk at a time.
 func (e *Executor) Collect(
-	ctx context.Context, id proto.RangeID, w *mvcc.Walk,
+	ctx context.Context, id proto.RangeID, walk *mvcc.Walk,
 ) (done bool, err error) {
-	at, err := e.cfg.Engine.Begin(ctx, id)
+	leader, err := e.cfg.Engine.Begin(ctx, id)
 	if err != nil {
 		return false, err
 	}
-	garbage, state, done, err := e.findGarbage(id, w)
-	for _, locked := range w.UnsettledTxns() {
+	garbage, state, done, err := e.findGarbage(id, walk)
+	for _, locked := range walk.UnsettledTxns() {
 		if tenant, _, _, err := keys.ParseReplicated(locked.Key); err == nil {
 			e.cfg.Recover(ctx, tenant, locked)
 		}
@@ -31,14 +31,14 @@ func (e *Executor) Collect(
 	}
 	// Wait for the outcome even if ctx is cancelled, so that the next walk sees the effect of this command.
 	return done, e.cfg.Engine.Propose(context.WithoutCancel(ctx), id, &internalpb.Command{
-		EpochVersion: state.Desc.Epoch.Version, EvalTerm: at.Term,
+		EpochVersion: state.Desc.Epoch.Version, EvalTerm: leader.Term,
 		Kind: &internalpb.Command_Collect{Collect: garbage},
 	})
 }
 
 // findGarbage runs the walk's next step on a fresh view.
 func (e *Executor) findGarbage(
-	id proto.RangeID, w *mvcc.Walk,
+	id proto.RangeID, walk *mvcc.Walk,
 ) (garbage *internalpb.CollectCommand, state *internalpb.RangeState, done bool, err error) {
 	view := e.cfg.Engine.NewView()
 	defer func() {
@@ -49,6 +49,6 @@ func (e *Executor) findGarbage(
 	if state, err = e.cfg.Engine.StateIn(view, id); err != nil {
 		return nil, nil, false, err
 	}
-	garbage, done, err = w.Step(view, state)
+	garbage, done, err = walk.Step(view, state)
 	return garbage, state, done, err
 }

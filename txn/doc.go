@@ -8,8 +8,10 @@
 // Terms:
 //
 //   - A latch is an in-memory lock on a span of keys, held while one command is evaluated and replicated.
+//   - A guard is a command's place in the queue for its latches.
 //   - A lane is the queue of one tenant's writes to one range.
 //   - A group is a sequence of writes from one lane that are replicated as a single log entry.
+//   - A wave is a set of one tenant's writes that start together in several lanes (wave.go).
 //   - A view is a snapshot of the store's applied state.
 //   - A range's epoch is a version number that changes when the range splits or merges.
 //   - The oracle is the cluster's source of strictly increasing timestamps.
@@ -18,6 +20,8 @@
 //     ends. The command that writes intents is called a prewrite.
 //   - A coordinator drives a multi-range transaction. If the coordinator fails, another node recovers the transaction,
 //     that is, commits or aborts it.
+//   - A transaction's primary key is the key on which its outcome is decided. Its time limit is the time after which
+//     other nodes may recover it. A large transaction writes its intents in several batches, and may take seconds.
 //   - A request id is chosen by the client and stored with the write. The duplicate check uses it to recognise a retry.
 //   - A timestamp is closed once every write at or below it is in the range's log, at or before a known index.
 //
@@ -33,17 +37,20 @@
 //  4. group.evaluate calls Begin again, since the writes may have waited, and takes all timestamps in one call to the
 //     oracle. It waits until the tenant is below its limit of concurrent evaluations (Config.EvaluationsMax), and takes
 //     a view. It calls Begin once more, to detect a split or a change of leader that happened before the view was
-//     taken. Then it calls mvcc.Evaluate for each write. If writes of a group touch the same keys, the group is a
-//     chain: each write sees the effects of the earlier ones.
+//     taken. Then it calls mvcc.Evaluate for each write. Each write sees the effects of the earlier writes of its
+//     group.
 //  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When Propose
 //     returns, the group releases its latches and each caller gets its response. If there is nothing to write
-//     (duplicate requests, failed conditions), Engine.Confirm takes the place of Propose. A caller whose context ends
-//     first gets an AmbiguousError, or the context's error if lane.leave drops the write before its evaluation.
+//     (duplicate requests, failed conditions), Engine.Confirm is called instead of Propose, to check that this store
+//     still leads the range.
 //
-// While a group is replicated, the next one is evaluated, up to groupsMax and groupBytesMax. Writes that arrive
-// meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A write that cannot
-// share a log entry (write.ownEntry) is a group by itself. On a busy store, the writes of multi-range transactions
-// start in waves, so that they form larger groups (wave.go).
+// If a caller's context ends before the outcome is known, the caller gets an AmbiguousError. It gets the context's
+// error instead if the write is dropped without being evaluated (lane.leave).
+//
+// While a group is replicated, the next one is evaluated. groupsMax and groupBytesMax limit the groups in flight.
+// Writes that arrive meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A
+// write that cannot share a log entry (write.ownEntry) is a group by itself. On a busy store, the writes of multi-range
+// transactions start in waves, so that they form larger groups (wave.go).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
 // latches in its spans (Latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
@@ -55,12 +62,12 @@
 //
 // If a command meets an intent whose transaction may have committed (mvcc.LockedError), the command releases its
 // latches, waits in the key's queue, and starts again (locks.go). If the transaction's coordinator seems to have
-// failed, Config.Recover commits or aborts the transaction. A large transaction (mvcc.LockedError.Large) may take
-// seconds, so a read first tries to push it, that is, asks Config.Push whether the transaction can only commit after
-// the read's timestamp. If so, the read ignores the transaction's intents.
+// failed, Config.Recover commits or aborts the transaction. Before a read waits for a large transaction, it tries to
+// push the transaction: it asks Config.Push whether the commit timestamp is certain to be above the read's timestamp.
+// If so, the read ignores the transaction's intents.
 //
-// The executor also keeps two kinds of state that are not replicated, each under its own mutex: the advisory locks of
-// KV.Lock, which all other commands ignore (advisory.go), and the heartbeats of transactions (heartbeats.go).
+// The executor also keeps two kinds of state that are not replicated: the advisory locks of KV.Lock, which all other
+// commands ignore (advisory.go), and the heartbeats of transactions (heartbeats.go).
 //
 // A follower read (command.readLocal) runs on any replica. It uses a cached closed timestamp or asks the leader for a
 // new one, waits until the replica has applied the corresponding log index, and is then evaluated locally.
@@ -81,8 +88,7 @@
 //	I4. Every response, including a refusal, is based on state that was confirmed to be current at some point during
 //	    the call. A response that depends on another write of the same group is not sent until the group is applied.
 //	I5. Latches are held until Engine.Propose returns, even if the caller has stopped waiting.
-//	I6. A guard (a command's place in the queue for latches) waits only for guards that came before it. So there is no
-//	    deadlock and no starvation.
+//	I6. A guard waits only for guards that came before it. So there is no deadlock and no starvation.
 //	I7. Reads at a timestamp, and the duplicate check of writes with a request id, depend on old versions. Both take
 //	    their view first. Then they check that the oldest timestamp that they need is not below the safe point from
 //	    Engine.Begin. The safe point is raised before versions are removed, so the check fails whenever the view could be
@@ -94,9 +100,8 @@
 //	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every change to
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
-//	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A
-//	    command that waits for a key keeps its place only in the queues of keys that sort before that key, so waits
-//	    cannot form a cycle.
+//	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. When a
+//	    command starts to wait for a key, it leaves the queues of all greater keys, so waits cannot form a cycle.
 //	I11. A follower read runs at or below a closed timestamp, on a view in which the corresponding log index is
 //	    applied. The leader closes a timestamp by performing a read at that timestamp, and then reports its applied
 //	    index. By I3, the follower's view therefore contains every write up to the timestamp, as a version or as an
@@ -108,8 +113,8 @@
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
 // while it has waves. Executor.Drain waits for all of them. No mutex is held while waiting. Executor.mu guards the map
-// of lanes, and Latches.mu guards one lane's latches and ready writes. The types attempts, waves, windows, newestShard,
-// closedTSCache and lockQueues each have a mutex for their own fields.
+// of lanes, and Latches.mu guards one lane's latches and ready writes. Every other mutex guards only the data of the
+// type that declares it.
 //
 // To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the

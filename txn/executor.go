@@ -24,8 +24,7 @@ import (
 type Evaluation struct {
 	Descriptor *internalpb.Descriptor
 	Term       uint64
-	// FullDisks are the stores without disk space for new data of the range. If there are any, the range refuses new
-	// data.
+	// FullDisks lists the range's stores whose disks are full. If there are any, the range refuses new data.
 	FullDisks []proto.StoreID
 	// SafePoint is a committed safe point of the range. It is at least as high as the safe point in any view that was
 	// taken before Begin was called (I7).
@@ -53,8 +52,9 @@ type Engine interface {
 	// *rpcerr.ThrottledError mean that it had no effect, *rpcerr.AmbiguousError that the outcome is unknown. Propose
 	// always returns in bounded time.
 	//
-	// After an AmbiguousError, no command may be answered without this one's effect while it can still be applied. So
-	// Begin must fail until the outcome is decided; on a stopping store, it is enough that Confirm and Propose fail.
+	// After an AmbiguousError, cmd may still be applied, but its latches are released. Later commands could miss its
+	// effect, so Begin must fail until the outcome of cmd is decided. On a stopping store, it is enough that Confirm
+	// and Propose fail.
 	Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error
 }
 
@@ -70,11 +70,11 @@ type Config struct {
 	Oracle Oracle
 	// SealerFor returns the sealer with the tenant's keys. The executor returns its errors unchanged.
 	SealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
-	// Recover is called when a command has met an intent. If the time limit of the intent's transaction has passed,
+	// Recover is called when a command has met an intent. If the time limit of the intent's transaction has expired,
 	// Recover starts to commit or abort the transaction. It does not wait for the outcome.
 	Recover func(ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError)
-	// Push reports whether the transaction of an intent is certain not to commit at or below a timestamp. If Push is nil,
-	// reads wait for large transactions as for all others.
+	// Push reports whether the transaction of an intent is certain not to commit at or below the given timestamp. If
+	// Push is nil, reads wait for the intents of large transactions as they do for any other intent.
 	Push func(ctx context.Context, t proto.TenantID, locked *mvcc.LockedError, at proto.Timestamp) bool
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
@@ -86,8 +86,8 @@ type Config struct {
 	// reqid.WindowWithin). Default 15 min; must be the same on all nodes.
 	History time.Duration
 	// LatchWaitersMax limits the commands of one tenant on one range that wait for latches. Their total number of spans
-	// is limited to 256 times LatchWaitersMax. Further commands are refused with *rpcerr.ThrottledError. The same
-	// number limits the waiters for one advisory lock. Default 4096, at least 1.
+	// is limited to 256 times LatchWaitersMax. Further commands are refused with *rpcerr.ThrottledError.
+	// LatchWaitersMax also limits the waiters for one advisory lock. Default 4096, at least 1.
 	LatchWaitersMax int
 	// WindowBytes is the size of the cache of recent record and request ids, which is used to detect retries
 	// (mvcc.Window). Default 256 MiB. An evicted window is read again when it is needed.
@@ -133,15 +133,15 @@ type Executor struct {
 	cfg           Config
 	requestWindow reqid.Window // accepted ages of request ids; derived from cfg.History
 
-	maxSeenTS  atomic.Uint64  // the greatest timestamp that this executor got from the oracle
-	groups     atomic.Int32   // groups in flight, in all lanes
-	runners    sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
-	windows    windows
-	waves      waves
-	newest     *newestCache
-	locks      lockQueues
-	advisory   advisory
-	heartbeats heartbeats
+	maxSeenTS      atomic.Uint64  // the greatest timestamp that this executor got from the oracle
+	groupsInFlight atomic.Int32   // in all lanes
+	runners        sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
+	windows        windows
+	waves          waves
+	newest         *newestCache
+	locks          lockQueues
+	advisory       advisory
+	heartbeats     heartbeats
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	evalSlots        *wait.Turns[slotPoolID]
 	closedTimestamps closedTSCache
@@ -186,7 +186,9 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {
-			// Start recovery here unless a later attempt will wait for the intent, as a prewrite does for an ordinary one.
+			// Recovery normally starts while a command waits for the intent. A refused prewrite is sent again and then
+			// waits. But a read with NoWait, or a command that met a lock-only intent, may never wait, so start
+			// recovery here.
 			if locked.LockOnly || c.Kind == mvcc.KindSnapshot {
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
@@ -195,7 +197,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		resp, err = c.retry(ctx, locked)
 	}
 	if c.Settles && err == nil {
-		e.locks.wakeNext(cmd, false) // handOver has already woken waiting prewrites
+		e.locks.wakeNext(cmd, false) // wakePrewrites has already woken the prewrites
 	}
 	return resp, err
 }
@@ -251,7 +253,8 @@ func (c *command) timestamps(ctx context.Context, count int) (first proto.Timest
 	}
 }
 
-// If a removal of idle lanes leaves n lanes, the next removal happens when there are 2n+laneSweepSlack lanes.
+// laneSweepSlack spaces out the removals of idle lanes. If one removal leaves n lanes, the next happens when there are
+// 2n+laneSweepSlack lanes.
 const laneSweepSlack = 64
 
 // lane returns a tenant's lane on a range. The caller must call releaseLane afterwards.
@@ -271,6 +274,7 @@ func (e *Executor) lane(id laneID) *lane {
 	return l
 }
 
+// releaseLane undoes the given number of calls of Executor.lane. A lane without users may be removed.
 func (e *Executor) releaseLane(l *lane, users int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -292,8 +296,8 @@ type command struct {
 	readTS       proto.Timestamp
 	waitTimeouts int // number of timed-out waits for an intent; sets the backoff
 	// intentCutoff is a timestamp that a read of the newest state takes when it first meets an intent. The read ignores
-	// intents written after that (mvcc.Env.IntentCutoff), so that a read of many busy streams cannot starve. A Get sets
-	// intentCutoff only if it needs a timestamp for Config.Push.
+	// intents written after that (mvcc.Env.IntentCutoff), so that a read of many busy streams cannot starve. A Get
+	// reads only one key, so it sets intentCutoff only when it needs a timestamp for Config.Push.
 	intentCutoff proto.Timestamp
 	pushed       []proto.Timestamp // transactions whose intents the read ignores (mvcc.Env.Pushed)
 }
@@ -302,14 +306,14 @@ type command struct {
 // term. A command calls begin again after taking a view or a cached version, so that it notices any split or change of
 // leader that happened in between.
 func (c *command) begin(ctx context.Context, term uint64) error {
-	at, err := c.e.cfg.Engine.Begin(ctx, c.Range)
+	state, err := c.e.cfg.Engine.Begin(ctx, c.Range)
 	if err != nil {
 		return err
 	}
-	if term != 0 && at.Term != term {
+	if term != 0 && state.Term != term {
 		return c.notLeader()
 	}
-	c.state = at
+	c.state = state
 	return nil
 }
 
@@ -337,43 +341,18 @@ func (c *command) staleEpochError() error {
 	return &rpcerr.StaleEpochError{StaleEpoch: info}
 }
 
-// read evaluates a read on a fresh view, or on the cached version of its key.
-func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response, error) {
-	var res *mvcc.Result
-	evaluate := func(view storage.View) (err error) {
-		if err = c.checkEpoch(); err == nil {
-			res, err = c.evaluate(view, now)
-		}
-		return err
-	}
-	var err error
-	if c.cachedVersion = c.e.newest.find(c); c.cachedVersion.At == 0 {
-		err = c.withView(ctx, evaluate)
-	} else if err = c.begin(ctx, c.state.Term); err == nil {
-		err = evaluate(nil)
-	}
-	if err != nil {
-		return nil, err
-	}
-	// A read with intentCutoff set may have skipped an intent, so its result is not cached.
-	if c.cachedVersion.At == 0 && res.Newest.At != 0 && c.intentCutoff == 0 {
-		c.e.newest.put(c, res.Newest)
-	}
-	return res.Response, nil
-}
-
 // withView calls f with a fresh view. Unless the command is a PointRead, it first waits for one of the tenant's
 // evaluation slots. It closes the view even if f panics.
 func (c *command) withView(ctx context.Context, f func(view storage.View) error) (err error) {
 	if !c.PointRead {
-		u := slotPoolID{c.Tenant, c.Kind == mvcc.KindWrite}
-		if err := c.e.evalSlots.Acquire(ctx, u); err != nil {
+		pool := slotPoolID{c.Tenant, c.Kind == mvcc.KindWrite}
+		if err := c.e.evalSlots.Acquire(ctx, pool); err != nil {
 			return fmt.Errorf("wait for other commands of the tenant: %w", err)
 		}
-		defer c.e.evalSlots.Release(u)
+		defer c.e.evalSlots.Release(pool)
 	}
-	// Reading a view may block on the disk. If ctx comes from package pipe, calling Done tells that package that this
-	// handler may block (see pipe.Handler). For any other ctx, the call has no effect.
+	// Reading a view may block on the disk. Package pipe, which serves requests, treats a call of Done on its contexts
+	// as a signal that the handler may block (see pipe.Handler). For any other ctx, the call has no effect.
 	_ = ctx.Done()
 	view := c.e.cfg.Engine.NewView()
 	defer func() {
@@ -390,9 +369,9 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 	return f(view)
 }
 
-// evaluate evaluates the command on r. c.state must be the state of the range in r. A write takes the windows
-// (mvcc.Window, the recent ids) of its streams or its key out of the cache, and puts them back afterwards. If the
-// evaluation panics, the windows are dropped.
+// evaluate evaluates the command on r, with now as mvcc.Env.Now. c.state must be the state of the range in r. A write
+// takes the windows (mvcc.Window, the recent ids) of its streams or its key out of the cache, and puts them back
+// afterwards. If the evaluation panics, the windows are dropped.
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
@@ -422,79 +401,4 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		err = c.staleEpochError()
 	}
 	return res, err
-}
-
-// readLatest reads the newest state. If the value has an expiry, readLatest takes a timestamp, waits for writers again,
-// and takes a new view. The old view could miss a write that replaced the value before it expired, and the read would
-// then wrongly report the key as absent.
-func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
-	now := proto.Timestamp(0)
-	for {
-		if err := c.awaitWriters(ctx); err != nil {
-			return nil, err
-		}
-		if err := c.confirm(ctx); err != nil {
-			return nil, err
-		}
-		resp, err := c.read(ctx, now)
-		if errors.Is(err, mvcc.ErrNeedTimestamp) && now == 0 {
-			if now, err = c.timestamps(ctx, 1); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		return resp, err
-	}
-}
-
-// awaitWriters waits for the writes in the command's spans that may already have a timestamp (I3, I12). Such a write
-// holds its latches until it is applied. All other writes will get a timestamp above those handed out so far.
-func (c *command) awaitWriters(ctx context.Context) error {
-	if c.e.groups.Load() == 0 { // only groups in flight have timestamps
-		return nil
-	}
-	l := c.e.lane(laneID{c.Range, c.Tenant})
-	defer c.e.releaseLane(l, 1)
-	return l.Wait(ctx, c.Spans)
-}
-
-// confirm returns nil if this store has applied all entries that were committed before the call.
-func (c *command) confirm(ctx context.Context) error {
-	return c.e.cfg.Engine.Confirm(ctx, c.Range, c.state.Term)
-}
-
-// readAt reads the state at a timestamp: a fresh one, or the caller's.
-func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
-	if c.readTS == 0 {
-		var err error
-		if c.readTS, err = c.readTimestamp(ctx); err != nil {
-			return nil, err
-		}
-	}
-	if err := c.awaitWriters(ctx); err != nil {
-		return nil, err
-	}
-	if err := c.confirm(ctx); err != nil {
-		return nil, err
-	}
-	return c.read(ctx, c.readTS)
-}
-
-// readTimestamp returns the timestamp to read at. It refuses a timestamp that the oracle has not reached yet.
-func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
-	at := c.ReadAt
-	if c.HasTimestamp || at != 0 && at <= c.e.maxSeenTS.Load() {
-		return proto.Timestamp(at), nil
-	}
-	fresh, err := c.timestamps(ctx, 1)
-	if err != nil {
-		return 0, err
-	}
-	if at == 0 {
-		return fresh, nil
-	}
-	if at > uint64(fresh) {
-		return 0, rpcerr.Invalid("at", "lies in the future")
-	}
-	return proto.Timestamp(at), nil
 }

@@ -19,8 +19,8 @@ import (
 const (
 	// closedTSEntriesMax limits the number of cached closed timestamps. The cache is cleared when it is full.
 	closedTSEntriesMax = 1 << 15
-	// catchUpMax limits how long reads wait for the local replica to apply the log index of a closed timestamp. It is
-	// measured from the time at which the closed timestamp was requested.
+	// catchUpMax limits how long reads wait for the local replica to apply the log index of a closed timestamp. The
+	// wait counts from closedTS.requestedAt.
 	catchUpMax = 200 * time.Millisecond
 )
 
@@ -97,39 +97,41 @@ func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error
 // closedTimestamp returns a closed timestamp that is new enough for the read. If none is known, it asks the leader.
 // Concurrent reads share one request to the leader.
 func (c *command) closedTimestamp(ctx context.Context) (closedTS, error) {
-	f, began := &c.e.closedTimestamps, c.e.cfg.Clock()
+	cache, began := &c.e.closedTimestamps, c.e.cfg.Clock()
 	for {
-		f.mu.Lock()
-		k := f.entryLocked(closedTSKey{laneID{c.Range, c.Tenant}, c.Epoch})
-		known, asking := k.newest, k.requestDone
-		enough := c.coveredBy(known) && (c.ReadAt != 0 || began-known.requestedAt < c.ageMax())
-		if !enough && asking == nil {
-			k.requestDone = make(chan struct{})
+		cache.mu.Lock()
+		entry := cache.entryLocked(closedTSKey{laneID{c.Range, c.Tenant}, c.Epoch})
+		known, pending := entry.newest, entry.requestDone
+		usable := c.coveredBy(known) && (c.ReadAt != 0 || began-known.requestedAt < c.ageMax())
+		if !usable && pending == nil {
+			entry.requestDone = make(chan struct{})
 		}
-		f.mu.Unlock()
-		if enough {
+		cache.mu.Unlock()
+		if usable {
 			return known, nil
 		}
-		if asking == nil {
-			return c.askLeader(ctx, k, known)
+		if pending == nil {
+			return c.askLeader(ctx, entry, known)
 		}
-		if err := c.e.cfg.Wait.Await(ctx, asking); err != nil {
+		if err := c.e.cfg.Wait.Await(ctx, pending); err != nil {
 			return closedTS{}, err
 		}
 	}
 }
 
-func (f *closedTSCache) entryLocked(id closedTSKey) *closedTSEntry {
-	if f.entries[id] == nil {
-		if f.entries == nil || len(f.entries) >= closedTSEntriesMax {
-			f.entries = make(map[closedTSKey]*closedTSEntry)
+// entryLocked returns the entry for key, and creates it if necessary.
+func (c *closedTSCache) entryLocked(key closedTSKey) *closedTSEntry {
+	if c.entries[key] == nil {
+		if c.entries == nil || len(c.entries) >= closedTSEntriesMax {
+			c.entries = make(map[closedTSKey]*closedTSEntry)
 		}
-		f.entries[id] = &closedTSEntry{}
+		c.entries[key] = &closedTSEntry{}
 	}
-	return f.entries[id]
+	return c.entries[key]
 }
 
-// coveredBy reports whether cl is at or above both the read timestamp and the caller's minimum (FollowerRead.MinAt).
+// coveredBy reports whether the closed timestamp cl is at or above both the read timestamp and the caller's minimum
+// (FollowerRead.MinAt).
 func (c *command) coveredBy(cl closedTS) bool {
 	return cl.at != 0 && uint64(cl.at) >= max(c.ReadAt, c.Follower.MinAt)
 }
@@ -141,18 +143,18 @@ func (c *command) ageMax() time.Duration {
 	return min(time.Duration(c.Follower.MaxStalenessMs)*time.Millisecond, c.e.cfg.History/2) * 4 / 5
 }
 
-// askLeader asks the leader to close a fresh timestamp, and stores the result in k. The caller must have set
-// k.requestDone. The parameter known is the previous closed timestamp. If the replica has not applied even that
-// timestamp's index in time, askLeader fails without asking the leader. So reads on a lagging replica fail fast,
-// instead of each waiting for catchUpMax.
+// askLeader asks the leader to close a fresh timestamp, and stores the result in entry. The caller must have set
+// entry.requestDone. The parameter known is the previous closed timestamp. If the replica has not applied the index of
+// known within catchUpMax, askLeader fails without asking the leader. So reads on a lagging replica fail fast, instead
+// of each waiting for catchUpMax.
 func (c *command) askLeader(
-	ctx context.Context, k *closedTSEntry, known closedTS,
+	ctx context.Context, entry *closedTSEntry, known closedTS,
 ) (closedTS, error) {
 	defer func() {
 		c.e.closedTimestamps.mu.Lock()
 		defer c.e.closedTimestamps.mu.Unlock()
-		close(k.requestDone)
-		k.newest, k.requestDone = known, nil // known is the leader's answer if one was accepted
+		close(entry.requestDone)
+		entry.newest, entry.requestDone = known, nil // the code below may have updated known
 	}()
 	if err := c.whenApplied(ctx, known, func(storage.View) error { return nil }); err != nil {
 		return closedTS{}, err
@@ -168,11 +170,11 @@ func (c *command) askLeader(
 	if err != nil {
 		return closedTS{}, err
 	}
-	a, d := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), c.state.Descriptor
-	if !bytes.Equal(a.GetStart(), d.GetStart()) || !bytes.Equal(a.GetEnd(), d.GetEnd()) {
+	got, desc := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), c.state.Descriptor
+	if !bytes.Equal(got.GetStart(), desc.GetStart()) || !bytes.Equal(got.GetEnd(), desc.GetEnd()) {
 		return closedTS{}, errBehind // the range was split, so the index may refer to another range's log
 	}
-	known = closedTS{at: proto.Timestamp(a.GetAt()), index: a.GetIndex(), requestedAt: asked}
+	known = closedTS{at: proto.Timestamp(got.GetAt()), index: got.GetIndex(), requestedAt: asked}
 	if !c.coveredBy(known) {
 		return closedTS{}, errBehind
 	}

@@ -7,9 +7,10 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// heartbeatKeepMillis is the interval between cleanups of heartbeats.deadlines. keepAlive has no clock, so it uses the
-// new heartbeat's deadline minus heartbeatKeepMillis as the cutoff. No heartbeat extends a time limit that far into the
-// future, so the cutoff lies in the past, and only expired deadlines are removed.
+// heartbeatKeepMillis is the interval between cleanups of heartbeats.deadlines. A cleanup must remove only expired
+// deadlines, but keepAlive has no clock. So it derives a cutoff from the newest heartbeat: that heartbeat's deadline
+// minus heartbeatKeepMillis. The cutoff lies in the past, because a deadline is always less than heartbeatKeepMillis in
+// the future.
 const heartbeatKeepMillis = 10_000
 
 // heartbeats records how far transactions have extended their time limits. It covers the transactions whose primary key
@@ -26,8 +27,8 @@ type heartbeats struct {
 func (h *heartbeats) keepAlive(r *internalpb.KeepAliveRequest) *internalpb.KeepAliveResponse {
 	h.Lock()
 	defer h.Unlock()
-	if old := r.UntilMs - heartbeatKeepMillis; old > h.sweptAt {
-		maps.DeleteFunc(h.deadlines, func(_ uint64, until int64) bool { return until < old })
+	if cutoff := r.UntilMs - heartbeatKeepMillis; cutoff > h.sweptAt {
+		maps.DeleteFunc(h.deadlines, func(_ uint64, until int64) bool { return until < cutoff })
 		h.sweptAt = r.UntilMs
 	}
 	if r.UntilMs > h.deadlines[r.Start] {

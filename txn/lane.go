@@ -10,7 +10,7 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// The limits of a group of writes that become one log entry. A larger write is a group by itself.
+// The limits of a group of writes that become one log entry. A write above groupBytesMax is a group by itself.
 const (
 	groupBytesMax  = 1 << 20 // total write.bytes
 	groupWritesMax = 512
@@ -30,12 +30,12 @@ type write struct {
 	state    atomic.Int32  // writeWaiting, then writeTaken (group.evaluate) or writeDropped
 	ownEntry bool          // the write needs a log entry of its own
 	done     chan struct{} // closed when the outcome is known
-	// held is true while the write waits for a wave (wave.go). It then starts no group, but joins a group that another
-	// write starts. Guarded by Latches.mu.
-	held bool
+	// awaitsWave is true while the write waits for a wave (wave.go). Such a write does not start a group, but may join
+	// a group that another write starts. Guarded by Latches.mu.
+	awaitsWave bool
 
-	callers int  // number of callers that wait for the outcome; guarded by lane.attempts
-	ended   bool // done is closed; guarded by lane.attempts
+	callers  int  // number of callers that wait for the outcome; guarded by lane.attempts
+	answered bool // done is closed; guarded by lane.attempts
 
 	// The outcome, set before done is closed.
 	resp     *mvcc.Response
@@ -86,7 +86,7 @@ type group struct {
 	writes   []*write
 	guards   []*Guard // guards of the writes, and of dropped writes that joined them (Latches.Abandon)
 	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups
-	chain    bool     // some of the writes touch the same keys
+	overlaps bool     // some writes depend on earlier writes of the group
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
 }
@@ -97,7 +97,8 @@ type group struct {
 func (l *lane) nextGroup() *group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.allHeldLocked() || l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
+	if l.allAwaitWaveLocked() || l.evaluating.Load() ||
+		l.groups >= groupsMax || l.bytes >= groupBytesMax {
 		return nil
 	}
 	if w := l.ready[0]; w.ownEntry {
@@ -123,7 +124,7 @@ func (l *lane) nextGroup() *group {
 	if l.mu.waiters > 0 {
 		g.guards = l.joinLocked(g.guards, add)
 	}
-	g.chain = len(g.writes) > ready
+	g.overlaps = len(g.writes) > ready
 	if invariant.Costly {
 		g.checkLatches()
 	}

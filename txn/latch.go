@@ -36,19 +36,19 @@ type Latches struct {
 // point is one key with a latch on it.
 type point struct {
 	key     []byte
-	writer  *Guard              // the newest writer, waiting or not
-	holder  *Guard              // the newest writer that holds the latch
-	readers map[*Guard]struct{} // readers that came after writer, waiting or not
+	writer  *Guard              // the newest guard that writes the key, waiting or not
+	holder  *Guard              // the newest guard that holds the write latch
+	readers map[*Guard]struct{} // guards that read the key and came after writer, waiting or not
 }
 
 // Guard is a command's place in the order of the latches. A guard waits until all conflicting guards that came before
-// it are released. Then its turn has come: it holds its latches until it is released. Its fields are guarded by the
-// mutex of its Latches. Guard.write no longer changes once the guard holds its latches.
+// it are released. Then its turn has come, that is, it is granted its latches, and holds them until it is released.
+// Latches.mu protects the fields. Guard.write no longer changes once the guard holds its latches.
 type Guard struct {
-	spans    []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
-	writes   int         // number of written spans; they come first in spans
-	points   []*point    // points[i] is the latch of spans[i]; nil for a multi-key span
-	multiKey bool        // some of its spans cover more than one key
+	spans      []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
+	writeSpans int         // number of written spans; they come first in spans
+	points     []*point    // points[i] is the latch of spans[i]; nil for a multi-key span
+	multiKey   bool        // some of its spans cover more than one key
 	// onGranted is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a
 	// group or was abandoned.
 	onGranted       func()
@@ -62,7 +62,7 @@ type Guard struct {
 	released        chan struct{} // closed on release; nil until a caller of Wait needs it
 }
 
-// newLatches returns latches for at most waitersMax waiting commands. Further ones are refused with
+// newLatches returns latches on which at most waitersMax commands may wait. Further commands are refused with
 // *rpcerr.ThrottledError.
 func newLatches(waitersMax int, w wait.Scheduler) *Latches {
 	l := &Latches{waitersMax: waitersMax, wait: w}
@@ -70,9 +70,9 @@ func newLatches(waitersMax int, w wait.Scheduler) *Latches {
 	return l
 }
 
-// waiterSpans is the average number of spans allowed per waiting command. It bounds memory: even an abandoned command
-// retains about 100 bytes per written key until its turn comes.
-const waiterSpans = 256
+// spansPerWaiter is the average number of spans allowed per waiting command. It bounds memory: even an abandoned
+// command retains about 100 bytes per written key until its turn comes.
+const spansPerWaiter = 256
 
 // throttledRetry is the time after which a refused caller may retry.
 const throttledRetry = 20 * time.Millisecond
@@ -81,13 +81,13 @@ const throttledRetry = 20 * time.Millisecond
 // caller must release the guard after its turn, or call Abandon while the guard still waits. Enter fails with
 // *rpcerr.ThrottledError if the guard would have to wait and too many commands wait already.
 func (l *Latches) Enter(g *Guard) error {
-	for g.writes < len(g.spans) && g.spans[g.writes].Write {
-		g.writes++
+	for g.writeSpans < len(g.spans) && g.spans[g.writeSpans].Write {
+		g.writeSpans++
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.fullLocked(len(g.spans)) && l.blockedLocked(g.spans) {
-		return errFull()
+		return errTooManyWaiters()
 	}
 	l.enterLocked(g)
 	if g.blockers == 0 {
@@ -105,7 +105,7 @@ func (l *Latches) Enter(g *Guard) error {
 // waiting guard may have any number of spans.
 func (l *Latches) fullLocked(spans int) bool {
 	return l.mu.waiters >= l.waitersMax ||
-		l.mu.waitingSpans > 0 && l.mu.waitingSpans+spans > l.waitersMax*waiterSpans
+		l.mu.waitingSpans > 0 && l.mu.waitingSpans+spans > l.waitersMax*spansPerWaiter
 }
 
 // endWaitLocked updates the counts when a guard stops waiting.
@@ -128,9 +128,9 @@ func (l *Latches) Abandon(g *Guard) bool {
 	}
 	fault.Reached("latch-abandoned")
 	g.abandoned, g.onGranted, g.write = true, nil, nil
-	l.leavePointsLocked(g, g.writes)
-	l.mu.waitingSpans -= len(g.spans) - g.writes
-	g.spans, g.points = slices.Clone(g.spans[:g.writes]), slices.Clone(g.points[:g.writes])
+	l.leavePointsLocked(g, g.writeSpans)
+	l.mu.waitingSpans -= len(g.spans) - g.writeSpans
+	g.spans, g.points = slices.Clone(g.spans[:g.writeSpans]), slices.Clone(g.points[:g.writeSpans])
 	return true
 }
 
@@ -140,26 +140,27 @@ func (l *Latches) Abandon(g *Guard) bool {
 // group has no room for it.
 func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 	var touched []*Guard
-	first := len(group)
+	firstAdded := len(group)
 	for i := 0; i < len(group); i++ {
-		for _, b := range group[i].dependents {
-			touched = append(touched, b)
-			if b.blockersInGroup++; b.blockersInGroup < b.blockers || b.write == nil && !b.abandoned {
+		for _, dep := range group[i].dependents {
+			touched = append(touched, dep)
+			dep.blockersInGroup++
+			if dep.blockersInGroup < dep.blockers || dep.write == nil && !dep.abandoned {
 				continue
 			}
-			if b.abandoned || add(b.write) {
-				b.held = true
-				group = append(group, b)
+			if dep.abandoned || add(dep.write) {
+				dep.held = true
+				group = append(group, dep)
 			}
 		}
 	}
-	for _, b := range touched {
-		b.blockersInGroup = 0
+	for _, dep := range touched {
+		dep.blockersInGroup = 0
 	}
 	for _, g := range group {
-		g.dependents = slices.DeleteFunc(g.dependents, func(b *Guard) bool { return b.held })
+		g.dependents = slices.DeleteFunc(g.dependents, func(dep *Guard) bool { return dep.held })
 	}
-	for _, g := range group[first:] {
+	for _, g := range group[firstAdded:] {
 		g.blockers = 0
 		l.endWaitLocked(g)
 		l.holdLocked(g)
@@ -178,7 +179,7 @@ func (l *Latches) Wait(ctx context.Context, spans []mvcc.Span) error {
 	}
 	if l.mu.waiters >= l.waitersMax {
 		l.mu.Unlock()
-		return errFull()
+		return errTooManyWaiters()
 	}
 	l.mu.waiters++
 	l.mu.Unlock()
@@ -199,7 +200,7 @@ func (l *Latches) stopWaiting() {
 	l.mu.waiters--
 }
 
-func errFull() error {
+func errTooManyWaiters() error {
 	return rpcerr.Throttled("too many commands wait for the same keys", throttledRetry)
 }
 
@@ -207,27 +208,27 @@ func errFull() error {
 // writer is released. For a multi-key span, it binary-searches the spans of each holder instead of visiting every
 // latched key, because a single Commit may latch 100,000 keys.
 func (l *Latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
-	add := func(o *Guard) {
-		if o.released == nil {
-			o.released = make(chan struct{})
+	add := func(writer *Guard) {
+		if writer.released == nil {
+			writer.released = make(chan struct{})
 		}
-		if n := len(releases); n == 0 || releases[n-1] != o.released {
-			releases = append(releases, o.released)
+		if n := len(releases); n == 0 || releases[n-1] != writer.released {
+			releases = append(releases, writer.released)
 		}
 	}
 	for _, s := range spans {
 		if !isPoint(s) {
-			for _, o := range l.mu.holders {
-				if o.writesIn(s) {
-					add(o)
+			for _, writer := range l.mu.holders {
+				if writer.writesIn(s) {
+					add(writer)
 				}
 			}
 		} else if p, ok := l.mu.points.Get(&point{key: s.Start}); ok && p.holder != nil {
 			add(p.holder)
 		}
-		for _, o := range l.mu.multiKey {
-			if o.held && o.conflicts(s) {
-				add(o)
+		for _, writer := range l.mu.multiKey {
+			if writer.held && writer.conflicts(s) {
+				add(writer)
 			}
 		}
 	}
@@ -273,6 +274,7 @@ func (l *Latches) enterLocked(g *Guard) {
 	}
 }
 
+// enterPointLocked queues g for the latch on the single key in s, and returns that latch.
 func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
 	p := &point{key: s.Start}
 	if latched, ok := l.mu.points.Get(p); ok {
@@ -330,13 +332,13 @@ func (g *Guard) conflicts(s mvcc.Span) bool {
 
 // writesIn reports whether one of the guard's written spans begins in s.
 func (g *Guard) writesIn(s mvcc.Span) bool {
-	i, _ := slices.BinarySearchFunc(g.spans[:g.writes], s.Start,
+	i, _ := slices.BinarySearchFunc(g.spans[:g.writeSpans], s.Start,
 		func(w mvcc.Span, start []byte) int { return bytes.Compare(w.Start, start) })
-	return i < g.writes && bytes.Compare(g.spans[i].Start, s.End) < 0
+	return i < g.writeSpans && bytes.Compare(g.spans[i].Start, s.End) < 0
 }
 
-// queueBehind makes g wait for o, unless it already does. g is the newest guard, so if it is in o.dependents, it is the
-// last element.
+// queueBehind makes g wait for o, unless it already does. Checking the last element of o.dependents is enough, because
+// g is the newest guard.
 func (g *Guard) queueBehind(o *Guard) {
 	if o == nil || o == g {
 		return
@@ -351,10 +353,10 @@ func (g *Guard) queueBehind(o *Guard) {
 // holdLocked gives the guard its latches, and makes it the holder of the keys that it writes.
 func (l *Latches) holdLocked(g *Guard) {
 	g.held = true
-	if g.writes == 0 {
+	if g.writeSpans == 0 {
 		return
 	}
-	for _, p := range g.points[:g.writes] {
+	for _, p := range g.points[:g.writeSpans] {
 		if p != nil {
 			p.holder = g
 		}
@@ -372,7 +374,7 @@ func (l *Latches) dropLocked(g *Guard) {
 	if g.released != nil {
 		close(g.released)
 	}
-	if g.writes == 0 {
+	if g.writeSpans == 0 {
 		return
 	}
 	n := len(l.mu.holders) - 1
@@ -382,21 +384,22 @@ func (l *Latches) dropLocked(g *Guard) {
 	l.mu.holders = l.mu.holders[:n]
 }
 
-// releaseLocked releases guards, each once. If that gives an abandoned guard its turn, that guard is released, too.
+// releaseLocked releases the guards, and grants latches to the guards that no longer have blockers. An abandoned guard
+// is released as soon as it is granted its latches.
 func (l *Latches) releaseLocked(guards []*Guard) {
 	for queue := slices.Clip(guards); len(queue) > 0; queue = queue[1:] {
 		done := queue[0]
 		l.dropLocked(done)
-		for _, b := range done.dependents {
-			if b.blockers--; b.blockers > 0 {
+		for _, dep := range done.dependents {
+			if dep.blockers--; dep.blockers > 0 {
 				continue
 			}
-			l.endWaitLocked(b)
-			l.holdLocked(b)
-			if b.abandoned {
-				queue = append(queue, b)
+			l.endWaitLocked(dep)
+			l.holdLocked(dep)
+			if dep.abandoned {
+				queue = append(queue, dep)
 			} else {
-				b.onGranted()
+				dep.onGranted()
 			}
 		}
 		done.dependents = nil

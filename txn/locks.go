@@ -26,11 +26,11 @@ const (
 	lockWaitMax = 400 * time.Millisecond
 )
 
-// handOverTime is the longest time for which handOver delays a write.
-const handOverTime = time.Millisecond
+// prewriteJoinTime is the longest time that a write waits for woken prewrites to join its group (wakePrewrites).
+const prewriteJoinTime = time.Millisecond
 
 // lockQueues holds a queue for each locked key, with the commands that wait for the key's intent to be removed (I10).
-// The queues only decide whose turn it is: the intents themselves protect the data.
+// The queues only decide which command runs next: the intents themselves protect the data.
 type lockQueues struct {
 	sync.Mutex
 	byKey map[string]queue // by replicated key; no queue is empty
@@ -41,15 +41,16 @@ type queue []*waiter
 
 // waiter is a command that has met an intent.
 type waiter struct {
-	// issuedMs is the time in the request id, so a request that is sent again gets its old place. It is 0 for reads and
-	// other commands without an id.
+	// issuedMs is the time in the request id. Queues are sorted by it, so a request that is sent again gets its old
+	// place. It is 0 for reads and other commands without an id.
 	issuedMs   int64
 	txnStart   proto.Timestamp // start timestamp of a prewrite's transaction; 0 for other commands
 	prewritten bool            // the prewrite has locked its keys; leave must not wake the queue
-	writes     bool            // the command is a write
+	isWrite    bool            // the command is a write
 	lastPushed proto.Timestamp // start timestamp of the last transaction passed to Config.Push
 	wake       chan struct{}   // signalled when the command should try again
-	// keys lists the keys for which the command is queued, in ascending order. It is currently blocked on the last key.
+	// keys lists the keys for which the command is queued, in ascending order. The command is currently blocked on the
+	// last of them.
 	keys []string
 	// timer limits the wait for the transaction whose start timestamp is blockerStart. It is not reset if the command
 	// wakes up and meets the same transaction again. Otherwise frequent wake-ups could postpone the timeout, and with
@@ -60,7 +61,8 @@ type waiter struct {
 }
 
 func newWaiter(c *mvcc.Command) *waiter {
-	w := &waiter{writes: c.Kind == mvcc.KindWrite, wake: make(chan struct{}, 1), stopTimer: func() {}}
+	w := &waiter{isWrite: c.Kind == mvcc.KindWrite,
+		wake: make(chan struct{}, 1), stopTimer: func() {}}
 	if r, ok := c.Message.(*internalpb.PrewriteRequest); ok {
 		w.issuedMs, w.txnStart = r.IssuedMs, proto.Timestamp(r.Start)
 	} else if c.RequestID != nil && *c.RequestID != nil {
@@ -97,16 +99,16 @@ func (l *lockQueues) MayLock(key []byte, start proto.Timestamp) bool {
 // must eventually call leave.
 //
 // A write stays in the queues of smaller keys, because otherwise it might never find several contended keys free at the
-// same time. It leaves the queues of greater keys, so that waits cannot form a cycle.
+// same time. It leaves the queues of greater keys, so that waits cannot form a cycle. A read leaves all other queues.
 func (l *lockQueues) enter(w *waiter, key string) (front bool) {
 	l.Lock()
 	defer l.Unlock()
-	keep, has := slices.BinarySearch(w.keys, key)
-	if has {
+	keep, queued := slices.BinarySearch(w.keys, key)
+	if queued {
 		l.leaveLocked(w, keep+1)
 		return slices.Contains(l.byKey[key].front(), w)
 	}
-	if !w.writes {
+	if !w.isWrite {
 		keep = 0
 	}
 	l.leaveLocked(w, keep)
@@ -137,8 +139,8 @@ func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 			continue
 		}
 		l.byKey[key] = q
-		// The front can gain a command only if w was a prewrite, or a prewrite is first now. If w has written its
-		// intents, the key is locked again, and waking the front is useless.
+		// Removing w brings a new command to the front (queue.front) only if w is a prewrite, or if a prewrite has
+		// become first. If w has written its intents, the key is locked again, so there is no reason to wake the front.
 		if !w.prewritten && (w.txnStart != 0 || q[0].txnStart != 0) && at < len(q.front()) {
 			q.wakeFront()
 		}
@@ -147,8 +149,8 @@ func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 }
 
 // wakeNext wakes the commands at the front of the queues for c's keys, where c is a command that removes intents. If
-// the parameter prewrites is true, it wakes only prewrites. Otherwise it wakes only other commands. It reports whether
-// it has woken any.
+// the parameter prewrites is true, wakeNext wakes only prewrites. Otherwise it wakes only the other kinds of commands.
+// It reports whether it has woken any.
 func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
@@ -161,12 +163,13 @@ func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 	return woken
 }
 
-// handOver is called for a write that removes intents, after it has entered its lane. It wakes the prewrites that are
-// next for these keys, and gives them handOverTime to enter the lane too. The prewrites then wait for the write's
-// latches, and so join its group. So one log entry passes a contended key from one transaction to the next.
-func (c *command) handOver(ctx context.Context, w *write) {
+// wakePrewrites wakes the prewrites that are first in the queues for w's keys. w must be a write that removes intents
+// and has already entered its lane. wakePrewrites then waits up to prewriteJoinTime, so that the prewrites can enter
+// the lane too. They queue for w's latches, and therefore join w's group. As a result, a single log entry passes a
+// contended key from one transaction to the next.
+func (c *command) wakePrewrites(ctx context.Context, w *write) {
 	if c.e.locks.wakeNext(c.Command, true) {
-		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, handOverTime)
+		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, prewriteJoinTime)
 		defer cancel()
 		_ = c.e.cfg.Wait.Await(ctx, w.done) // a woken prewrite normally starts the group meanwhile
 	}
@@ -199,9 +202,10 @@ func (c *command) retry(
 }
 
 // push reports whether a read may ignore the intents of a large transaction, because the transaction can only commit
-// after the read's timestamp. It does not ask twice in a row about the same transaction.
+// after the read's timestamp. push returns false without calling Config.Push if its previous call was about the same
+// transaction.
 func (c *command) push(ctx context.Context, w *waiter, locked *mvcc.LockedError) bool {
-	if w.writes || !locked.Large || w.lastPushed == locked.Start || c.e.cfg.Push == nil {
+	if w.isWrite || !locked.Large || w.lastPushed == locked.Start || c.e.cfg.Push == nil {
 		return false
 	}
 	w.lastPushed = locked.Start
@@ -223,8 +227,9 @@ func (c *command) await(ctx context.Context, w *waiter, locked *mvcc.LockedError
 		timeout = min(lockWaitMin<<c.waitTimeouts, timeout)
 	}
 	if w.timer == nil || w.blockerStart != locked.Start {
-		// A failed coordinator leaves many transactions. Once the command has had one timeout, it starts
-		// the recovery of each further transaction at once. Recover checks the time limit.
+		// A failed coordinator may leave many transactions behind. So after its first timeout, the command calls
+		// Recover as soon as it meets another transaction. That is safe, because Recover does nothing before the
+		// transaction's time limit.
 		if c.waitTimeouts > 0 && locked.Start != 0 && w.blockerStart != locked.Start {
 			c.e.cfg.Recover(ctx, c.Tenant, locked)
 		}
@@ -238,8 +243,8 @@ func (c *command) await(ctx context.Context, w *waiter, locked *mvcc.LockedError
 	w.timer = nil
 	// Start recovery even if the wait ended because ctx is done. If every caller had a deadline shorter than
 	// lockWaitMin, the transaction would otherwise never be recovered.
-	if locked.Start != 0 {
-		c.waitTimeouts = min(c.waitTimeouts+1, 10)
+	if locked.Start != 0 { // 0: there is no intent, only another command ahead in the queue
+		c.waitTimeouts = min(c.waitTimeouts+1, 10) // capped, as it is used as a shift count
 		c.e.cfg.Recover(ctx, c.Tenant, locked)
 	}
 	return ctx.Err()

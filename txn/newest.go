@@ -31,8 +31,8 @@ type newestCache struct {
 	// changes has the change counters, indexed by the hash of the key. The lower 32 bits of a counter are the number of
 	// changes in progress. The upper 32 bits grow whenever a change begins or ends, so values do not repeat.
 	changes [newestCounters]atomic.Uint64
-	// spans is a counter of the same form for span deletions, each of which invalidates the whole cache.
-	spans        atomic.Uint64
+	// spanChanges is a counter of the same form for span deletions, each of which invalidates the whole cache.
+	spanChanges  atomic.Uint64
 	shards       [newestShards]newestShard
 	hits, misses atomic.Uint64
 }
@@ -49,11 +49,11 @@ type newestEntry struct {
 	version mvcc.Version
 	id      proto.RangeID // the range from which the version was read
 	term    uint64        // the range's term at that time
-	spans   uint64        // newestCache.spans when the version was read
+	spans   uint64        // newestCache.spanChanges when the version was read
 }
 
-// counterSnapshot is a snapshot of a key's counter in newestCache.changes and of newestCache.spans. If two snapshots
-// are equal, no change of the key began or ended between them.
+// counterSnapshot is a snapshot of a key's counter in newestCache.changes and of newestCache.spanChanges. If two
+// snapshots are equal, no change of the key began or ended between them.
 type counterSnapshot struct{ key, spans uint64 }
 
 const (
@@ -78,7 +78,7 @@ func (n *newestCache) locate(key []byte) (*newestShard, *atomic.Uint64) {
 
 func (n *newestCache) counters(key []byte) counterSnapshot {
 	_, changes := n.locate(key)
-	return counterSnapshot{changes.Load(), n.spans.Load()}
+	return counterSnapshot{changes.Load(), n.spanChanges.Load()}
 }
 
 // find returns the cached version of the key that a Get reads. If no version was cached in the range's current term, it
@@ -91,7 +91,7 @@ func (n *newestCache) find(c *command) mvcc.Version {
 	s.mu.Lock()
 	e := s.byKey[string(c.Newest)]
 	s.mu.Unlock()
-	if e.id != c.Range || e.term != c.state.Term || e.spans != n.spans.Load() {
+	if e.id != c.Range || e.term != c.state.Term || e.spans != n.spanChanges.Load() {
 		n.misses.Add(1)
 		return mvcc.Version{}
 	}
@@ -99,11 +99,13 @@ func (n *newestCache) find(c *command) mvcc.Version {
 	return e.version
 }
 
-// put adds the version that a Get has read, unless the key may have changed since the Get began. If the cache is full,
-// it evicts arbitrary entries until the version fits.
+// put adds the version that a Get has read, unless the key may have changed since the Get began. It also skips a
+// version that would take more than an eighth of its shard. If the shard is full, put evicts arbitrary entries until
+// the version fits.
 func (n *newestCache) put(c *command, v mvcc.Version) {
 	s, _ := n.locate(c.Newest)
 	size := len(c.Newest) + len(v.Stored) + newestOverhead
+	// The lower 32 bits count the changes that were in progress when the Get began.
 	if uint32(c.cacheCounters.key) != 0 || uint32(c.cacheCounters.spans) != 0 || size > s.bytesMax/8 {
 		return
 	}
@@ -145,7 +147,7 @@ func (n *newestCache) beginChange(batch []byte) (ended func()) {
 		switch {
 		case space == keys.SpaceStreams: // not cached; a span deleted here covers no plain keys
 		case op.Kind == storage.OpDeleteRange:
-			begin(&n.spans)
+			begin(&n.spanChanges)
 		default:
 			s, changes := n.locate(key)
 			begin(changes)

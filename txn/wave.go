@@ -10,10 +10,10 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 )
 
-// The steps of multi-range transactions are small writes that are spread over many ranges. If each started at once, it
-// would need almost a log entry, a disk sync and several messages of its own. So on a busy store they start in waves:
-// while one wave is replicated, the tenant's next steps gather, and then start together in all lanes. They share log
-// entries within a range, and syncs and messages across ranges.
+// The steps of multi-range transactions (mvcc.Command.TxnStep) are small writes that are spread over many ranges. If
+// every step started immediately, most steps would need a log entry, a disk sync and several messages of their own. So
+// on a busy store they start in waves: while one wave is replicated, the tenant's next steps gather, and then start
+// together in all lanes. They share log entries within a range, and syncs and messages across ranges.
 
 const (
 	// busyGroups is the number of groups in flight at which a store counts as busy.
@@ -38,7 +38,7 @@ func (c *command) waitsForWave() bool {
 	if !c.TxnStep {
 		return false
 	}
-	if c.e.groups.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
+	if c.e.groupsInFlight.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
 		return true
 	}
 	// A large wave in flight also counts as busy, even if most of its groups have ended.
@@ -89,11 +89,12 @@ func (w *waves) take(tenant proto.TenantID) (lanes []*lane) {
 	return lanes
 }
 
-// runWave starts the held writes of the lanes. It returns when each lane's first group has ended, or after waveTimeMax.
+// runWave starts the writes that wait for a wave in the lanes. It returns when each lane's first group has ended, or
+// after waveTimeMax.
 func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 	var started []*write
 	for _, l := range lanes {
-		if first := l.releaseHeld(); first != nil {
+		if first := l.endWaveWait(); first != nil {
 			started = append(started, first)
 			e.startGroups(ctx, l)
 		}
@@ -105,26 +106,27 @@ func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 	}
 }
 
-// allHeldLocked reports whether all ready writes wait for a wave. It is also true if no write is ready.
-func (l *lane) allHeldLocked() bool {
-	return !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.held })
+// allAwaitWaveLocked reports whether all ready writes wait for a wave. It is also true if no write is ready.
+func (l *lane) allAwaitWaveLocked() bool {
+	return !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.awaitsWave })
 }
 
-// claimWave sets joinedWave if only a wave would start the lane's ready writes, and the lane has not joined one yet. It
-// reports whether it did. If so, the caller must call joinWave.
+// claimWave reports whether the caller must call joinWave for the lane. That is the case if the lane has ready writes,
+// all of them wait for a wave, and the lane has not joined a wave yet. claimWave then sets joinedWave, so that only one
+// caller gets true.
 func (l *lane) claimWave() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.joinedWave || len(l.ready) == 0 || !l.allHeldLocked() {
+	if l.joinedWave || len(l.ready) == 0 || !l.allAwaitWaveLocked() {
 		return false
 	}
 	l.joinedWave = true
 	return true
 }
 
-// releaseHeld allows all ready writes to start, and returns the first of them. It returns nil if they have
+// endWaveWait allows all ready writes to start, and returns the first of them. It returns nil if they have
 // already joined a group that another write started.
-func (l *lane) releaseHeld() (first *write) {
+func (l *lane) endWaveWait() (first *write) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.joinedWave = false
@@ -132,7 +134,7 @@ func (l *lane) releaseHeld() (first *write) {
 		return nil
 	}
 	for _, w := range l.ready {
-		w.held = false
+		w.awaitsWave = false
 	}
 	return l.ready[0]
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// windows is an LRU cache of mvcc.Window values, which hold the recent ids of a stream or a frequently written key. A
-// window is used by one evaluation at a time, because the evaluation must hold the latch on the stream or key.
+// windows is an LRU cache of mvcc.Window values, which hold the recent ids of a stream or a frequently written key.
+// Only one evaluation uses a window at a time, because the evaluation must hold the latch on the stream or key.
 type windows struct {
 	bytesMax int64
 
 	mu     sync.Mutex
 	byName map[string]*list.Element
-	byUse  list.List // of *keptWindow, the most recently used first
+	byUse  list.List // of *cachedWindow, the most recently used first
 	bytes  int64
 }
 
-type keptWindow struct {
+type cachedWindow struct {
 	name   string
 	window *mvcc.Window
 	bytes  int64
@@ -66,15 +66,15 @@ func (w *windows) put(name string, window *mvcc.Window) {
 	if e := w.byName[name]; e != nil { // during a split, two lanes may each have built a window
 		w.removeLocked(e)
 	}
-	k := &keptWindow{name, window, window.Bytes() + int64(len(name))}
+	k := &cachedWindow{name, window, window.Bytes() + int64(len(name))}
 	w.byName[name] = w.byUse.PushFront(k)
 	for w.bytes += k.bytes; w.bytes > w.bytesMax && w.byUse.Len() > 1; {
 		w.removeLocked(w.byUse.Back())
 	}
 }
 
-func (w *windows) removeLocked(e *list.Element) *keptWindow {
-	k := w.byUse.Remove(e).(*keptWindow)
+func (w *windows) removeLocked(e *list.Element) *cachedWindow {
+	k := w.byUse.Remove(e).(*cachedWindow)
 	delete(w.byName, k.name)
 	w.bytes -= k.bytes
 	return k

@@ -26,11 +26,11 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		return nil, err // the caller has given up and may already have sent a retry
 	}
 	// Writes of the system tenant are never grouped. The oracle persists its own state with such a write, which would
-	// deadlock if it were queued behind a group that is waiting for a timestamp. Nor are writes that fix their
-	// timestamp or term, because a group takes both from its first write.
+	// deadlock if it were queued behind a group that is waiting for a timestamp. A write that prescribes its timestamp
+	// or term is not grouped either, because a group takes both from its first write.
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
-	w.held = c.waitsForWave()
+	w.awaitsWave = c.waitsForWave()
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -50,7 +50,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		return nil, err
 	}
 	if c.Settles {
-		c.handOver(ctx, w)
+		c.wakePrewrites(ctx, w)
 	}
 	c.e.startGroups(context.WithoutCancel(ctx), l)
 	return l.outcome(ctx, w)
@@ -73,7 +73,8 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 	return w.resp, w.err
 }
 
-// startGroups starts as many groups as the lane's ready writes and limits allow, and leaves held writes to a wave.
+// startGroups starts as many groups as the lane's ready writes and limits allow. If the remaining writes all wait for a
+// wave, it adds the lane to the next wave.
 func (e *Executor) startGroups(ctx context.Context, l *lane) {
 	for g := l.nextGroup(); g != nil; g = l.nextGroup() {
 		e.runners.Add(1)
@@ -90,18 +91,18 @@ func (e *Executor) startGroups(ctx context.Context, l *lane) {
 // runGroup evaluates a group, proposes its writes, and reports the outcomes. The latches are held until the outcome of
 // the proposal is known (I5). The next group is evaluated while this one is replicated.
 func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
-	e.groups.Add(1)
+	e.groupsInFlight.Add(1)
 	cmd, err := g.evaluate(ctx)
 	if !g.ownEntry {
 		l.evaluating.Store(false)
 		e.startGroups(ctx, l)
 	}
 	if err == nil && cmd != nil {
-		ended := e.newest.beginChange(cmd.GetWrite().GetBatch())
+		endChange := e.newest.beginChange(cmd.GetWrite().GetBatch())
 		err = e.cfg.Engine.Propose(ctx, l.id.rangeID, cmd)
-		ended()
+		endChange()
 	}
-	e.groups.Add(-1)
+	e.groupsInFlight.Add(-1)
 	l.finish(g)
 	l.answer(err, g.writes...)
 	e.startGroups(ctx, l)
@@ -109,7 +110,8 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 }
 
 // evaluate evaluates the group's writes one after the other, each at its own timestamp, and returns one command with
-// all their changes, or nil if there are none. It takes any timestamps under all latches of the group (I2).
+// all their changes, or nil if there are none. The group holds all its latches while evaluate takes the timestamps
+// (I2).
 func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool { return !w.take() })
 	if len(g.writes) == 0 {
@@ -122,26 +124,25 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	ts := c.At
+	firstTS := c.At
 	needsTimestamp := func(w *write) bool { return !w.c.HasTimestamp }
-	if ts == 0 && slices.ContainsFunc(g.writes, needsTimestamp) {
-		if ts, err = c.timestamps(ctx, len(g.writes)); err != nil {
+	if firstTS == 0 && slices.ContainsFunc(g.writes, needsTimestamp) {
+		if firstTS, err = c.timestamps(ctx, len(g.writes)); err != nil {
 			return nil, err
 		}
 	}
 	var batch *storage.Batch
-	w := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
+	writeCmd := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		// The only writes that need no sealer are those that erase versions. Each has a log entry of its own, which
-		// takes the next number in the range's count of removals.
-		if c.NeedsNoSealer {
+		// Commands that remove versions are numbered (see mvcc.Walk). An erasure is always the only write of its group.
+		if c.Erases {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
 			}
-			w.Removal = state.Past.GetRemovals() + 1
+			writeCmd.Removal = state.Past.GetRemovals() + 1
 		}
-		batch, w.DeltaBytes, err = g.evaluateOn(view, c.state, ts)
+		batch, writeCmd.DeltaBytes, err = g.evaluateOn(view, c.state, firstTS)
 		return err
 	})
 	if err != nil {
@@ -150,10 +151,10 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	if batch.SizeBytes() == 0 {
 		return nil, g.confirm(ctx)
 	}
-	w.Batch = batch.Bytes()
+	writeCmd.Batch = batch.Bytes()
 	return &internalpb.Command{
 		EpochVersion: c.state.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.state.Term,
-		Kind: &internalpb.Command_Write{Write: w},
+		Kind: &internalpb.Command_Write{Write: writeCmd},
 	}, nil
 }
 
@@ -166,21 +167,21 @@ func (w *write) take() bool {
 	return taken
 }
 
-// evaluateOn returns one batch with the changes of all writes. A write that fails or panics does not affect the others.
-// delta is the resulting change of the range's size in bytes.
+// evaluateOn returns one batch with the changes of all writes. Write i gets the timestamp firstTS+i. A write that fails
+// or panics does not affect the others. delta is the resulting change of the range's size in bytes.
 func (g *group) evaluateOn(
-	view storage.Reader, at Evaluation, ts proto.Timestamp,
+	view storage.Reader, state Evaluation, firstTS proto.Timestamp,
 ) (batch *storage.Batch, delta int64, err error) {
 	batch = &storage.Batch{}
 	var overlay *storage.Overlay
-	if g.chain {
+	if g.overlaps {
 		fault.Reached("writes-in-a-chain")
 		overlay = storage.NewOverlay(view)
 		view = overlay
 	}
 	for i, w := range g.writes {
-		w.c.state = at
-		res := w.evaluate(view, ts+proto.Timestamp(i))
+		w.c.state = state
+		res := w.evaluate(view, firstTS+proto.Timestamp(i))
 		if res == nil {
 			continue
 		}
@@ -233,6 +234,7 @@ func (g *group) confirm(ctx context.Context) error {
 		if w.panicked != nil || !revealsState(w.err) {
 			continue
 		}
+		// One confirmation covers the whole group.
 		if err := w.c.confirm(ctx); err != nil {
 			return err
 		}
@@ -244,9 +246,9 @@ func (g *group) confirm(ctx context.Context) error {
 	return nil
 }
 
-// revealsState reports whether an evaluation that returned err tells the client something about the stored state. It
-// returns true for success, for errors that are not retried, and for a TailFullError, which only the client retries. It
-// returns false for all errors after which a node runs the command again, including a LockedError.
+// revealsState reports whether an evaluation that returned err gives the client information about the stored state.
+// That is true of success, of final errors, and of a TailFullError, which only the client retries. It is false of all
+// errors after which a node runs the command again, including a LockedError.
 func revealsState(err error) bool {
 	var locked *mvcc.LockedError
 	var full *rpcerr.TailFullError

@@ -1,0 +1,111 @@
+package txn
+
+import (
+	"context"
+	"errors"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// readLatest reads the newest state. If the value has an expiry, readLatest takes a timestamp, waits for writers again,
+// and takes a new view. The old view cannot be reused: a write may have replaced the value after that view was taken
+// but before the value expired. The read would then wrongly report the key as absent.
+func (c *command) readLatest(ctx context.Context) (*mvcc.Response, error) {
+	now := proto.Timestamp(0)
+	for {
+		if err := c.awaitWriters(ctx); err != nil {
+			return nil, err
+		}
+		if err := c.confirm(ctx); err != nil {
+			return nil, err
+		}
+		resp, err := c.read(ctx, now)
+		if errors.Is(err, mvcc.ErrNeedTimestamp) && now == 0 {
+			if now, err = c.timestamps(ctx, 1); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		return resp, err
+	}
+}
+
+// awaitWriters waits for the writes in the command's spans that may already have a timestamp (I3, I12). Such a write
+// holds its latches until it is applied. All other writes will get a timestamp above those handed out so far.
+func (c *command) awaitWriters(ctx context.Context) error {
+	if c.e.groupsInFlight.Load() == 0 { // only groups in flight have timestamps
+		return nil
+	}
+	l := c.e.lane(laneID{c.Range, c.Tenant})
+	defer c.e.releaseLane(l, 1)
+	return l.Wait(ctx, c.Spans)
+}
+
+// confirm returns nil if this store has applied all entries that were committed before the call.
+func (c *command) confirm(ctx context.Context) error {
+	return c.e.cfg.Engine.Confirm(ctx, c.Range, c.state.Term)
+}
+
+// readAt reads the state at a timestamp: a fresh one, or the caller's.
+func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
+	if c.readTS == 0 {
+		var err error
+		if c.readTS, err = c.readTimestamp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.awaitWriters(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.confirm(ctx); err != nil {
+		return nil, err
+	}
+	return c.read(ctx, c.readTS)
+}
+
+// readTimestamp returns the timestamp to read at. It refuses a timestamp that the oracle has not reached yet.
+func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
+	at := c.ReadAt
+	if c.HasTimestamp || at != 0 && at <= c.e.maxSeenTS.Load() {
+		return proto.Timestamp(at), nil
+	}
+	fresh, err := c.timestamps(ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	if at == 0 {
+		return fresh, nil
+	}
+	if at > uint64(fresh) {
+		return 0, rpcerr.Invalid("at", "lies in the future")
+	}
+	return proto.Timestamp(at), nil
+}
+
+// read evaluates a read on a fresh view, or on the cached version of its key. now becomes mvcc.Env.Now.
+func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response, error) {
+	var res *mvcc.Result
+	evaluate := func(view storage.View) (err error) {
+		if err = c.checkEpoch(); err == nil {
+			res, err = c.evaluate(view, now)
+		}
+		return err
+	}
+	var err error
+	if c.cachedVersion = c.e.newest.find(c); c.cachedVersion.At == 0 {
+		err = c.withView(ctx, evaluate)
+	} else if err = c.begin(ctx, c.state.Term); err == nil {
+		err = evaluate(nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// A read with intentCutoff set may have skipped an intent, so its result is not cached.
+	if c.cachedVersion.At == 0 && res.Newest.At != 0 && c.intentCutoff == 0 {
+		c.e.newest.put(c, res.Newest)
+	}
+	return res.Response, nil
+}
