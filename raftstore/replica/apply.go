@@ -18,10 +18,11 @@ import (
 // runApplies applies the committed entries in r.applyQueue: it adds their effects to the ApplyStep. It stops at a split
 // that must wait for the right-hand side's core, and when the replica is being removed.
 func (r *replica) runApplies() {
-	for len(r.applyQueue) > 0 && !r.preparing && r.tombstone == 0 && !r.expelled && r.c.fatal == nil {
+	for len(r.applyQueue) > 0 && !r.preparing && r.tombstone == 0 && !r.removalApplied &&
+		r.c.fatal == nil {
 		item := &r.applyQueue[0]
 		ack := applyAck{r: r}
-		for len(item.entries) > 0 && ack.split == nil && !r.expelled {
+		for len(item.entries) > 0 && ack.split == nil && !r.removalApplied {
 			if !r.applyEntry(item.entries[0], &ack) {
 				break
 			}
@@ -38,8 +39,8 @@ func (r *replica) runApplies() {
 	}
 }
 
-// flushApply adds the range's state to the batch that holds the effects of its entries (I1), and keeps ack until the
-// batch is in the engine.
+// flushApply adds the range's state to the batch that holds the effects of its entries (I1), and queues ack, which
+// Core.finishApply handles once the batch is in the engine.
 func (r *replica) flushApply(ack applyAck) {
 	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 {
 		return
@@ -57,9 +58,9 @@ func (r *replica) flushApply(ack applyAck) {
 // apply. The core stops before applying it, so a newer release can continue from the same disk.
 var ErrNewer = errors.New("a newer version of vipkv is needed")
 
-// applyEntry applies one entry. It returns false if the entry has to wait, or if the core has failed. The effects
-// depend only on the entry and r.state, so that all replicas stay identical. A release that changes these effects must
-// keep the old ones for ranges with an older state.ApplyVersion.
+// applyEntry applies one entry. It returns false if the entry is a split that has to wait (I6), or if the core has
+// failed. The effects depend only on the entry and r.state, so that all replicas stay identical. A release that changes
+// these effects must keep the old ones for ranges with an older state.ApplyVersion.
 func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	data := e.GetData()
 	cc := &raftpb.ConfChangeV2{}
@@ -104,9 +105,9 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	return true
 }
 
-// recordOutcome records the outcome of an entry's proposal, if the proposal is still pending in this process. A
-// matching proposal id is not enough, because ids start over after a restart and the log may hold entries from before
-// it. Such entries belong to earlier terms, so recordOutcome also compares the term.
+// recordOutcome adds the outcome of an entry's proposal to ack, if the proposal is still pending in this process. A
+// matching proposal id does not prove that, because ids start over after a restart, and the log may hold entries from
+// before the restart. Such entries belong to earlier terms, so recordOutcome also compares the term.
 func (r *replica) recordOutcome(e *raftpb.Entry, cmd *internalpb.Command, o Outcome, ack *applyAck) {
 	if cmd.ProposalId == 0 || cmd.ProposerStore != uint64(r.c.cfg.Store) ||
 		e.GetTerm() != r.currentTerm() {
@@ -147,8 +148,8 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 	if v := r.checkEpochAndTerm(e, cmd); v != Applied {
 		return v, ""
 	}
-	if w.Removal != 0 && !r.isNextRemoval(w.Removal) {
-		return QueueFull, reasonConcurrentRemoval
+	if w.Removal != 0 && !r.isNextVersionRemoval(w.Removal) {
+		return QueueFull, reasonVersionsRemoved
 	}
 	batch, err := storage.Decode(w.Batch)
 	if err != nil {
@@ -182,8 +183,8 @@ func (r *replica) applyCollect(
 	if err := r.checkDeletes(&batch); err != nil {
 		return Refused, err.Error()
 	}
-	if !r.isNextRemoval(g.Past.GetRemovals()) {
-		return QueueFull, reasonConcurrentRemoval
+	if !r.isNextVersionRemoval(g.Past.GetRemovals()) {
+		return QueueFull, reasonVersionsRemoved
 	}
 	if g.Past.GetSafePoint() < r.state.Past.GetSafePoint() {
 		return Refused, "the safe point would go back"
@@ -194,13 +195,15 @@ func (r *replica) applyCollect(
 	return Applied, ""
 }
 
-const reasonConcurrentRemoval = "another command has removed versions meanwhile"
+const reasonVersionsRemoved = "another command has removed versions meanwhile"
 
-// isNextRemoval reports whether a command that deletes versions is the next such command of the range. These commands
-// are numbered consecutively, and Past.Removals is the number of the last applied one. Any other number means that the
-// command was evaluated before an earlier one took effect, so its DeltaBytes may count versions that are already
-// deleted.
-func (r *replica) isNextRemoval(number uint64) bool { return number == r.state.Past.GetRemovals()+1 }
+// isNextVersionRemoval checks the sequence number of a command that deletes versions. A range numbers these commands
+// consecutively, and Past.Removals is the number of the last applied command. A command with any number but
+// Past.Removals+1 was evaluated before another deletion took effect. It must be rejected, because its DeltaBytes may
+// count versions that are already deleted.
+func (r *replica) isNextVersionRemoval(number uint64) bool {
+	return number == r.state.Past.GetRemovals()+1
+}
 
 // checkDeletes returns an error unless all operations in b are deletes in the range's span.
 func (r *replica) checkDeletes(b *storage.Batch) error {
@@ -247,7 +250,8 @@ func (r *replica) checkOps(b *storage.Batch, tenant proto.TenantID) error {
 	return nil
 }
 
-// applyChange applies one step of a membership change to the descriptor and to raft, and stores the result in o.
+// applyChange applies one step of a membership change to the descriptor and to raft, and stores the verdict and the new
+// descriptor in o.
 func (r *replica) applyChange(e *raftpb.Entry, cmd *internalpb.Command, ch *internalpb.ChangeReplicasCommand,
 	cc *raftpb.ConfChangeV2, o *Outcome) {
 	d := r.state.Desc
@@ -266,7 +270,7 @@ func (r *replica) applyChange(e *raftpb.Entry, cmd *internalpb.Command, ch *inte
 	if r.leads() {
 		fault.Sometimes("joint-leader-leaves", me == nil || me.Role == internalpb.ReplicaRole_LEARNER)
 	}
-	r.state.Desc, r.expelled = ch.After, me == nil
+	r.state.Desc, r.removalApplied = ch.After, me == nil
 	r.statusDirty = true
 	o.Descriptors = []*internalpb.Descriptor{ch.After}
 }

@@ -15,12 +15,14 @@ type Config struct {
 	Logger raft.Logger
 
 	// ElectionTicks is the time without a leader after which a follower that is not bound by a promise (I15) starts an
-	// election. After a failed election, raft waits a random time between one and two times as long. Default 10.
+	// election. After a failed election, raft waits a random time between ElectionTicks and twice ElectionTicks.
+	// Default 10.
 	ElectionTicks int
 	// HeartbeatTicks is the time between the heartbeats of a leader that is not idle. Default 2.
 	HeartbeatTicks int
 	// OverdueTicks is how long an entry that the other replicas have stored may be missing from this store's own disk.
-	// Then the entry is overdue, and a leader transfers leadership to a follower that has it. 0: no limit. Default 7.
+	// After that time the entry is overdue. A leader with an overdue entry transfers leadership to a follower that has
+	// stored the entry. 0: no limit. Default 7.
 	OverdueTicks int
 	// MessageBytesMax bounds the entries in one append message. Default 1 MiB.
 	MessageBytesMax uint64
@@ -39,12 +41,12 @@ type Config struct {
 	// CacheBytesMax bounds the log entries of all ranges of the core that stay in memory: see logCache. A larger cache
 	// saves reads from disk for followers that are behind. Default 8 MiB.
 	CacheBytesMax int
-	// TruncateEntries is the usual threshold for truncating the log: a leader truncates once all replicas have this
-	// many entries that could be deleted. Default 512.
+	// TruncateEntries is the usual threshold for truncating the log: a leader truncates once its log holds this many
+	// applied entries that every replica has stored. Default 512.
 	TruncateEntries uint64
 	// LogBytesMax and LogEntriesMax bound the log. Above them, a leader truncates even entries that a follower still
-	// needs. That follower then needs a range snapshot. If the range itself is larger than LogBytesMax, the range's
-	// size replaces LogBytesMax, unless some store is low on disk space. Default 64 MiB and 100,000.
+	// needs. That follower then needs a range snapshot. While no store is low on disk space, the log may grow to the
+	// size of the range's data, even if that exceeds LogBytesMax. Default 64 MiB and 100,000.
 	LogBytesMax   uint64
 	LogEntriesMax uint64
 }

@@ -19,8 +19,8 @@ import (
 //
 // A range's replica on this core is in one of these states:
 //
-//   - live: in replicas. It may be uninitialised (replica.state) or about to be removed (replica.tombstone).
-//   - leaving: its removal is in the ApplyStep that is being filled or in flight.
+//   - live: in replicas. It may be uninitialised (see replica.state) or about to be removed (see replica.tombstone).
+//   - leaving: the deletion of the replica is in an ApplyStep that is not yet in the engine.
 //   - frozen: the range is the right-hand side of a split that this store is about to apply. The range may also have a
 //     live, uninitialised replica. That replica is dropped when HandoffPrepare is answered, unless it is a later
 //     incarnation than the one that the split would create.
@@ -32,7 +32,7 @@ type Core struct {
 	replicas map[proto.RangeID]*replica
 	// order lists the keys of replicas in ascending order, so that replicas are visited in the same order in every run.
 	order []proto.RangeID
-	// dirty lists the replicas that the next Ready steps. A replica is in it if and only if replica.dirty is true.
+	// dirty lists the replicas that the next Ready processes. A replica is in it if and only if replica.dirty is true.
 	dirty []*replica
 	// awake lists the replicas that get ticks. Core.markDirty adds them, and Tick removes them.
 	awake []*replica
@@ -48,8 +48,8 @@ type Core struct {
 	frozen map[proto.RangeID]bool
 	// early holds the messages that arrived for frozen ranges, at most earlyMax each. initRight delivers them.
 	early map[proto.RangeID][]*internalpb.RaftMessage
-	// pendingPrepares holds the HandoffPrepares without an answer. Ready answers when the range has no log write in
-	// flight and is not leaving. Each of these ranges is also in frozen.
+	// pendingPrepares holds the unanswered HandoffPrepares. Ready answers each of them once its range has no log write
+	// in flight and is not leaving. Each of these ranges is also in frozen.
 	pendingPrepares []Handoff
 
 	// ticks counts the ticks since NewCore.
@@ -58,30 +58,30 @@ type Core struct {
 	campaigns int
 	// support is the newest state of the support between this store and the others. SetSupport sets it.
 	support *support.View
-	// eff collects effects. Ready returns and resets it.
+	// eff collects the effects that the next Ready returns.
 	eff Effects
 	// token is the last token given to a step. A token identifies the step in the driver's call of Done. It only grows.
 	token uint64
 	// readID is the last value returned by readContext. It only grows.
 	readID uint64
 
-	// logAcks maps the token of each step of Effects.Log in flight to the replicas that have a part in it. Done removes
-	// entries.
+	// logAcks maps the token of each LogStep in flight to the replicas' parts of that step. Done deletes the token.
 	logAcks map[uint64][]logAck
-	// applyAcks lists the replicas' parts of the ApplyStep that is being filled. closeApply moves them to applyWait.
+	// applyAcks lists the replicas' parts of the ApplyStep that is being filled. closeApply moves them to
+	// applyAcksByToken.
 	applyAcks []applyAck
-	// applyWait maps the token of each Effects.Apply in flight to the replicas that have a part in it. Done removes
-	// entries.
-	applyWait map[uint64][]applyAck
+	// applyAcksByToken maps the token of each ApplyStep in flight to the replicas' parts of that step. Done deletes the
+	// token.
+	applyAcksByToken map[uint64][]applyAck
 
 	// queueBytes is the sum of replica.queueBytes. replica.admit keeps it at or below Config.StoreQueueBytesMax, except
 	// for changes of descriptors, which are always admitted.
 	queueBytes int
 	// cache limits the log entries of all replicas that stay in memory.
 	cache logCache
-	// unsynced is Effects.UnsyncedBytes. replica.append adds entries; endLogWrite subtracts them, and Core.drop
-	// subtracts those in replica.heldWrites.
-	unsynced int
+	// unsyncedBytes is Effects.UnsyncedBytes. replica.append adds the size of new entries, and endLogWrite subtracts it
+	// once they are written. Core.drop subtracts the size of the entries in replica.heldWrites, which it discards.
+	unsyncedBytes int
 	// lowDisks holds the stores that have less free disk space than they must keep in reserve, possibly including this
 	// store. noteDisk changes it. See space.go.
 	lowDisks map[proto.StoreID]bool
@@ -94,15 +94,15 @@ type Core struct {
 // logAck is one replica's part of a LogStep.
 type logAck struct {
 	r         *replica
-	responses []*raftpb.Message // for the replica's own raft node, once the step is done
+	responses []*raftpb.Message // delivered to the replica's own raft node after the step
 	install   bool              // the step installs a range snapshot
 }
 
 // applyAck is one replica's part of an ApplyStep. Core.finishApply acts on it when the step is in the engine.
 type applyAck struct {
 	r         *replica
-	responses []*raftpb.Message      // for the replica's own raft node
-	outcomes  []Outcome              // of the proposals that the step applies
+	responses []*raftpb.Message      // delivered to the replica's own raft node after the step
+	outcomes  []Outcome              // the outcomes of the proposals in this part
 	state     *internalpb.RangeState // the range's state in this batch; nil when removed is true
 	removed   bool                   // the batch removes the replica
 	split     *splitAck              // set when the last entry of this part is a split
@@ -119,17 +119,17 @@ type splitAck struct {
 // NewCore returns a core without replicas. Load adds the replicas that the engine holds.
 func NewCore(cfg Config) *Core {
 	return &Core{
-		cfg:       cfg,
-		replicas:  map[proto.RangeID]*replica{},
-		leaving:   map[proto.RangeID]bool{},
-		frozen:    map[proto.RangeID]bool{},
-		early:     map[proto.RangeID][]*internalpb.RaftMessage{},
-		logAcks:   map[uint64][]logAck{},
-		applyWait: map[uint64][]applyAck{},
-		cache:     logCache{max: cfg.CacheBytesMax},
-		lowDisks:  map[proto.StoreID]bool{},
-		changed:   map[proto.RangeID]bool{},
-		support:   &support.View{Starting: true},
+		cfg:              cfg,
+		replicas:         map[proto.RangeID]*replica{},
+		leaving:          map[proto.RangeID]bool{},
+		frozen:           map[proto.RangeID]bool{},
+		early:            map[proto.RangeID][]*internalpb.RaftMessage{},
+		logAcks:          map[uint64][]logAck{},
+		applyAcksByToken: map[uint64][]applyAck{},
+		cache:            logCache{max: cfg.CacheBytesMax},
+		lowDisks:         map[proto.StoreID]bool{},
+		changed:          map[proto.RangeID]bool{},
+		support:          &support.View{Starting: true},
 	}
 }
 
@@ -138,10 +138,14 @@ func (c *Core) Message(m *internalpb.RaftMessage) {
 	c.guard(func() { c.message(m) })
 }
 
-// earlyMax limits the messages that are buffered for a frozen range. They usually include a vote request from a store
-// that applied the split earlier. Dropping it could leave the new range without a leader for an election timeout.
+// earlyMax limits the messages that are buffered for a frozen range. The buffer exists because a store that applied the
+// split earlier usually sends a vote request. Dropping that request could leave the new range without a leader for an
+// election timeout.
 const earlyMax = 16
 
+// message passes m to the addressed replica, and creates that replica if necessary. If m is addressed to a later
+// incarnation, the current replica is scheduled for removal. If m is addressed to an earlier incarnation, it is
+// dropped, unless it is an inquiry (answerInquiry).
 func (c *Core) message(m *internalpb.RaftMessage) {
 	id := proto.RangeID(m.RangeId)
 	if proto.StoreID(m.ToStore) != c.cfg.Store || c.leaving[id] {
@@ -181,7 +185,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		return
 	}
 	switch {
-	case r.tombstone != 0 || r.tellGone(m):
+	case r.tombstone != 0 || r.answerIfGone(m): // the receiver or the sender was removed: drop m
 	case m.Inquiry != nil:
 		c.answerInquiry(r, m)
 	case m.Release != nil:
@@ -189,7 +193,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	case m.Rest != nil:
 		r.handleRest(m.Rest)
 	case len(m.Message) > 0:
-		// A malformed message is no reason to stop; raft sends it again.
+		// A malformed message is dropped; raft tolerates lost messages.
 		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {
 			r.step(m, rm)
 		}
@@ -245,7 +249,7 @@ func (c *Core) drop(r *replica) {
 	r.dropped = true
 	c.cache.forget(r.log)
 	for _, m := range r.heldWrites {
-		c.unsynced -= entriesBytes(m.GetEntries())
+		c.unsyncedBytes -= entriesBytes(m.GetEntries())
 	}
 	r.heldWrites = nil
 }
@@ -265,9 +269,9 @@ func (c *Core) markDirty(r *replica) {
 // Done reports that a step of Effects.Log or Effects.Apply is in the engine, and durable if it had Sync set.
 func (c *Core) Done(token uint64) {
 	c.guard(func() {
-		logged, applied := c.logAcks[token], c.applyWait[token]
+		logged, applied := c.logAcks[token], c.applyAcksByToken[token]
 		delete(c.logAcks, token)
-		delete(c.applyWait, token)
+		delete(c.applyAcksByToken, token)
 		for _, a := range logged {
 			c.finishLogWrite(a)
 		}
@@ -292,8 +296,8 @@ func (c *Core) finishLogWrite(a logAck) {
 	c.markDirty(r)
 }
 
-// finishApply handles one replica's part of an ApplyStep that is in the engine: it releases the outcomes, advances
-// replica.stored, and resumes the work that waited for the step.
+// finishApply handles one replica's part of an ApplyStep that is in the engine: it adds the outcomes to the effects,
+// advances replica.stored, and resumes the work that waited for the step.
 func (c *Core) finishApply(a applyAck) {
 	r := a.r
 	r.applyInFlight--
@@ -322,7 +326,7 @@ func (c *Core) finishApply(a applyAck) {
 	if len(r.heldWrites) > 0 { // a range snapshot waits for the applies (I4)
 		r.runHeld()
 	}
-	if r.expelled && r.tombstone == 0 && r.applyInFlight == 0 {
+	if r.removalApplied && r.tombstone == 0 && r.applyInFlight == 0 {
 		r.scheduleRemoval(r.state.Desc.NextReplicaId)
 	}
 	c.markDirty(r)
@@ -348,7 +352,8 @@ func (c *Core) Handoff(h Handoff) {
 	})
 }
 
-// Ready steps the replicas that have new input and returns the effects since the last call. The driver owns them.
+// Ready processes the replicas that have new input and returns the effects since the last call. The driver owns the
+// result.
 func (c *Core) Ready() *Effects {
 	c.guard(func() {
 		for len(c.dirty) > 0 {
@@ -372,7 +377,7 @@ func (c *Core) Ready() *Effects {
 		return eff
 	}
 	eff := c.eff
-	eff.UnsyncedBytes = c.unsynced
+	eff.UnsyncedBytes = c.unsyncedBytes
 	c.eff = Effects{}
 	return &eff
 }
@@ -387,7 +392,7 @@ func (c *Core) closeApply() {
 	}
 	c.token++
 	c.eff.Apply.Token = c.token
-	c.applyWait[c.token] = c.applyAcks
+	c.applyAcksByToken[c.token] = c.applyAcks
 	c.applyAcks = nil
 }
 
@@ -398,8 +403,8 @@ func (c *Core) fail(err error) {
 	}
 }
 
-// guard runs f unless the core has stopped. A read of the log that fails inside raft arrives as a panic
-// (storageFailure) and stops the core.
+// guard runs f unless the core has stopped. If a read of the log fails inside raft, raftLog panics with a
+// storageFailure. guard recovers that panic and stops the core.
 func (c *Core) guard(f func()) {
 	if c.fatal != nil {
 		return

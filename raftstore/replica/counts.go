@@ -18,8 +18,8 @@ func (c *Core) checkCounts() {
 			unsynced += entriesBytes(m.GetEntries())
 		}
 	}
-	if queued != c.queueBytes || cached != c.cache.bytes || unsynced != c.unsynced {
+	if queued != c.queueBytes || cached != c.cache.bytes || unsynced != c.unsyncedBytes {
 		invariant.Broken("%d bytes are queued, %d cached and %d unsynced; the core counts %d, %d and %d",
-			queued, cached, unsynced, c.queueBytes, c.cache.bytes, c.unsynced)
+			queued, cached, unsynced, c.queueBytes, c.cache.bytes, c.unsyncedBytes)
 	}
 }

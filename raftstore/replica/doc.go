@@ -9,25 +9,32 @@
 //   - The driver is the code that calls a Core and carries out its Effects: package raftstore or the simulator. It is
 //     unrelated to the placement driver.
 //   - The engine is the store's storage engine, and a view is a point-in-time reader of it. A step is one write to the
-//     engine that a Core asks for: a LogStep for the Raft logs, or an ApplyStep for the effects of committed entries.
+//     engine that a Core asks for: a LogStep for the Raft logs, or an ApplyStep for the data that committed entries
+//     change. A step is in flight from the Ready that returns it until Core.Done.
 //   - A range's descriptor lists its span and replicas. Its epoch has two counters: Version for splits and Conf for
-//     membership changes.
-//   - A range snapshot is a Raft snapshot. A replica is uninitialised until a snapshot or a split gives it data.
+//     membership changes. A range's RangeState is a record in the engine with the descriptor, the applied index and
+//     term, and the size of the data.
+//   - A range snapshot is a Raft snapshot. The leader offers it to a store, which accepts (reserves) or refuses it
+//     before any data is sent. A replica is uninitialised until a snapshot or a split gives it data.
 //   - In a split, the left-hand side is the existing range, and the right-hand side is the new one. The two sides may
 //     belong to different cores of the store, which coordinate through messages called handoffs.
 //   - A tombstone records that a replica was removed from this store. If the store later gets a replica of the same
 //     range again, the new replica has a greater id, and is called a later incarnation.
 //   - A store supports another store while it receives that store's heartbeats. An epoch of support is one
-//     uninterrupted period of this (see package support), and is unrelated to a range's epoch.
+//     uninterrupted period of this (see package support), and is unrelated to a range's epoch. A store is silent if it
+//     has stopped answering this store's heartbeats.
 //   - A promise is a follower's commitment not to vote or campaign while its store supports the leader's store.
 //     Promises from a quorum give the leader a lease, which lets it serve reads locally.
 //   - The safe point is the oldest timestamp at which a range can be read. Garbage collection raises it.
+//   - The system range holds the cluster's own metadata.
+//   - A replica is awake if it gets ticks, and asleep otherwise. A resting replica is allowed to fall asleep, because
+//     the leader has declared the range idle (I16).
 //
 // # What other packages do
 //
 // Package txn evaluates requests, and labels each resulting command with the range's epoch and the Raft term in which
 // it was evaluated. Package raftstore transfers the SSTables of range snapshots, chooses split keys, and has the
-// goroutines, locks and timers. The placement driver decides which stores get replicas. Core writes no log lines.
+// goroutines, locks and timers. The placement driver decides which stores get replicas.
 //
 // # The driver's loop
 //
@@ -50,13 +57,13 @@
 // # The life of a write
 //
 //  1. The caller evaluates a command against a view, and calls Core.Propose with the epoch and the applied term from
-//     the view's RangeState. That term must be the one in which the replica leads. If the replica does not lead, the
-//     epoch or term is wrong, or the queue is full, the command is refused at once with an Outcome.
-//  2. Core.Ready steps all replicas that have new input. replica.append puts the entries and hard states of all of them
-//     into one LogStep. replica.send puts messages for followers into Effects.Messages, so they are sent while the
+//     the view's RangeState. The Core refuses the command at once, with an Outcome, if the replica is not the leader of
+//     that term, if the epoch is stale, or if the proposal queue is full.
+//  2. Core.Ready processes all replicas that have new input. replica.append puts the entries and hard states of all of
+//     them into one LogStep. replica.send puts messages for followers into Effects.Messages, so they are sent while the
 //     LogStep is being written.
 //  3. Write.Run makes the LogStep durable, sends the messages that depend on it (LogStep.After: votes,
-//     acknowledgements), and calls Core.Done, which tells raft.
+//     acknowledgements), and calls Core.Done, which reports the write to raft.
 //  4. Raft returns a committed entry, and replica.runApplies applies it. applyEntry checks the entry
 //     (replica.checkEpochAndTerm, checkOps) and adds its effects to the ApplyStep that all replicas share in this
 //     Ready; flushApply adds the RangeState with the new applied index.
@@ -74,8 +81,8 @@
 //     depends only on the entry and the RangeState. So if a crash loses such a batch, applying the entries again gives
 //     the same result.
 //   - I2. A truncation removes only entries that an earlier batch has applied (replica.applyTruncate), even if the
-//     truncation command names a higher index. So after any crash the log begins at or before the applied index.
-//     Core.Load refuses any other state.
+//     truncation command names a higher index. So after any crash the log still has all entries after the applied
+//     index. Core.Load returns an error otherwise.
 //   - I3. Each of these changes is one atomic write. A split writes the states of both sides and the start of the
 //     right-hand side's log (applySplit). A removal deletes the replica's data and writes its tombstone (maybeDestroy).
 //     A range snapshot replaces the data, state, hard state and log (Install). A split does not write the right-hand
@@ -85,9 +92,9 @@
 //     the range wait for the range snapshot (runHeld). The snapshot is installed with the hard state that raft emitted
 //     along with it.
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
-//     is applied: the epoch against the RangeState, the term against the entry. If the terms are equal, no other leader
-//     has added an entry between the evaluation and this entry. A split or membership change checks both counters of
-//     the epoch, and a range has at most one such change in flight.
+//     is applied: the epoch against the RangeState, the term against the entry. If the entry has the term of the
+//     evaluation, no other leader has added an entry between the evaluation and this entry. A split or membership
+//     change checks both counters of the epoch, and a range has at most one such change in flight.
 //   - I6. Only the left-hand side of a split creates the right-hand side. First applySplit asks the core that owns the
 //     right-hand side to freeze that range: to hold back its messages, wait for its log writes, and drop any
 //     uninitialised replica of it (HandoffPrepare). After the answer (HandoffPrepared), applySplit writes the batch.
@@ -96,45 +103,47 @@
 //     create that side, and deletes the data in its span.
 //   - I7. The spans of a store's replicas do not overlap. Before a range snapshot is transferred, the receiver reserves
 //     a span that covers both the replica's current span and that of the snapshot (Spans.Claim).
-//   - I8. A replica id is used once. A tombstone prevents a removed replica, or one with a smaller id, from being
-//     created again. A replica is removed when it applies its own removal, when a message is addressed to a later
-//     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. That
-//     message can be trusted, because it is based on applied, and thus committed, entries. A replica that stays without
-//     a leader asks the others whether it was removed (askWhetherGone).
+//   - I8. A replica id is used once. A tombstone prevents the store from creating a replica with the removed replica's
+//     id or a smaller id. A replica is removed when it applies its own removal, when a message is addressed to a later
+//     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. A
+//     Gone message can be trusted, because its sender uses only applied, and thus committed, entries. A replica that
+//     stays without a leader asks the others whether it was removed (askWhetherGone).
 //   - I9. The descriptor is the only record of membership; raft's configuration is derived from it (confState). To
 //     remove a voter, it is first demoted to a learner through a joint configuration (see Change for the reason).
-//   - I10. Every proposal gets one answer: Applied, refused without effect, or Unknown when leadership is lost while
-//     the entry is in the log. The core never guesses the outcome. Every read gets one answer.
+//   - I10. Every proposal gets exactly one answer: Applied, a refusal, or Unknown. A refused proposal has no effect.
+//     Unknown means that leadership was lost while the entry was in the log. The core never guesses the outcome. Every
+//     read gets one answer.
 //   - I11. The core never applies data that only a newer release understands: a command of an unknown kind, or a state
-//     with a higher apply version, stops the core (ErrNewer). ApplyVersion says how a release brings new rules into a
-//     rolling upgrade.
+//     with a higher apply version, stops the core (ErrNewer). The comment on ApplyVersion explains how a release can
+//     change the rules for applying entries.
 //   - I12. Raft counts an entry as being on a replica's disk only after that replica has acknowledged it. So a leader
 //     may withhold entries from a replica with a nearly full disk (replica.withholdMessage), and a store may drop
 //     entries that it cannot write soon enough: to raft, both look like lost messages. A full disk never stops writes
-//     to the system range, which holds the cluster's own metadata.
+//     to the system range.
 //   - I13. An entry leaves the in-memory cache of a log only after it is applied in the engine. All caches of a core
 //     share one limit (logCache).
 //   - I14. The safe point never decreases, and a split copies it to both sides. It is written in the batch that removes
 //     old versions (applyCollect), so no view lacks a version that a read at its safe point needs. The Effects that
 //     contain this batch also contain a Status with the new safe point, which the driver publishes first.
 //   - I15. While a leader has a lease, no other replica leads a range that contains any of the leased keys. Each voter
-//     that counts towards the lease has made a promise to this leader in this term, for an epoch of support (see
-//     package support) that has not ended (Status.Leased). The voter neither votes nor campaigns until that epoch ends
-//     (replica.deferVote), also after a restart (replica.boundByPromise). Transfers and splits end the lease
-//     (replica.mayLease). See ADR 0031.
-//   - I16. The replicas of an idle range sleep, which means that they get no ticks. A follower sleeps only while it is
-//     bound by a promise, so the failure of its leader's store wakes it. A leader sleeps only while all followers on
-//     responsive stores have its whole log (replica.idle). It wakes when a follower's store stops or resumes answering.
-//     Safety never depends on a replica being awake.
+//     that counts towards the lease has made a promise to this leader in this term, for an epoch of support that has
+//     not ended (Status.Leased). The voter neither votes nor campaigns until that epoch ends (replica.deferVote), even
+//     if it restarts (replica.boundByPromise). Leadership transfers and splits end the lease (replica.mayLease). See
+//     ADR 0031.
+//   - I16. The replicas of an idle range sleep. A follower sleeps only while it is bound by a promise. If the leader's
+//     store fails, the promise ends, which wakes the follower. A leader sleeps only while all followers have its whole
+//     log, except those on silent stores (replica.idle). The leader wakes when a follower's store stops or resumes
+//     answering. Safety never depends on a replica being awake.
 //   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Without
 //     this rule, it could win an election before persisting the term, crash, and then win the same term again with a
 //     different log.
 //
 // # Ownership
 //
-// A Core and everything in it belong to the goroutine that calls it. The Reader is read inside calls (raft.Storage); a
-// failed read stops the Core (Effects.Fatal). Spans is shared by the cores of a store; the driver's implementation has
-// the lock. The Core does not touch Effects after it has returned them. Descriptors are shared and never modified.
+// A Core and everything in it belong to the goroutine that calls it. The Core reads the engine synchronously, through
+// Config.Reader; a failed read stops the Core (Effects.Fatal). The cores of a store share Config.Spans, so the driver
+// must guard it with a lock. The Core does not touch Effects after it has returned them. Descriptors are shared and
+// never modified.
 //
 // # How to test it
 //

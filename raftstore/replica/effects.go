@@ -6,11 +6,11 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Effects lists the work that a Core has for its driver. The order within each field matters. Between the fields there
-// is no order, except that the driver publishes Statuses first: readers must see that a lease has ended before the
+// Effects lists the work that a Core has for its driver. The driver handles the elements of each field in order. It may
+// handle the fields in any order, but must publish Statuses first: readers must see that a lease has ended before the
 // driver sends a message that allows another replica to lead.
 type Effects struct {
-	// Supporters lists stores that this store must ask for their support (support.Table.Request).
+	// Supporters lists the stores from which this store must request support (support.Table.Request).
 	Supporters []proto.StoreID
 	// Messages can be sent at once, without waiting for Log.
 	Messages []*internalpb.RaftMessage
@@ -33,15 +33,17 @@ type Effects struct {
 	Handoffs []Handoff
 	// Statuses describe the replicas that changed.
 	Statuses []Status
-	// SlowDisk is true if entries were overdue on this store's disk at the last tick (Config.OverdueTicks).
+	// SlowDisk is true if a tick since the previous Ready found entries overdue on this store's disk
+	// (Config.OverdueTicks).
 	SlowDisk bool
 	// UnsyncedBytes is the size of all log entries in memory that are received or proposed but not yet on the disk.
 	UnsyncedBytes int
-	// Fatal stops the store. It is set once, and all other fields are empty then.
+	// Fatal is the error that has stopped the core; the driver must stop the store. Only one Ready returns it, with all
+	// other fields empty.
 	Fatal error
 }
 
-// LogStep is a write to the log, or the installation of a range snapshot between two such writes.
+// LogStep is either a write to the Raft logs or the installation of a range snapshot.
 type LogStep struct {
 	Token uint64 // for Core.Done
 	Batch storage.Batch
@@ -49,7 +51,7 @@ type LogStep struct {
 	Sync bool
 	// After holds messages for other stores. The driver sends them when the step is done.
 	After []*internalpb.RaftMessage
-	// Install is nil for a write. Otherwise Batch is empty.
+	// Install is set if the step installs a range snapshot. Batch is then empty.
 	Install *Install
 }
 
@@ -62,7 +64,7 @@ type Install struct {
 	Local                  storage.Batch // the range's state, hard state and emptied log
 }
 
-// ApplyStep is one batch with the applies of all ranges of a core.
+// ApplyStep is one batch with the effects of committed entries, shared by all ranges of a core.
 type ApplyStep struct {
 	Token uint64 // for Core.Done; 0: the step is empty
 	Batch storage.Batch
@@ -130,12 +132,14 @@ type ReadOutcome struct {
 // HandoffKind is a kind of message between the cores of one store.
 type HandoffKind int
 
-// The kinds of handoffs, in the order of a split (I6). The left-hand side stops applying and asks the core of the
-// right-hand side to freeze that range and wait for its log writes (Prepare). The answer lets the left-hand side apply
-// the split (Prepared). When the batch is in the engine, the right-hand side can start (Init).
+// The kinds of handoffs, in the order of a split (I6). The left-hand side pauses before the split entry. It asks the
+// core of the right-hand side to freeze that range and to wait for the range's log writes (Prepare). When that core has
+// answered (Prepared), the left-hand side applies the split. When the batch is in the engine, the right-hand side can
+// start (Init).
 //
-// Wake is not part of a split. It goes to a replica whose span overlaps an offered range snapshot, and makes that
-// replica check whether it was removed from its range.
+// Wake is not part of a split. It goes to a replica whose span overlaps an offered range snapshot, and wakes that
+// replica. The replica may have been removed from its range without knowing it, and can find out only while it is
+// awake.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared
@@ -150,7 +154,7 @@ type Handoff struct {
 	From     proto.RangeID
 	Replica  proto.ReplicaID // the right-hand side's replica on this store
 	Skip     bool            // the split must not create the right-hand side (I6)
-	Campaign bool            // Init: campaign at once
+	Campaign bool            // HandoffInit only: the new replica starts an election at once
 }
 
 // Status describes a replica for readers on other goroutines. Descriptor, AppliedTerm, Applied and Bytes reflect only
@@ -165,8 +169,8 @@ type Status struct {
 	AppliedTerm uint64          // the term of the last applied entry
 	Applied     uint64          // the index of the last applied entry
 	Commit      uint64          // raft's commit index
-	FirstIndex  uint64          // of the log
-	LastIndex   uint64          // of the log
+	FirstIndex  uint64          // the first index of the log
+	LastIndex   uint64          // the last index of the log
 	Bytes       uint64          // the size of the range's data
 	LogBytes    uint64          // an estimate of the log's size
 	// Removed is true if this store no longer has a replica of the range. All fields but Range are then empty.
@@ -183,7 +187,7 @@ type Status struct {
 	// published before the batch that removes versions is written (I14).
 	SafePoint proto.Timestamp
 
-	// mayLease is the result of replica.mayLease, and promises is replica.promises. Leased reads both.
+	// mayLease and promises are the values of replica.mayLease and replica.promises, for use by Status.Leased.
 	mayLease bool
 	promises promises
 }
@@ -193,12 +197,13 @@ type Status struct {
 type Spans interface {
 	// Set records that the range's replica holds [start, end), and releases the range's claim.
 	Set(id proto.RangeID, start, end []byte)
-	// Split shrinks left to [.., key) and gives the rest to right, unless right is 0.
+	// Split ends the span of left at key, and assigns the rest of the span to right. If right is 0, no range gets the
+	// rest.
 	Split(left, right proto.RangeID, key []byte)
 	// Remove deletes the range's span and claim.
 	Remove(id proto.RangeID)
-	// Claim reserves [start, end) for a range snapshot. It fails if another range holds or claims a part of the span, and
-	// returns that range.
+	// Claim reserves [start, end) for a range snapshot. If another range holds or claims a part of the span, Claim
+	// returns that range and false.
 	Claim(id proto.RangeID, start, end []byte) (conflict proto.RangeID, ok bool)
 	// Release deletes the range's claim.
 	Release(id proto.RangeID)

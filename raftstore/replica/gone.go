@@ -13,9 +13,9 @@ import (
 // member. It asks again after each further askAfterTimeouts timeouts.
 const askAfterTimeouts = 5
 
-// askWhetherGone asks every known peer whether this replica has been removed from the range. A replica that was removed
-// while its store was down would otherwise never find out. The question is an empty RaftMessage, which tellGone
-// answers. Vote requests could not serve this purpose, because a learner never sends any.
+// askWhetherGone asks every other known replica whether this replica has been removed from the range. A replica that
+// was removed while its store was down would otherwise never find out. The question is an empty RaftMessage, which
+// answerIfGone answers. Vote requests could not serve this purpose, because a learner never sends any.
 func (r *replica) askWhetherGone() {
 	ask := func(replicaID, store uint64) {
 		if replicaID != uint64(r.replicaID) {
@@ -25,16 +25,17 @@ func (r *replica) askWhetherGone() {
 	for _, p := range r.state.Desc.GetReplicas() {
 		ask(p.ReplicaId, p.StoreId)
 	}
-	for _, id := range slices.Sorted(maps.Keys(r.peers)) {
+	for _, id := range slices.Sorted(maps.Keys(r.senderStores)) {
 		if d := r.state.Desc; d == nil || replicaByID(d, id) == nil {
-			ask(id, r.peers[id])
+			ask(id, r.senderStores[id])
 		}
 	}
 }
 
-// tellGone checks whether the sender of m was removed from the range. If so, it answers with a Gone message and returns
-// true. It checks against the applied descriptor, so the removal is committed and the answer is final.
-func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
+// answerIfGone checks whether the sender of m was removed from the range. If so, it answers with a Gone message and
+// returns true. It uses the descriptor in the engine, so the removal is committed and the answer is final. It returns
+// false if the sender has a newer descriptor.
+func (r *replica) answerIfGone(m *internalpb.RaftMessage) bool {
 	d := r.stored.Desc
 	if d == nil || m.FromReplica >= d.NextReplicaId || replicaByID(d, m.FromReplica) != nil ||
 		m.EpochConf > d.Epoch.Conf {
@@ -47,7 +48,7 @@ func (r *replica) tellGone(m *internalpb.RaftMessage) bool {
 	return true
 }
 
-// scheduleRemoval marks the replica for removal. The argument is the smallest replica id that this store may host
+// scheduleRemoval marks the replica for removal. next is the smallest replica id of the range that this store may host
 // afterwards.
 func (r *replica) scheduleRemoval(next uint64) {
 	if r.tombstone == 0 {

@@ -16,8 +16,8 @@ import (
 type logWrite struct {
 	bytes int    // the size of its entries in memory
 	last  uint64 // the index of its last entry; 0 if it has no entries or installs a snapshot
-	// behindSince is the value of replica.ticks when the other replicas were first seen to have that entry
-	// (storedElsewhere). 0: not yet.
+	// behindSince is the value of replica.ticks when this replica first saw that the others had stored the entry at
+	// index last (storedElsewhere). It is 0 until then.
 	behindSince int
 }
 
@@ -32,14 +32,15 @@ func (r *replica) beginLogWrite(entries []*raftpb.Entry, install bool) {
 
 // endLogWrite records that the oldest log write is done.
 func (r *replica) endLogWrite() {
-	r.c.unsynced -= r.logWrites[0].bytes
+	r.c.unsyncedBytes -= r.logWrites[0].bytes
 	r.logWrites = r.logWrites[1:]
 }
 
 // storedElsewhere returns the index up to which the other replicas have stored the log. Normally that is the commit
-// index. But while a voter is silent, the commit index may wait for this leader's disk. So the result is then at
-// least the index that all other answering voters have stored. A transfer can still help, because those voters may be
-// able to reach the silent one.
+// index. But while a voter is silent, a quorum may need the leader itself, so a slow disk on the leader also holds back
+// the commit index. In that case a leader returns the greater of the commit index and the index that all answering
+// voters have stored. A leadership transfer can help even then, because the new leader may be able to reach the silent
+// voter.
 func (r *replica) storedElsewhere(commit uint64) uint64 {
 	var matches []uint64 // of the answering voters
 	silent := false
@@ -59,13 +60,13 @@ func (r *replica) storedElsewhere(commit uint64) uint64 {
 }
 
 // lastOverdueIndex returns the index of the last entry that the other replicas have had for at least OverdueTicks and
-// that is still not on this store's disk; 0 if there is none. stored is the result of storedElsewhere. The wait
-// measures how much slower this store is than the others. If all disks are equally slow, no entry is overdue.
-func (r *replica) lastOverdueIndex(stored uint64) (last uint64) {
+// that is still not on this store's disk; 0 if there is none. othersIndex is the result of storedElsewhere. The time
+// counts only from the moment at which the others have the entry, so no entry is overdue if all disks are equally slow.
+func (r *replica) lastOverdueIndex(othersIndex uint64) (last uint64) {
 	for i := range r.logWrites {
 		w := &r.logWrites[i]
 		switch {
-		case w.last == 0 || w.last > stored:
+		case w.last == 0 || w.last > othersIndex:
 		case w.behindSince == 0:
 			w.behindSince = r.ticks
 		case r.ticks-w.behindSince >= r.c.cfg.OverdueTicks:
@@ -107,9 +108,10 @@ func (r *replica) tryNextSuccessor(minMatch uint64) bool {
 	return to != 0
 }
 
-// handOver starts a leadership transfer and returns the chosen voter. It considers the voters that are not in exclude.
-// Among those that are recently active, receive no snapshot and have the log up to minMatch, it chooses the one with
-// the longest log. If there is none, it returns 0, and retry is true if there were voters to consider.
+// handOver starts a leadership transfer and returns the chosen voter. The candidates are the other voters that are not
+// in exclude. A candidate is ready if it is recently active, is not receiving a range snapshot, and has the log up to
+// index minMatch. handOver chooses the ready candidate with the longest log. If no candidate is ready, it returns 0,
+// and retry reports whether there are any candidates.
 func (r *replica) handOver(
 	minMatch uint64, exclude []proto.ReplicaID,
 ) (to proto.ReplicaID, retry bool) {
@@ -134,7 +136,7 @@ func (r *replica) handOver(
 	return proto.ReplicaID(best.ReplicaId), false
 }
 
-// mayLead reports whether a replica is a voter and will be one after the current change of members.
+// mayLead reports whether a replica is a voter and will still be a voter after the current membership change.
 func (r *replica) mayLead(id uint64) bool {
 	p := replicaByID(r.state.Desc, id)
 	return p != nil && staysVoter(p)
@@ -144,7 +146,7 @@ func staysVoter(p *internalpb.Replica) bool {
 	return p.Role == internalpb.ReplicaRole_VOTER || p.Role == internalpb.ReplicaRole_VOTER_INCOMING
 }
 
-// Voters counts the voters, without those that the current change of members removes.
+// Voters returns the number of voters that the range will have after the current membership change, if any.
 func Voters(d *internalpb.Descriptor) (n int) {
 	for _, p := range d.GetReplicas() {
 		if staysVoter(p) {

@@ -13,15 +13,16 @@ import (
 )
 
 // This file has the leader's side of leases, and promise.go the follower's. A follower promises neither to vote nor to
-// campaign while its store supports the leader's store. With such promises of a quorum, no other replica can become
-// leader, so the leader may answer reads without asking the followers (I15).
+// campaign while its store supports the leader's store. Once a quorum has promised, no other replica can become leader,
+// so the leader may answer reads without asking the followers (I15).
 
 // promises maps the ids of followers to the epochs of support for which they have made their promise. The map is
 // copied, never modified, because statuses share it.
 type promises map[uint64]support.Epoch
 
 // Leased reports whether the replica has a lease at the given time. The caller must read the clock first, and then
-// fetch the Status and the support.View, so that both reflect every change up to that time.
+// fetch the Status and the support.View, so that both reflect every change up to that time. now is in nanoseconds, on
+// the clock of package support.
 func (s *Status) Leased(v *support.View, now int64) bool {
 	return s.mayLease && quorum(s.Descriptor, func(p *internalpb.Replica) bool {
 		return p.ReplicaId == uint64(s.Replica) ||
@@ -29,8 +30,8 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 	})
 }
 
-// mayLease reports whether this replica is eligible for a lease. It holds one only if a quorum has also promised, which
-// Status.Leased checks.
+// mayLease reports whether this replica is eligible for a lease. To hold a lease, it also needs the promises of a
+// quorum, which Status.Leased checks.
 //
 // A leadership transfer ends the lease for the rest of the term, even if the transfer seems to have failed. The message
 // that tells the successor to campaign may still arrive, and followers then vote for the successor despite their
@@ -55,7 +56,8 @@ func (r *replica) notePromise(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	r.promises, r.statusDirty = next, true
 }
 
-// hasPromised reports whether p is this leader, or a follower whose promise has not ended as far as the core knows.
+// hasPromised reports whether p is this leader, or a follower whose promise is still in force according to
+// Core.support.
 func (r *replica) hasPromised(p *internalpb.Replica) bool {
 	epoch := r.promises[p.GetReplicaId()]
 	return p.GetReplicaId() == uint64(r.replicaID) ||
@@ -63,7 +65,7 @@ func (r *replica) hasPromised(p *internalpb.Replica) bool {
 }
 
 // watchSupport requests support from each follower's store that has not been asked yet. It also recomputes r.cutOff,
-// and fails the pending reads if the stores that still answer are not a quorum.
+// and fails the pending reads if the leader is cut off.
 func (r *replica) watchSupport() {
 	for _, p := range r.state.Desc.Replicas {
 		if p.ReplicaId != uint64(r.replicaID) && !r.c.pair(p.StoreId).Requested {
@@ -107,8 +109,9 @@ func (r *replica) retryTransfer() {
 }
 
 // answerInquiry answers a follower that asks whether its leader still leads (inquire). r is the addressed replica, or
-// nil if this store does not have it any more. A leader sends a heartbeat. Any other replica releases the follower from
-// its promise, because it will never again lead in the term of that promise (I17).
+// nil if this store does not have it any more. If r leads, it answers with its next heartbeat. Otherwise the answer
+// releases the follower from its promise. That is safe, because a former leader never leads again in the same term
+// (I17).
 func (c *Core) answerInquiry(r *replica, m *internalpb.RaftMessage) {
 	if r != nil {
 		c.markDirty(r)

@@ -20,6 +20,7 @@ func Ranges(r storage.Reader) (ids []proto.RangeID, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// Visit each range's KindApplied record, and skip its other records, including the log.
 	seek := lower
 	for it.SeekGE(seek) {
 		k, _ := it.Item()
@@ -67,7 +68,7 @@ func (c *Core) Load(id proto.RangeID) error {
 	}
 	c.cfg.Spans.Set(id, d.Start, d.End)
 	if replicaByID(d, uint64(r.replicaID)) == nil {
-		// A crash came between the apply of the removal and the deletion of the data.
+		// The store crashed after it applied the replica's removal, but before it deleted the data.
 		fault.Reached("boot-of-removed")
 		r.scheduleRemoval(d.NextReplicaId)
 	}
@@ -80,9 +81,10 @@ func (c *Core) load(id proto.RangeID, newID proto.ReplicaID) (*replica, error) {
 	r := &replica{
 		c: c, id: id, replicaID: newID,
 		state:     &internalpb.RangeState{},
-		proposals: map[uint64]int{}, readWait: map[string][]uint64{}, peers: map[uint64]uint64{},
-		statusDirty: true,
-		unsynced:    true, // a split commits the state of its right-hand side without a sync
+		proposals: map[uint64]int{}, readWait: map[string][]uint64{},
+		senderStores: map[uint64]uint64{},
+		statusDirty:  true,
+		unsynced:     true, // a split commits the state of its right-hand side without a sync
 	}
 	hard, truncated := &internalpb.HardState{}, &internalpb.TruncatedState{}
 	found, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindApplied), r.state)
@@ -105,6 +107,7 @@ func (c *Core) load(id proto.RangeID, newID proto.ReplicaID) (*replica, error) {
 		return nil, err
 	}
 	if hard.ReplicaId != uint64(r.replicaID) {
+		// The hard state is missing, or belongs to another incarnation.
 		hard = &internalpb.HardState{ReplicaId: uint64(r.replicaID)}
 	}
 	r.log = &raftLog{
@@ -143,7 +146,7 @@ func (r *replica) raftConfig() *raft.Config {
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             cfg.MessageBytesMax,
 		MaxCommittedSizePerReady:  cfg.ApplyingBytesMax,
-		MaxUncommittedEntriesSize: uint64(cfg.QueueBytesMax) * 2,
+		MaxUncommittedEntriesSize: uint64(cfg.QueueBytesMax) * 2, // admit normally refuses first
 		MaxInflightMsgs:           cfg.InflightMessages,
 		MaxInflightBytes:          cfg.InflightBytes,
 		CheckQuorum:               true,

@@ -18,9 +18,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// ErrLogLost is reported by Effects.Fatal and Load when a log lacks entries that this store has acknowledged. The disk
-// has lost them, or a person has removed them. The store must stop, because it cannot tell whether other data is
-// missing too.
+// ErrLogLost is reported by Effects.Fatal and Load when a log lacks entries that this store has acknowledged. Either
+// the disk has lost them, or they were deleted by hand. The store must stop, because it cannot tell whether other data
+// is missing too.
 var ErrLogLost = errors.New("the log has lost entries that this store acknowledged")
 
 // raftLog is one replica's log. It implements raft.Storage. It describes the log as it will be when all log writes in
@@ -28,19 +28,20 @@ var ErrLogLost = errors.New("the log has lost entries that this store acknowledg
 type raftLog struct {
 	id     vproto.RangeID
 	reader storage.Reader
-	hard   *internalpb.HardState // as Core.load read it; raft reads it once, through InitialState
+	hard   *internalpb.HardState // the hard state at load time, for InitialState; never updated
 
 	// truncated is the index and term of the last truncated entry. The log holds the entries (truncated.Index, last].
 	// raftLog.truncate and raftLog.reset change it.
 	truncated *internalpb.TruncatedState
 	// last and lastTerm describe the newest entry, or the last truncated entry if the log is empty.
 	last, lastTerm uint64
-	// cachedIndex and cachedTerm hold the index and term of the entry that Term last read from the engine; both are 0
-	// if there is none. When a follower is stuck, raft asks for the same term on every heartbeat, and each lookup could
-	// read megabytes. raftLog.append clears both fields when it overwrites that entry.
-	cachedIndex, cachedTerm uint64
-	// bytes estimates the size of the entries. It counts those that this process has appended, so it is too small after a
-	// restart.
+	// lookupIndex and lookupTerm hold the index and term of the entry that Term last read from the engine; both are 0
+	// if there is none. They avoid repeated reads: when a follower is stuck, raft asks for the term of the same entry
+	// on every heartbeat, and an entry can be megabytes large. raftLog.append clears both fields when it overwrites
+	// that entry.
+	lookupIndex, lookupTerm uint64
+	// bytes estimates the size of the entries. It counts only the entries that this process has appended, so it is too
+	// small after a restart.
 	bytes uint64
 
 	// cache holds a contiguous suffix of the log. Applied entries may be evicted at any time; the others must stay
@@ -55,16 +56,16 @@ type raftLog struct {
 	// evictElem is this log's element of shared.evictable, or nil.
 	evictElem *list.Element
 
-	// oneEntryOnly makes Entries return a single entry. replica.step sets it while raft prepares entries that the
-	// leader will not send anyway.
+	// oneEntryOnly makes Entries return a single entry. replica.step sets it when raft is about to load entries for a
+	// store from which the leader withholds them (see space.go).
 	oneEntryOnly bool
 
 	conf     func() *raftpb.ConfState         // the replica's current configuration
 	snapshot func() (*raftpb.Snapshot, error) // replica.snapshotMeta
 }
 
-// storageFailure is the panic with which a failed read passes through raft, which expects its storage never to fail.
-// Core.guard recovers it.
+// storageFailure is the panic value for a failed read of the log. Raft cannot handle an error from its storage, so
+// raftLog panics through raft, and Core.guard recovers.
 type storageFailure struct{ err error }
 
 func (l *raftLog) fail(err error) {
@@ -102,16 +103,16 @@ func (l *raftLog) Term(i uint64) (uint64, error) {
 		return l.lastTerm, nil
 	case i >= l.cacheFirst():
 		return l.cache[i-l.cacheFirst()].GetTerm(), nil
-	case i == l.cachedIndex,
-		i > l.cachedIndex && l.cachedTerm == l.lastTerm: // terms never decrease in a log
-		return l.cachedTerm, nil
+	case i == l.lookupIndex,
+		i > l.lookupIndex && l.lookupTerm == l.lastTerm: // terms never decrease in a log
+		return l.lookupTerm, nil
 	}
 	e, err := l.load(i)
 	if err != nil {
 		l.fail(err)
 	}
-	l.cachedIndex, l.cachedTerm = i, e.GetTerm()
-	return l.cachedTerm, nil
+	l.lookupIndex, l.lookupTerm = i, e.GetTerm()
+	return l.lookupTerm, nil
 }
 
 func (l *raftLog) load(i uint64) (*raftpb.Entry, error) {
@@ -146,6 +147,7 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	}
 	var out []*raftpb.Entry
 	var size uint64
+	// take adds e to out, or returns false if e would exceed maxSize. The first entry is always added.
 	take := func(e *raftpb.Entry) bool {
 		size += uint64(proto.Size(e))
 		if len(out) > 0 && size > maxSize {
@@ -225,8 +227,8 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 	if last < l.last {
 		b.DeleteRange(keys.LogEntry(l.id, last+1), keys.LogEntry(l.id, l.last+1))
 	}
-	if first <= l.cachedIndex {
-		l.cachedIndex, l.cachedTerm = 0, 0
+	if first <= l.lookupIndex {
+		l.lookupIndex, l.lookupTerm = 0, 0
 	}
 	l.cache = append(l.cache, entries...)
 	l.shared.bytes += entriesBytes(entries)
@@ -234,7 +236,8 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 	return nil
 }
 
-// truncate adds the removal of the entries up to index to the batch.
+// truncate removes the entries up to and including index, and adds their deletion to b. term is the term of the entry
+// at index.
 func (l *raftLog) truncate(b *storage.Batch, index, term uint64) error {
 	b.DeleteRange(keys.LogEntry(l.id, l.truncated.Index+1), keys.LogEntry(l.id, index+1))
 	total := l.last - l.truncated.Index
@@ -248,8 +251,8 @@ func (l *raftLog) truncate(b *storage.Batch, index, term uint64) error {
 	return setProto(b, keys.Local(l.id, keys.KindTruncated), l.truncated)
 }
 
-// reset adds the removal of all entries to the batch that installs a range snapshot. The log then begins after index,
-// the last entry in the range snapshot.
+// reset removes all entries, and adds their deletion to b, the batch that installs a range snapshot. The log then
+// begins after index, the last entry in the range snapshot.
 func (l *raftLog) reset(b *storage.Batch, index, term uint64) error {
 	b.DeleteRange(keys.LogEntry(l.id, 0), keys.LogEntry(l.id, math.MaxUint64))
 	l.truncated = &internalpb.TruncatedState{Index: index, Term: term}

@@ -11,19 +11,20 @@ import (
 
 // logCache limits the memory for cached log entries, over all replicas of one core. An entry must stay until it is
 // applied. After that it is kept for followers that are a little behind. When the cache is over its limit, it evicts
-// applied entries, beginning with the log that has gone longest without an apply. A log without an apply for
-// cacheIdleTicks loses all its applied entries.
+// applied entries, beginning with the log that has gone longest without an apply. If a log has had no apply for
+// cacheIdleTicks, all its applied entries are evicted.
 type logCache struct {
 	max int // the limit, in bytes
 	// bytes is the size of all cached entries, including those that must stay. So it can exceed max.
 	bytes int
-	ticks int // since the core began
+	ticks int // the number of ticks since NewCore
 	// evictable lists each *raftLog that may have applied entries in its cache, least recently applied first.
 	evictable list.List
 }
 
 const (
-	// cacheIdleTicks is the time without an apply after which a log loses its applied entries: 10 s by default.
+	// cacheIdleTicks is the time without an apply after which a log's applied entries are evicted: 10 s with the
+	// default tick.
 	cacheIdleTicks = 100
 	// entryOverheadBytes estimates the memory of an entry without its data.
 	entryOverheadBytes = 128

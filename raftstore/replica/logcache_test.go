@@ -41,8 +41,8 @@ func TestIdleRangesGiveUpTheirCachedLogs(t *testing.T) {
 			if sum != c.cache.bytes {
 				t.Fatalf("the caches hold %d bytes, %d are accounted for", sum, c.cache.bytes)
 			}
-			if c.unsynced != 0 {
-				t.Fatalf("%d unsynced bytes at rest", c.unsynced)
+			if c.unsyncedBytes != 0 {
+				t.Fatalf("%d unsynced bytes at rest", c.unsyncedBytes)
 			}
 			bytes += sum
 		}

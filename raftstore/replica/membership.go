@@ -40,14 +40,15 @@ func cloneDescriptor(d *internalpb.Descriptor) *internalpb.Descriptor {
 }
 
 // Change returns the descriptor after one step of a membership change, and the matching change for raft. A new member
-// starts as a learner. Voters are added and demoted through a joint configuration. A departing member is a learner
-// again before it is removed. So the range tolerates as many faults as before at every step.
+// starts as a learner. Voters are added and demoted through a joint configuration. Only a learner can be removed. So no
+// intermediate step lowers the number of faults that the range tolerates.
 //
 // A departing voter becomes a learner first, because removing it at once could leave the range without a leader
 // forever. Let E be the entry that ends the joint configuration. A voter that has E but does not know that E is
-// committed still uses the joint configuration, and may need the vote of the departing replica. If that voter also has
-// the longest log, no other voter can win instead. Removing the learner in a later entry is safe: a replica that stores
-// the later entry learns in the same log write that E is committed (I4).
+// committed still uses the joint configuration, and may need the vote of the departing replica. If the departing
+// replica is already gone, that voter cannot win an election. If the voter also has the longest log, no other voter can
+// win either. Removing the learner in a later entry is safe: a replica that stores the later entry learns in the same
+// log write that E is committed (I4).
 func Change(d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep) (
 	after *internalpb.Descriptor, cc *raftpb.ConfChangeV2, err error) {
 	after = cloneDescriptor(d)

@@ -17,8 +17,8 @@ import (
 // The promise ends when the epoch of support ends, when the leader releases the follower, or when the follower hears
 // from a newer leader.
 type promise struct {
-	// term, leader and store describe the last leader from which the replica has heard. They stay when the promise ends.
-	// Before the first message, term is the term with which the replica was loaded, and the others are 0.
+	// term, leader and store describe the last leader from which the replica has heard. They keep their values when the
+	// promise ends. Before the first message, term is the term with which the replica was loaded, and the others are 0.
 	term, leader, store uint64
 	// epoch is the epoch in which this store supported the leader's store when the promise was made. 0: there is no
 	// promise.
@@ -41,7 +41,7 @@ func (c *Core) SetSupport(v *support.View) {
 		}
 		for _, id := range c.order {
 			r := c.replicas[id]
-			if before.Starting && !v.Starting { // the turns to campaign begin only now
+			if before.Starting && !v.Starting { // restart the turns (hasTurnToCampaign)
 				r.leaderlessTicks = min(r.leaderlessTicks, c.cfg.ElectionTicks-1)
 			}
 			switch p := &r.promise; {
@@ -64,12 +64,13 @@ func (c *Core) pair(store uint64) support.Pair { return c.support.Pairs[proto.St
 // leader's heartbeats would block all elections.
 func (r *replica) acceptLeader(m *internalpb.RaftMessage, term uint64) bool {
 	next := promise{term: term, leader: m.FromReplica, store: m.FromStore}
-	if r.initialised() { // a split drops an uninitialised replica, which would lose the promise
+	// An uninitialised replica makes no promise: a split may drop the replica, and the promise would be forgotten.
+	if r.initialised() {
 		next.epoch = r.c.pair(m.FromStore).Given
 	}
 	if next != r.promise {
 		if term < r.node.BasicStatus().HardState.GetTerm() {
-			return true // raft tells the sender that it was replaced
+			return true // the sender is a former leader; raft answers with the newer term
 		}
 		if r.promise.withdrawn && r.promise.term == term && next.epoch == 0 {
 			fault.Reached("unsupported-leader-ignored")
@@ -90,8 +91,8 @@ func (r *replica) endPromise() {
 	r.c.markDirty(r)
 }
 
-// boundByPromise reports whether this replica may neither vote nor campaign. That is true of all replicas for a while
-// after the store starts, because promises of the previous process are not stored on disk.
+// boundByPromise reports whether this replica may neither vote nor campaign. All replicas are bound for a while after
+// the store starts: promises are not stored on disk, so any replica may have made one before the restart.
 func (r *replica) boundByPromise() bool { return r.promise.epoch != 0 || r.c.support.Starting }
 
 // mayCampaign reports whether this replica may start an election. The only replica of a range always may.
@@ -107,7 +108,8 @@ func (r *replica) inquire() {
 	}
 }
 
-// handleRelease ends the promise p, if it is still the current one. The former leader sends p in answer to an inquiry.
+// handleRelease ends the promise p, if it is still the current one. A former leader sends p in answer to an inquiry
+// (answerInquiry).
 func (r *replica) handleRelease(p *internalpb.Promise) {
 	if r.promise.term == p.Term && r.promise.epoch == support.Epoch(p.Epoch) {
 		fault.Reached("promise-released")
@@ -144,16 +146,16 @@ const turnTicks = 3
 // yieldTurn gives up this replica's turn to campaign (see hasTurnToCampaign) if the candidate in request has a log at
 // least as up to date as this replica's. Otherwise the two could split the votes.
 func (r *replica) yieldTurn(request *raftpb.Message) {
-	logs := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
+	candidateVsOwn := cmp.Or(cmp.Compare(request.GetLogTerm(), r.log.lastTerm),
 		cmp.Compare(request.GetIndex(), r.log.last))
-	r.promise.yielded = r.promise.yielded || logs >= 0
+	r.promise.yielded = r.promise.yielded || candidateVsOwn >= 0
 }
 
 // hasTurnToCampaign reports whether it is this replica's turn to campaign. Raft lets each follower wait for a random
 // time, so that they do not split the votes. To fail over faster, the followers first take turns in a fixed order that
 // each of them derives from the descriptor. If none of them wins, raft's randomised timeouts take over.
 func (r *replica) hasTurnToCampaign() bool {
-	lateTicks := r.leaderlessTicks - r.c.cfg.ElectionTicks
+	lateTicks := r.leaderlessTicks - r.c.cfg.ElectionTicks // since the election timeout
 	if lateTicks < 0 || r.promise.yielded || r.raftStatus.RaftState != raft.StateFollower ||
 		r.currentTerm() != r.promise.term {
 		return false
@@ -164,6 +166,7 @@ func (r *replica) hasTurnToCampaign() bool {
 			others = append(others, p.ReplicaId)
 		}
 	}
+	// The range id rotates the order, so that the ranges of a failed store get different new leaders.
 	turn, n := uint64(lateTicks/turnTicks), uint64(len(others))
 	return turn < n && others[(uint64(r.id)+turn)%n] == uint64(r.replicaID)
 }

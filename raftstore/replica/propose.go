@@ -13,8 +13,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Propose offers a write command to the range's log. The caller chooses a unique, nonzero proposal id, and receives the
-// result as an Outcome with that id. Propose sets the proposal id and the store in cmd.
+// Propose proposes a write command to the range's Raft group. The caller chooses a unique, nonzero proposal id, and
+// receives the result as an Outcome with that id. Propose sets the proposal id and the store in cmd.
 func (c *Core) Propose(id proto.RangeID, proposal uint64, cmd *internalpb.Command) {
 	c.guard(func() {
 		switch r, ok := c.leaderOrRefuse(id, proposal); {
@@ -56,10 +56,11 @@ func (r *replica) refuse(proposal uint64, v Verdict, reason string) {
 	r.c.eff.Outcomes = append(r.c.eff.Outcomes, o)
 }
 
-// proposeData offers a command to the range's log. A leader that is leaving the range proposes nothing after the entry
-// that ends the joint configuration. The new voters may need its vote, which it would refuse if further entries had
-// made its log longer than theirs.
+// proposeData proposes a command as a normal entry, as opposed to a membership change.
 func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
+	// A leader that is leaving the range proposes nothing after the entry that ends the joint configuration. Further
+	// entries could make its log longer than those of the new voters. It would then refuse them its vote, which they
+	// may need to elect a leader.
 	if r.changeID != 0 && r.changeID != proposal &&
 		replicaByID(r.state.Desc, uint64(r.replicaID)).GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING {
 		r.refuse(proposal, QueueFull, "the leader is leaving the range")
@@ -143,8 +144,8 @@ func (r *replica) failProposals() {
 	r.changeID = 0
 }
 
-// ProposeChange offers one step of a membership change to the range's log. The answer is an Outcome, as for Propose. If
-// another change of the descriptor is in flight, the verdict is QueueFull.
+// ProposeChange proposes one step of a membership change. The answer is an Outcome, as for Propose. If another change
+// of the descriptor is in flight, the verdict is QueueFull.
 func (c *Core) ProposeChange(id proto.RangeID, proposal uint64, epoch *internalpb.Epoch, step *internalpb.ChangeReplicasStep) {
 	c.guard(func() {
 		r, ok := c.leaderOrRefuse(id, proposal)
@@ -170,8 +171,8 @@ func (c *Core) ProposeChange(id proto.RangeID, proposal uint64, epoch *internalp
 	})
 }
 
-// mayChange tells whether the descriptor can be changed now, and refuses the proposal otherwise. The epoch must be the
-// current one, all entries of earlier terms must be applied, and no other change may be in flight.
+// mayChange reports whether the descriptor can be changed now, and refuses the proposal otherwise. The epoch must be
+// the current one, all entries of earlier terms must be applied, and no other change may be in flight.
 func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 	d := r.state.Desc
 	switch {
@@ -206,7 +207,7 @@ func (r *replica) transferLeader(to uint64) {
 	r.c.markDirty(r)
 }
 
-// Campaign makes the replica start an election at once, unless it leads already or has promised a leader not to.
+// Campaign makes the replica start an election at once, unless it leads already or is bound by a promise.
 func (c *Core) Campaign(id proto.RangeID) {
 	c.guard(func() {
 		if r := c.replicas[id]; r != nil {

@@ -13,8 +13,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// The log of a new range starts after this index and term. So a replica without state is always behind the start of the
-// log, and raft sends it a range snapshot.
+// The log of a new range starts after InitialIndex and InitialTerm, as if earlier entries had been truncated. So an
+// uninitialised replica, whose log is empty, cannot catch up from the log, and raft sends it a range snapshot.
 const (
 	InitialIndex = 10
 	InitialTerm  = 5
@@ -36,22 +36,21 @@ type replica struct {
 	dirty bool
 	// awake is true while the replica is in Core.awake.
 	awake bool
-	// dropped is true once Core.drop has removed the replica from the core. Only the acknowledgement of its removal may
-	// still arrive.
+	// dropped is true once Core.drop has removed the replica from the core. Afterwards, the only step that can still
+	// finish for it is the ApplyStep that deletes its data.
 	dropped bool
 
-	// state is the range's state after the last entry that applyEntry has put into an ApplyStep, or that of the range
-	// snapshot that is being installed. Desc is nil while the replica is uninitialised: it can vote and take a range
-	// snapshot, and has no data.
+	// state is the range's state after the last entry that applyEntry has put into an ApplyStep. While a range snapshot
+	// is being installed, it is the snapshot's state. Desc is nil while the replica is uninitialised: it can vote and
+	// take a range snapshot, and has no data.
 	state *internalpb.RangeState
 	// stored is the range's state in the engine. Core.finishApply and finishInstall change it.
 	//
 	// Invariant: stored.AppliedIndex <= state.AppliedIndex.
 	stored *internalpb.RangeState
 
-	// raftStatus is raft's status as of the last call of replica.ready. noteLeadership updates it, and fails all
-	// pending proposals and reads when the term has ended or leadership is lost. The raft node's own status may be
-	// newer.
+	// raftStatus is raft's status as of the last call of replica.ready. noteLeadership updates it. The raft node's own
+	// status may be newer.
 	raftStatus raft.BasicStatus
 	// ticks counts the ticks since load. It does not advance while the replica sleeps.
 	ticks int
@@ -59,31 +58,31 @@ type replica struct {
 	// sets it to one tick less than the election timeout, so that the turns to campaign begin at the next tick. See
 	// Status.LeaderlessTicks.
 	leaderlessTicks int
-	// resting is true on a leader that has told its followers that the range is idle, and on a follower that has
-	// accepted this. It is cleared when the leader next sends a raft message, or when the follower receives one. Only a
-	// resting replica can go to sleep (tick).
+	// resting is true on a leader that has declared the range idle with a Rest message, and on a follower that has
+	// accepted that message (handleRest). It is cleared when the leader next sends a raft message, or when the follower
+	// receives one. Only a resting replica can go to sleep (tick).
 	resting bool
 	// idleTicks counts the consecutive ticks at which this leader was idle and sent no raft message.
 	idleTicks int
 	// heartbeatDue is set on a leader when a follower asks whether it still leads (answerInquiry), and cleared by the
 	// next heartbeat.
 	heartbeatDue bool
-	// appends counts the messages with entries that this leader has sent since its last tick.
-	appends int
+	// appendsSent counts the messages with entries that this leader has sent since its last tick.
+	appendsSent int
 	// delayedCommits holds the messages that delayCommit has held back since the last tick, at most one per follower.
 	delayedCommits []*raftpb.Message
 	// statusDirty is true when a new Status has to be published.
 	statusDirty bool
-	// peers maps replica ids to stores, for all replicas from which this one has received a message. storeOf needs it for
-	// replicas that the descriptor does not list, and while there is no descriptor.
-	peers map[uint64]uint64
+	// senderStores maps replica ids to stores, for all replicas from which this one has received a message. storeOf
+	// needs it for replicas that the descriptor does not list, and while there is no descriptor.
+	senderStores map[uint64]uint64
 
 	// writtenTerm and writtenVote are the term and vote of the last hard state that writeLog put into a LogStep; 0
 	// after load.
 	writtenTerm, writtenVote uint64
-	// unsynced is true while a power failure could lose a term, a vote, an entry or the state that Core.load read.
-	// writeLog then sets Sync on the next log write that raft wants acknowledged, and clears unsynced. While unsynced
-	// is false, an acknowledgement needs no sync. So a write of only a new commit index is not synced.
+	// unsynced is true if a term, a vote, an entry or the state that Core.load read is not yet covered by a LogStep
+	// with Sync. When raft next attaches responses to a log write, writeLog sets Sync on that step and clears unsynced.
+	// A new commit index alone does not set unsynced, and so causes no sync.
 	unsynced bool
 	// logWrites lists the parts that this replica has in LogSteps in flight, oldest first. beginLogWrite appends,
 	// endLogWrite removes.
@@ -118,9 +117,10 @@ type replica struct {
 	// installing is true while the Install of a range snapshot is in flight. During that time, replica.state already
 	// describes the snapshot, but replica.stored does not.
 	installing bool
-	// refusedOffer is true once a replica that a split has just created has refused a range snapshot. Such a replica
-	// already has the data, so it reports its log position instead, and the leader can usually catch it up from the
-	// log. The replica accepts a second offer, which shows that the leader has truncated the necessary entries.
+	// refusedOffer matters only for a replica that a split has just created. Such a replica already has the data, so
+	// the leader can usually catch it up from the log. The replica therefore refuses the first range snapshot, reports
+	// its commit index, and sets refusedOffer. If the leader offers another snapshot, the necessary entries must have
+	// been truncated, and the replica accepts the offer.
 	refusedOffer bool
 
 	// applyQueue lists committed entries that are not in an ApplyStep yet, oldest first. replica.ready appends to it,
@@ -135,16 +135,16 @@ type replica struct {
 	// preparedFor holds the HandoffPrepared for the split at the front of applyQueue. It is nil except during
 	// rightPrepared, which sets it so that applySplit can continue.
 	preparedFor *Handoff
-	// expelled is true once applyChange has applied a descriptor without this replica. The replica applies no later
-	// entry, and is scheduled for removal when that descriptor is in the engine.
-	expelled bool
+	// removalApplied is true once applyChange has applied a descriptor without this replica. The replica applies no
+	// later entry, and is scheduled for removal when that descriptor is in the engine.
+	removalApplied bool
 	// tombstone is nonzero if the replica is scheduled for removal. scheduleRemoval sets it to the smallest replica id
 	// that this store may host afterwards (I8). maybeDestroy removes the replica as soon as none of its writes is in
 	// flight.
 	tombstone uint64
 
-	// proposals maps the ids of the proposals without an outcome to their encoded sizes in bytes. Only a leader has
-	// any. replica.trackProposal adds a proposal, and replica.recordOutcome removes it when its entry is in an
+	// proposals maps the ids of the proposals without an outcome to their encoded sizes in bytes. It is empty on
+	// followers. replica.trackProposal adds a proposal, and replica.recordOutcome removes it when its entry is in an
 	// ApplyStep. failProposals removes all of them when leadership is lost.
 	proposals map[uint64]int
 	// queueBytes is the sum of the sizes in proposals.
@@ -152,9 +152,9 @@ type replica struct {
 	// changeID is the id of the proposal in flight that changes the descriptor: a split or a membership change. 0:
 	// none.
 	changeID uint64
-	// confBarrier is the index of the last applied entry that changed the membership or began a term. mayChange refuses
-	// another change until raft has been told that this entry is applied. Before that, raft would silently drop a
-	// proposed membership change.
+	// confBarrier is the index of the last applied entry that changed the membership or began a term. Raft silently
+	// drops a proposed membership change until it learns that this entry is applied, so mayChange refuses changes until
+	// then.
 	confBarrier uint64
 
 	// A read passes through the next three fields in this order. failReads empties them when the term ends or
@@ -176,7 +176,7 @@ type readReady struct {
 
 // applyItem holds the committed entries of one MsgStorageApply from raft.
 type applyItem struct {
-	entries   []*raftpb.Entry   // those that are not in an ApplyStep yet
+	entries   []*raftpb.Entry   // the entries that are not in an ApplyStep yet
 	responses []*raftpb.Message // for raft, once all entries are in the engine
 }
 
@@ -212,7 +212,7 @@ func snapshotOf(s *internalpb.RangeState) *raftpb.Snapshot {
 	}}
 }
 
-// step passes a message from another replica to raft.
+// step passes a message from another replica to raft. rm is the decoded raft message inside the envelope m.
 func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	r.resting = r.resting && r.leads()
 	r.c.markDirty(r)
@@ -225,7 +225,7 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 	case raftpb.MsgSnap:
 		return // range snapshots come through SnapshotReceived
 	case raftpb.MsgHup, raftpb.MsgBeat, raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgTransferLeader:
-		return // never from another store
+		return // these types are local, or their forwarding is not used
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		r.notePromise(m, rm)
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
@@ -233,13 +233,14 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 			return
 		}
 		if rm.GetType() == raftpb.MsgHeartbeat && rm.GetCommit() > r.log.last {
-			// A heartbeat's commit index never exceeds the index that this replica has acknowledged.
+			// A leader caps a heartbeat's commit index at the index that this replica has acknowledged. So the log has
+			// lost acknowledged entries.
 			r.c.fail(fmt.Errorf("range %d: %w: it acknowledged index %d, and its log ends at %d",
 				r.id, ErrLogLost, rm.GetCommit(), r.log.last))
 			return
 		}
 	}
-	r.peers[m.FromReplica] = m.FromStore
+	r.senderStores[m.FromReplica] = m.FromStore
 	r.log.oneEntryOnly = r.withholds(m.FromStore) // avoid loading entries that would not be sent
 	if err := r.node.Step(rm); err != nil && err != raft.ErrStepPeerNotFound {
 		r.c.cfg.Logger.Debugf("range %d: step: %v", r.id, err)
@@ -283,8 +284,8 @@ func (r *replica) ready() {
 	r.publish()
 }
 
-// noteLeadership updates r.raftStatus. After a change of role, leader or term, it resets the old leader state. If
-// the term has changed or the replica does not lead, it also fails pending proposals and reads.
+// noteLeadership updates r.raftStatus. After a change of role, leader or term, it resets the fields that belong to the
+// previous leadership. If the term has changed or the replica does not lead, it also fails pending proposals and reads.
 func (r *replica) noteLeadership() {
 	before := r.raftStatus
 	r.raftStatus = r.node.BasicStatus()
@@ -326,7 +327,8 @@ func (r *replica) send(m *raftpb.Message) {
 	}
 }
 
-// envelope wraps a message of raft for its receiver's store. It returns nil if that store is not known.
+// envelope wraps a raft message in a RaftMessage addressed to the receiver's store. It returns nil if that store is not
+// known.
 func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	to := r.storeOf(m.GetTo())
 	if to == 0 {
@@ -371,13 +373,13 @@ func (r *replica) storeOf(replicaID uint64) uint64 {
 			return p.StoreId
 		}
 	}
-	return r.peers[replicaID]
+	return r.senderStores[replicaID]
 }
 
 // append handles a MsgStorageAppend. If the message carries a range snapshot or has to wait for one, it goes through
 // the r.heldWrites queue.
 func (r *replica) append(m *raftpb.Message) {
-	r.c.unsynced += entriesBytes(m.GetEntries())
+	r.c.unsyncedBytes += entriesBytes(m.GetEntries())
 	if r.installing || len(r.heldWrites) > 0 || !raft.IsEmptySnap(m.GetSnapshot()) {
 		r.heldWrites = append(r.heldWrites, m)
 		r.runHeld()
@@ -441,7 +443,7 @@ func (c *Core) logStep() *LogStep {
 	return &c.eff.Log[len(c.eff.Log)-1]
 }
 
-// deliver tells the raft node that its log writes or applies are done.
+// deliver passes the responses of finished log writes or applies to the raft node.
 func (r *replica) deliver(responses []*raftpb.Message) {
 	if r.dropped {
 		return

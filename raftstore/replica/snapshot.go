@@ -20,7 +20,7 @@ import (
 // offer is an incoming range snapshot that this replica has accepted.
 type offer struct {
 	id       uint64 // the driver's id: see ReserveSnapshot
-	received bool   // all tables are here, and raft has the message
+	received bool   // all tables have arrived, and the MsgSnap was passed to raft
 }
 
 // SnapshotHeader returns the header of a range snapshot. It completes template, which is SendSnapshot.Template, with
@@ -62,7 +62,7 @@ func ReadState(r storage.Reader, id proto.RangeID) (*internalpb.RangeState, erro
 	return s, nil
 }
 
-// SnapshotSent reports the result of a SendSnapshot.
+// SnapshotSent reports the result of a SendSnapshot. ok is true if the receiver has installed the snapshot.
 func (c *Core) SnapshotSent(id proto.RangeID, to proto.ReplicaID, ok bool) {
 	c.guard(func() {
 		r := c.replicas[id]
@@ -79,8 +79,8 @@ func (c *Core) SnapshotSent(id proto.RangeID, to proto.ReplicaID, ok bool) {
 }
 
 // ReserveSnapshot asks whether this store accepts a range snapshot. The driver calls it before the sender moves any
-// data. snapshot is an id that the driver chooses, not 0. The answer is a Reservation. After an accepted one, the
-// driver calls SnapshotReceived or SnapshotAborted.
+// data. snapshot is a nonzero id that the driver chooses. The answer is a Reservation. If the snapshot is accepted, the
+// driver must later call SnapshotReceived or SnapshotAborted.
 func (c *Core) ReserveSnapshot(snapshot uint64, m *internalpb.RaftMessage, s *internalpb.RangeState) {
 	c.guard(func() {
 		reason := c.reserve(snapshot, m, s)
@@ -151,7 +151,7 @@ func (r *replica) reportCommitIndex(m *internalpb.RaftMessage) {
 	if err := gproto.Unmarshal(m.Message, offer); err != nil {
 		return
 	}
-	r.peers[m.FromReplica] = m.FromStore
+	r.senderStores[m.FromReplica] = m.FromStore
 	if err := r.node.Step(&raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: offer.From, To: offer.To, Term: offer.Term,
 	}); err != nil {
@@ -186,7 +186,7 @@ func (c *Core) SnapshotReceived(snapshot uint64, m *internalpb.RaftMessage) {
 			return
 		}
 		r.snapshot.received = true
-		r.peers[m.FromReplica] = m.FromStore
+		r.senderStores[m.FromReplica] = m.FromStore
 		if err := r.node.Step(rm); err != nil {
 			c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 		}
@@ -221,8 +221,8 @@ func (r *replica) dropIgnoredSnapshot() {
 	r.c.cfg.Spans.Release(r.id)
 }
 
-// runHeld carries out the log writes in r.heldWrites. A range snapshot waits until all applies are in the engine (I4),
-// and the log writes after it wait until it is installed.
+// runHeld moves the log writes in r.heldWrites into LogSteps, until one has to wait. A range snapshot waits until all
+// applies are in the engine (I4), and the log writes after it wait until it is installed.
 func (r *replica) runHeld() {
 	for len(r.heldWrites) > 0 && !r.installing {
 		m := r.heldWrites[0]
@@ -245,7 +245,7 @@ func (r *replica) runHeld() {
 func (r *replica) install(m *raftpb.Message) {
 	state := &internalpb.RangeState{}
 	if err := gproto.Unmarshal(m.GetSnapshot().GetData(), state); err != nil {
-		r.c.fail(fmt.Errorf("range %d: the state of a range snapshot: %w", r.id, err))
+		r.c.fail(fmt.Errorf("range %d: decode the state of a range snapshot: %w", r.id, err))
 		return
 	}
 	if r.snapshot == nil {

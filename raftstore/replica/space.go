@@ -17,7 +17,7 @@ import (
 // (I12):
 //
 //   - While the voters with disk space are a quorum and keep up with the log, the leader sends neither entries nor
-//     range snapshots to replicas on stores that are low on space. To raft this is a link that loses messages.
+//     range snapshots to replicas on stores that are low on space. Raft treats the withheld messages as lost.
 //   - When the voters with disk space are too few for a quorum, the range takes no new data (Status.FullDisks). Other
 //     writes, such as deletions, go to all replicas.
 
@@ -26,7 +26,7 @@ import (
 // node to restart.
 const lagTimeoutsMax = 5
 
-// SetLowDisk tells the core whether this store has less free disk space than its reserve.
+// SetLowDisk records whether this store has less free disk space than its reserve.
 func (c *Core) SetLowDisk(low bool) { c.noteDisk(c.cfg.Store, low) }
 
 // noteDisk records whether a store is low on disk space. A change wakes the ranges with a replica on that store.
@@ -47,7 +47,7 @@ func (c *Core) noteDisk(store proto.StoreID, low bool) {
 }
 
 // space holds the leader's decisions about replicas with little disk space. updateSpace recomputes it at each tick;
-// noteLeadership resets it. On followers it decides nothing.
+// noteLeadership resets it. On followers, withhold is false and fullDisks is nil.
 type space struct {
 	// withhold is true while entries and range snapshots are withheld from stores that are low on space.
 	withhold bool
@@ -56,8 +56,8 @@ type space struct {
 	// lagTicks counts the ticks during which a quorum has disk space, but too few of those voters keep up with the log.
 	// It is reset when enough of them have caught up.
 	lagTicks int
-	// previousEnd and latestEnd are the last index of the log at the two most recent samples. updateSpace takes a
-	// sample once per election timeout. A replica keeps up with the log if it has acknowledged all entries up to
+	// updateSpace samples the last index of the log once per election timeout. latestEnd is the newest sample, and
+	// previousEnd the sample before it. A replica keeps up with the log if it has acknowledged all entries up to
 	// previousEnd.
 	previousEnd, latestEnd uint64
 }
@@ -99,7 +99,8 @@ func (r *replica) hasSpace(p *internalpb.Replica) bool {
 	return !r.c.lowDisks[proto.StoreID(p.StoreId)]
 }
 
-// keepingUp returns a function that tells whether a replica has disk space and keeps up with the log.
+// keepingUp returns a function that reports whether a replica has disk space, is not on a silent store, and keeps up
+// with the log.
 func (r *replica) keepingUp() func(*internalpb.Replica) bool {
 	var caughtUp []uint64
 	for _, p := range r.progress() {
@@ -112,7 +113,7 @@ func (r *replica) keepingUp() func(*internalpb.Replica) bool {
 	}
 }
 
-// quorum tells whether the voters for which ok is true are a quorum. In a joint configuration they must be a majority
+// quorum reports whether the voters for which ok is true are a quorum. In a joint configuration they must be a majority
 // of both the old and the new voters.
 func quorum(d *internalpb.Descriptor, ok func(*internalpb.Replica) bool) bool {
 	var all, have [2]int // [0]: among the old voters, [1]: among the new voters
@@ -142,13 +143,14 @@ func (r *replica) lowVoters() (stores []proto.StoreID) {
 	return stores
 }
 
-// withholds reports whether the leader sends neither entries nor range snapshots to a store.
+// withholds reports whether the leader currently withholds entries and range snapshots from a store.
 func (r *replica) withholds(store uint64) bool {
 	return r.space.withhold && r.c.lowDisks[proto.StoreID(store)]
 }
 
-// withholdMessage reports whether a message must not be sent, because its receiver is low on disk space. That is safe:
-// raft counts an entry for a replica only after the replica's own acknowledgement (I12).
+// withholdMessage reports whether a message must be dropped because its receiver is low on disk space. It reports a
+// dropped range snapshot to raft as failed. Dropping is safe: raft counts an entry for a replica only after the
+// replica's own acknowledgement (I12).
 func (r *replica) withholdMessage(m *raftpb.Message) bool {
 	if !r.withholds(r.storeOf(m.GetTo())) {
 		return false

@@ -68,15 +68,15 @@ func (t *SpanTable) Remove(id proto.RangeID) {
 	delete(t.claimed, id)
 }
 
-// Claim implements Spans. If several ranges conflict, it returns the first holder in the order of keys, or else the
-// smallest range id among the claims.
+// Claim implements Spans. If several ranges conflict, it returns the first range, in key order, that holds a part of
+// the span. If only claims conflict, it returns the smallest of their range ids.
 func (t *SpanTable) Claim(id proto.RangeID, start, end []byte) (proto.RangeID, bool) {
 	want := span{start, end}
 	if other := t.holder(id, want); other != 0 {
 		return other, false
 	}
 	var conflict proto.RangeID
-	for other, s := range t.claimed { // the smallest id is reported, so order does not matter
+	for other, s := range t.claimed { // map order does not affect the smallest id
 		if other != id && s.overlaps(want) && (conflict == 0 || other < conflict) {
 			conflict = other
 		}
@@ -94,13 +94,14 @@ func (t *SpanTable) holder(id proto.RangeID, want span) (other proto.RangeID) {
 		if h.id != id && h.overlaps(want) {
 			other = h.id
 		}
-		return other == 0 && h.overlaps(want) // the next one can only overlap if this one does
+		return other == 0 && h.overlaps(want) // stop at a conflict, or beyond the end of want
 	}
+	// First check the nearest span that starts at or before want, then the spans that start inside want.
 	at := heldSpan{span: want}
 	t.byStart.DescendLessOrEqual(at, func(h heldSpan) bool {
 		if h.id != id {
 			visit(h)
-			return false // spans before this one end before it begins
+			return false // earlier spans end before h begins, so they cannot overlap want
 		}
 		return true
 	})

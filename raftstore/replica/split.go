@@ -14,10 +14,10 @@ import (
 )
 
 // ApplyVersion is the newest version of the rules for applying entries that this release knows. The ranges of a new
-// cluster start with it. The right-hand side of a split inherits the version of the left. A release that applies an
-// entry differently, or adds a kind of command, must raise the constant. It may use the new rules only in ranges at the
-// new version: during a rolling upgrade, other ranges can have replicas on nodes with the older release, and those
-// nodes would stop (ErrNewer).
+// cluster start with it. The right-hand side of a split inherits the version of the left-hand side. A release that
+// applies an entry differently, or adds a kind of command, must raise the constant. It may use the new rules only in
+// ranges at the new version: during a rolling upgrade, other ranges can have replicas on nodes with the older release,
+// and those nodes would stop (ErrNewer).
 const ApplyVersion = 1
 
 // checkVersion returns an error if the range's state was written under newer rules than this release knows.
@@ -31,7 +31,7 @@ func checkVersion(s *internalpb.RangeState) error {
 
 // Split is a proposal to split a range.
 type Split struct {
-	Epoch     *internalpb.Epoch // of the range when the key was chosen
+	Epoch     *internalpb.Epoch // the range's epoch when Key was chosen
 	Key       []byte            // the first replicated key of the right-hand side
 	Right     proto.RangeID     // a new range id, from the placement driver
 	LeftBytes uint64            // the size of the left-hand side
@@ -39,7 +39,7 @@ type Split struct {
 	Campaigner proto.ReplicaID
 }
 
-// ProposeSplit offers a split to the range's log. The answer is an Outcome, as for Propose.
+// ProposeSplit proposes a split of the range. The answer is an Outcome, as for Propose.
 func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 	c.guard(func() {
 		r, ok := c.leaderOrRefuse(id, proposal)
@@ -73,9 +73,9 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 	})
 }
 
-// applySplit writes both sides in one batch (I3). An early message may already have created an uninitialised replica of
-// the right-hand side, so applySplit first asks that range's core to stop the replica and wait for its writes (I6).
-// Until the core has answered, applySplit returns false.
+// applySplit writes both sides in one batch (I3). A message from a store that applied the split earlier may already
+// have created an uninitialised replica of the right-hand side. So applySplit first asks that range's core to stop the
+// replica and wait for its writes (I6). It returns false while it waits for the answer, or if the core has failed.
 func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *internalpb.SplitCommand, ack *applyAck,
 	o *Outcome) bool {
 	d := r.state.Desc
@@ -145,9 +145,9 @@ func (c *Core) prepareRight(h Handoff) {
 	c.pendingPrepares = append(c.pendingPrepares, h)
 }
 
-// tryAnswerPrepare answers a pending HandoffPrepare once the right-hand side has no write in flight. It drops the
-// uninitialised replica that an early message has created. It must be called after Ready has processed all dirty
-// replicas.
+// tryAnswerPrepare answers a pending HandoffPrepare once the right-hand side has no write in flight. If a message has
+// created an uninitialised replica of that side, tryAnswerPrepare drops the replica, unless it is a later incarnation.
+// It must be called after Ready has processed all dirty replicas.
 func (c *Core) tryAnswerPrepare(h Handoff) (answered bool) {
 	id := h.To
 	if c.leaving[id] {
@@ -160,7 +160,7 @@ func (c *Core) tryAnswerPrepare(h Handoff) (answered bool) {
 			return false
 		}
 		if r.initialised() {
-			invariant.Broken("range %d has state before the split that makes it", id)
+			invariant.Broken("range %d has state before the split that creates it", id)
 		}
 		if r.replicaID > h.Replica {
 			answer.Skip = true // the replica was removed and added again, and waits for a range snapshot
@@ -185,7 +185,8 @@ func (c *Core) tryAnswerPrepare(h Handoff) (answered bool) {
 
 // initRight starts the right-hand side of an applied split and delivers the messages that waited for it. If the split
 // has skipped the right-hand side, initRight only unfreezes the range. If the core then has no replica of the range,
-// initRight publishes a Status with Removed set, because tryAnswerPrepare may have dropped one.
+// initRight publishes a Status with Removed set, because tryAnswerPrepare may have dropped a replica whose Status is
+// still published.
 func (c *Core) initRight(h Handoff) {
 	early := c.early[h.To]
 	delete(c.frozen, h.To)

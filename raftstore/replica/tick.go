@@ -39,9 +39,9 @@ func (c *Core) Tick() {
 // Awake returns the number of replicas that get ticks.
 func (c *Core) Awake() int { return len(c.awake) }
 
-// Changed returns the ranges whose replicas were awake or removed at some time since the last call, in no order. The
-// Status and the Progress of all other ranges are unchanged. If all is true, Changed also returns all other ranges of
-// the core.
+// Changed returns the ranges whose replicas were awake or removed at some time since the last call, in no order. Only
+// these ranges can have a new Status or Progress. If all is true, the result also includes every other range of the
+// core.
 func (c *Core) Changed(all bool) map[proto.RangeID]bool {
 	changed := c.changed
 	c.changed = map[proto.RangeID]bool{}
@@ -100,7 +100,7 @@ func (r *replica) tick() (awake bool) {
 const campaignsMax = 256
 
 // tickFollower advances the election timer of a replica that does not lead. It starts an election when it is the
-// replica's turn, and asks about a leader that has gone silent.
+// replica's turn, and sends an inquiry if a promise binds the replica to a leader that has stopped sending heartbeats.
 func (r *replica) tickFollower() {
 	r.stepVoteRequest()
 	r.leaderlessTicks++
@@ -137,10 +137,10 @@ func (r *replica) delayCommit(m *raftpb.Message) bool {
 	r.delayedCommits = slices.DeleteFunc(r.delayedCommits,
 		func(old *raftpb.Message) bool { return old.GetTo() == m.GetTo() })
 	if len(m.GetEntries()) > 0 {
-		r.appends++
+		r.appendsSent++
 		return false
 	}
-	busy := r.appends >= busyAppends || fault.Buggify("delay-commit")
+	busy := r.appendsSent >= busyAppends || fault.Buggify("delay-commit")
 	if !busy || !r.leads() || r.changeID != 0 || m.GetIndex() != r.log.last {
 		return false
 	}
@@ -148,13 +148,13 @@ func (r *replica) delayCommit(m *raftpb.Message) bool {
 	return true
 }
 
-// tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends the
-// followers a Rest message, which allows them to sleep.
+// tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends a
+// Rest message to each follower that has promised. The message allows the follower to sleep.
 func (r *replica) tickLeader() {
 	for _, m := range r.delayedCommits {
 		r.send(m)
 	}
-	r.delayedCommits, r.appends = nil, 0
+	r.delayedCommits, r.appendsSent = nil, 0
 	r.watchSupport()
 	r.retryTransfer()
 	restDue := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
@@ -179,8 +179,8 @@ func (r *replica) tickLeader() {
 	}
 }
 
-// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and every follower whose
-// store still answers heartbeats has promised and has the whole log.
+// idle reports whether this leader needs no heartbeats: it has no work, a quorum has promised, and each follower either
+// is on a silent store, or has promised and has the whole log.
 func (r *replica) idle() bool {
 	if r.stored.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
 		len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
@@ -196,8 +196,9 @@ func (r *replica) idle() bool {
 	return idle
 }
 
-// handleRest lets this follower sleep, if it has made a promise to the sender and knows that its whole log is
-// committed. Otherwise it stays awake, and soon asks the leader for a heartbeat (inquire).
+// handleRest lets this follower sleep if it has made a promise to the sender, its log ends where the sender's log ends,
+// and it knows that the whole log is committed. Otherwise the follower stays awake, and soon asks the leader for a
+// heartbeat (inquire).
 func (r *replica) handleRest(at *internalpb.Rest) {
 	hard := r.node.BasicStatus().HardState
 	if r.promise.epoch != 0 && r.promise.term == at.Term && hard.GetTerm() == at.Term &&

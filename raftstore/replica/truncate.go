@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// A leader truncates the log once the entries that every replica has add up to about truncateBytes. So most entries
-	// are deleted before the engine writes them into a table. While the disk space of any store is low, the limit is
-	// lowDiskTruncateBytes.
+	// A leader truncates the log once it can free about truncateBytes, counting only entries that all replicas have
+	// stored. The threshold is small, so that most entries are deleted before the engine flushes them to an SSTable.
+	// While any store is low on disk space, the threshold is lowDiskTruncateBytes.
 	truncateBytes        = 4 << 20
 	lowDiskTruncateBytes = 1 << 20
 )
@@ -34,6 +34,7 @@ func (r *replica) maybeTruncate() {
 	to := minMatch
 	tooLong := r.log.bytes > r.maxLogBytes() || r.log.last+1-first > r.c.cfg.LogEntriesMax
 	if tooLong && applied >= first {
+		// Delete at least half of the applied entries, even if a follower still needs them.
 		to = max(minMatch, first+(applied-first)/2)
 	}
 	if to < first {
@@ -53,10 +54,11 @@ func (r *replica) maybeTruncate() {
 		Truncate: &internalpb.TruncateCommand{Index: to}}})
 }
 
-// maxLogBytes returns the size above which the leader cuts off entries that a follower still needs. That follower then
-// needs a range snapshot. Unless a disk is nearly full, the limit is at least the size of the range, for two reasons. A
-// log below that size is cheaper to send than a range snapshot. And with a shorter log, a new replica might never catch
-// up while clients write: the entries after its range snapshot would be gone before the snapshot is installed.
+// maxLogBytes returns the size above which the leader truncates even entries that a follower still needs. That follower
+// then needs a range snapshot. Unless a disk is nearly full, the limit is at least the size of the range, for two
+// reasons. A log below that size is cheaper to send than a range snapshot. And with a shorter log, a new replica might
+// never catch up while clients write: the entries after its range snapshot would be gone before the snapshot is
+// installed.
 func (r *replica) maxLogBytes() uint64 {
 	if len(r.c.lowDisks) > 0 {
 		return r.c.cfg.LogBytesMax
@@ -64,10 +66,10 @@ func (r *replica) maxLogBytes() uint64 {
 	return max(r.c.cfg.LogBytesMax, uint64(max(0, r.stored.Bytes)))
 }
 
-// applyTruncate cuts the log up to the command's index, but no further than the applied index of an earlier batch (I2).
-// It also stops at raft's own applied index, because raft may still read the entries after that. Raft's index can lag,
-// because raft hands out committed entries in groups and is notified only when a whole group is applied. A group that
-// contains a split takes more than one batch.
+// applyTruncate truncates the log up to the command's index, but no further than the applied index of an earlier batch
+// (I2). It also stops at raft's own applied index, because raft may still read the entries after that. Raft's index can
+// lag, because raft hands out committed entries in groups and is notified only when a whole group is applied. A group
+// that contains a split takes more than one batch.
 func (r *replica) applyTruncate(t *internalpb.TruncateCommand) {
 	to := min(t.Index, r.stored.AppliedIndex, r.node.BasicStatus().Applied)
 	if to <= r.log.truncated.Index {

@@ -19,7 +19,7 @@ type Job struct {
 type Disk struct {
 	// Commit applies b atomically. If sync is true, b and all earlier batches are durable when it returns.
 	Commit func(b *storage.Batch, sync bool) error
-	// Install carries out an installation atomically. It is durable when Install returns.
+	// Install installs a range snapshot atomically. The result is durable when Install returns.
 	Install func(*Install) error
 	// Send passes a message to another store. It does not wait.
 	Send func(*internalpb.RaftMessage)
@@ -29,15 +29,16 @@ type Disk struct {
 // range snapshot.
 type Write struct {
 	Jobs []Job
-	// Batch combines the batches of all jobs. A driver that has already written a part of them may leave that part out.
+	// Batch combines the batches of all jobs. A driver that has already written some of these batches may replace Batch
+	// with the rest.
 	Batch *storage.Batch
 	// Sync is true if a job requires a sync.
 	Sync bool
 }
 
 // Gather combines as many jobs as possible from the front of a queue into one Write. The installation of a range
-// snapshot is never combined with other jobs. It resets the log, so it must be complete before later steps append to
-// that log. If there are several jobs, Gather builds their batch in scratch, which is free again after Run.
+// snapshot is never combined with other jobs. An installation resets the log, so it must be complete before later steps
+// append to that log. If there are several jobs, Gather builds their batch in scratch, which is free again after Run.
 func Gather(jobs []Job, scratch *storage.Batch) Write {
 	if n := slices.IndexFunc(jobs, func(j Job) bool { return j.Install != nil }); n >= 0 {
 		jobs = jobs[:max(n, 1)]
@@ -54,8 +55,8 @@ func Gather(jobs []Job, scratch *storage.Batch) Write {
 	return w
 }
 
-// Run carries out the write. Only then does it send the messages that depend on it and tell the cores. After an error
-// it does neither, and the driver must carry out no later write.
+// Run carries out the write. Only then does it send the messages that depend on the write, and post Core.Done to the
+// cores. After an error it does neither, and the driver must carry out no later write.
 func (w *Write) Run(d *Disk) error {
 	var err error
 	if in := w.Jobs[0].Install; in != nil {
