@@ -42,7 +42,7 @@ type Table struct {
 	now   int64   // the time of the last call
 	// uptime is the time since New, excluding periods in which this process was paused. Timeouts are measured against
 	// it, so that a local pause is not mistaken for the silence of other stores. It never advances faster than the
-	// clock.
+	// clock, so a promise never ends early.
 	uptime int64
 }
 
@@ -59,8 +59,8 @@ type peer struct {
 	// The support that this store receives.
 	lastSent   int64 // SentAt of the last heartbeat
 	ignoreUpTo int64 // answers with a SentAt at or below this value are ignored
-	answered   bool  // an answer has arrived since Request, or since the store was last Silent
-	deadline   int64 // the value of Table.uptime at which the store counts as Silent
+	answered   bool  // an answer has arrived since Request and since Silent was last set
+	deadline   int64 // the value of Table.uptime at which the other store becomes Silent
 	validUntil int64 // the time up to which this store may rely on Received
 }
 
@@ -84,8 +84,8 @@ func (t *Table) View() *View {
 	return v
 }
 
-// Request makes this store ask for the support of another from now on. It returns the first heartbeat, or nil if this
-// store is already sending heartbeats to the other.
+// Request starts the heartbeats that ask the given store for its support. It returns the first heartbeat, or nil if the
+// heartbeats have already started.
 func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessage {
 	t.setTime(now)
 	p := t.peer(store)
@@ -169,6 +169,8 @@ func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.Raft
 	return []*internalpb.RaftMessage{t.heartbeat(p)} // sent at once, so the epoch begins sooner
 }
 
+// heartbeat returns the next heartbeat for p. Its SentAt also serves as a sequence number (I4), so it increases even if
+// the clock has not advanced.
 func (t *Table) heartbeat(p *peer) *internalpb.RaftMessage {
 	p.lastSent = max(t.now, p.lastSent+1)
 	return t.message(p, &internalpb.Support{

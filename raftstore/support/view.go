@@ -15,7 +15,8 @@ type Pair struct {
 	// Requested is true if this store sends heartbeats to the other.
 	Requested bool
 	// Silent becomes true when the other store has not answered this store's heartbeats for
-	// Config.Promise. It becomes false again when a heartbeat that was sent after that moment is answered.
+	// Config.Promise. It becomes false again when the other store answers a heartbeat that was sent after Silent became
+	// true.
 	Silent bool
 }
 
@@ -30,7 +31,7 @@ type View struct {
 	validUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
 }
 
-// Holds reports whether a store is certain to support this one in the given epoch at the given time (I1).
+// Holds reports whether the given store is guaranteed to still support this store in the given epoch at time now (I1).
 func (v *View) Holds(store proto.StoreID, epoch Epoch, now int64) bool {
 	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.validUntil[store]
 }
