@@ -44,7 +44,7 @@ type Transport struct {
 	dropped atomic.Uint64           // see Dropped
 }
 
-// peer is a store to which this node sends messages.
+// peer is a store to which this store sends messages.
 type peer struct {
 	t     *Transport
 	id    proto.StoreID
@@ -58,10 +58,10 @@ type peer struct {
 // supportQueueMax is the capacity of peer.support.
 const supportQueueMax = 8
 
-// messageBytes estimates the size of a message: raft's part, plus 64 bytes for the other fields.
+// messageBytes estimates the size of a message: the encoded raft message, plus 64 bytes for the other fields.
 func messageBytes(m *internalpb.RaftMessage) int64 { return int64(len(m.Message) + 64) }
 
-// New returns a Transport. It queues messages until Run sends them.
+// New returns a Transport. Messages that are sent before Run starts wait in the queues.
 func New(cfg Config) *Transport {
 	return &Transport{cfg: cfg, peers: map[proto.StoreID]*peer{}}
 }
@@ -122,11 +122,11 @@ func (t *Transport) Send(m *internalpb.RaftMessage) {
 }
 
 // Dropped returns the number of messages that were dropped because a queue was full, a stream broke, or Run had ended.
-// It does not count messages that were already sent when the stream broke.
+// It does not count messages that were handed to a stream and then lost.
 func (t *Transport) Dropped() uint64 { return t.dropped.Load() }
 
-// peer returns the peer with the given id, and creates it if necessary. After the context of Run has ended, it creates
-// none, and returns nil.
+// peer returns the peer with the given id, and creates it if necessary. If the peer does not exist and the context of
+// Run has ended, it returns nil.
 func (t *Transport) peer(id proto.StoreID) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
