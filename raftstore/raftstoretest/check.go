@@ -22,24 +22,25 @@ import (
 // Writer writes numbered values, one at a time, to a few keys in turn: number i goes to key i modulo Keys. So after any
 // prefix of the log, each key holds the last number that the prefix has written to it.
 type Writer struct {
-	Name string // begins the names of the writer's keys
+	Name string // the prefix of the writer's keys
 	Keys uint64 // the number of keys
 	// Size is the length of values in bytes, at least 8.
 	Size int
 
 	mu    sync.Mutex
-	acked []bool // acked[number] tells whether the write was acknowledged; number 0 is never written
+	acked []bool // acked[number] is true if the write was acknowledged; number 0 is never written
 	stale int    // writes that were refused because of a stale epoch
 }
 
 // Key returns the key to which a number is written.
 func (w *Writer) Key(number uint64) []byte { return Key(fmt.Sprintf("%s-%03d", w.Name, number%w.Keys)) }
 
+// value returns the value for a number: the number in 8 bytes, followed by pseudo-random bytes derived from it.
 func (w *Writer) value(number uint64) []byte {
 	v := make([]byte, max(w.Size, 8))
 	binary.BigEndian.PutUint64(v, number)
-	x := number*0x9E3779B97F4A7C15 + 1
-	for i := 8; i < len(v); i++ { // fill with incompressible bytes
+	x := number*0x9E3779B97F4A7C15 + 1 // the seed of a xorshift generator
+	for i := 8; i < len(v); i++ {      // fill with incompressible bytes
 		x ^= x << 13
 		x ^= x >> 7
 		x ^= x << 17
@@ -65,7 +66,8 @@ func (w *Writer) Write(ctx context.Context, c *Cluster) error {
 		err := c.Put(ctx, w.Key(number), w.value(number))
 		if err == nil {
 			w.ack(c, number, crashes)
-			_ = pause(ctx) // in a synctest bubble, time passes only while all goroutines wait
+			// Let time advance: under testing/synctest, it advances only while all goroutines are blocked.
+			_ = pause(ctx)
 			return nil
 		}
 		if !HadNoEffect(err) || ctx.Err() != nil {
@@ -80,7 +82,8 @@ func (w *Writer) Write(ctx context.Context, c *Cluster) error {
 }
 
 // ack records an acknowledgement, unless a store has crashed since the write began. Crash copies the disk before it
-// stops the store, so the store may still acknowledge a write that the copy lacks.
+// stops the store, so the store may still acknowledge a write that the copy lacks. crashes is the value of
+// c.acks.crashes when the write began.
 func (w *Writer) ack(c *Cluster, number uint64, crashes int) {
 	c.acks.RLock()
 	defer c.acks.RUnlock()
@@ -103,7 +106,7 @@ func (w *Writer) Acked() uint64 {
 	return 0
 }
 
-// WasAcked reports whether a number was acknowledged. Other numbers may have been written as well.
+// WasAcked reports whether a number was acknowledged. A number that was not acknowledged may still have been written.
 func (w *Writer) WasAcked(number uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -148,6 +151,7 @@ func (c *Cluster) CheckAcked(writers ...*Writer) {
 	}
 }
 
+// lastAcked returns the last acknowledged number that was written to the key with the given index, or 0.
 func (w *Writer) lastAcked(key uint64) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -204,8 +208,8 @@ func (w *Writer) checkPrefix(d *internalpb.Descriptor, held []uint64, newest uin
 }
 
 // CheckDisk checks an engine's records, which must not change meanwhile. Each range's log must have no hole after its
-// truncated index, and the applied index must lie in it. Spans must not overlap, and all data must lie in one of
-// them. Each range must pass CheckReplica.
+// truncated index, and the applied index must lie within the log. The spans of the ranges must not overlap, and all
+// data must lie in one of these spans. Each range must pass CheckReplica.
 func CheckDisk(r storage.Reader, writers ...*Writer) error {
 	ids, err := replica.Ranges(r)
 	if err != nil {
@@ -233,7 +237,7 @@ func CheckDisk(r storage.Reader, writers ...*Writer) error {
 	return checkStrays(r, descs)
 }
 
-// CheckDisk checks the running store's records in one view.
+// CheckDisk runs the function CheckDisk on a view of the running store's engine.
 func (n *Node) CheckDisk(writers ...*Writer) error {
 	view := n.Engine().NewView()
 	return errors.Join(CheckDisk(view, writers...), view.Close())
@@ -301,7 +305,7 @@ next:
 type Ledger struct {
 	mu       sync.Mutex
 	hashes   map[rangeState]uint64
-	compared map[proto.RangeID]bool // whether two hashes of one state of the range were compared
+	compared map[proto.RangeID]bool // true once the range was seen twice at one applied index
 }
 
 // rangeState identifies the state of a range at an applied index.
@@ -426,7 +430,8 @@ func (c *Cluster) compare(id proto.RangeID) error {
 		state.ReplicaId = 0
 		states = append(states, state)
 		if !gproto.Equal(states[0], state) {
-			return fmt.Errorf("store %d has %v, another %v", p.StoreId, state, states[0])
+			return fmt.Errorf("store %d has range state %v, but another store has %v",
+				p.StoreId, state, states[0])
 		}
 	}
 	var want uint64
@@ -443,6 +448,7 @@ func (c *Cluster) compare(id proto.RangeID) error {
 	return nil
 }
 
+// countError counts err if it reports a stale epoch, and ignores other errors.
 func (w *Writer) countError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -25,8 +25,8 @@ func Contains(d *internalpb.Descriptor, key []byte) bool {
 	return d != nil && keys.Within(key, d.Start, d.End)
 }
 
-// Leader returns a leader whose status satisfies ok: its store and that status. If there are several, it returns the
-// one with the newest term. It returns nil if there is none.
+// Leader returns the store and the status of a leader whose status satisfies ok. Among several such leaders, it chooses
+// the one with the highest term. If there is none, both results are nil.
 func (c *Cluster) Leader(ok func(*replica.Status) bool) (*raftstore.Store, *replica.Status) {
 	var store *raftstore.Store
 	var best *replica.Status
@@ -185,7 +185,7 @@ func (c *Cluster) Place(id proto.RangeID, stores ...proto.StoreID) {
 	}
 }
 
-// TryPlace is Place with an error instead of a failed test, for goroutines other than the test's own.
+// TryPlace is like Place, but returns an error instead of failing the test. So any goroutine may call it.
 func (c *Cluster) TryPlace(ctx context.Context, id proto.RangeID, stores ...proto.StoreID) error {
 	var last error
 	for {
@@ -205,6 +205,7 @@ func (c *Cluster) TryPlace(ctx context.Context, id proto.RangeID, stores ...prot
 	}
 }
 
+// placed reports whether the replicas in d are voters on exactly the given stores.
 func placed(d *internalpb.Descriptor, stores []proto.StoreID) bool {
 	if len(d.Replicas) != len(stores) {
 		return false
@@ -217,9 +218,10 @@ func placed(d *internalpb.Descriptor, stores []proto.StoreID) bool {
 	return true
 }
 
-// nextStep returns the next step that brings a range closer to voters on the given stores: leave the joint
-// configuration, remove a learner, add a learner, or promote the learners and remove the other voters in one joint
-// step. It returns nil if there is none, or while a learner has not caught up.
+// nextStep returns the next membership change towards having voters on exactly the given stores. In order of priority,
+// the step leaves the joint configuration, removes an unwanted learner, adds a missing learner, or enters a joint
+// configuration that promotes the learners and demotes the unwanted voters. nextStep returns nil if no change is
+// needed, or while a learner has not caught up.
 func (c *Cluster) nextStep(ctx context.Context, s *raftstore.Store, st *replica.Status,
 	stores []proto.StoreID) *internalpb.ChangeReplicasStep {
 	d := st.Descriptor
@@ -253,8 +255,10 @@ func (c *Cluster) nextStep(ctx context.Context, s *raftstore.Store, st *replica.
 	return &internalpb.ChangeReplicasStep{EnterJoint: joint}
 }
 
+// caughtUp reports whether the replica with the given id has the log up to the leader's applied index, st.Applied.
 func caughtUp(ctx context.Context, s *raftstore.Store, st *replica.Status, id uint64) bool {
-	report, err := s.Report(ctx, 1<<30, false)
+	const orphanTicks = 1 << 30 // so large that no replica is reported as an orphan
+	report, err := s.Report(ctx, orphanTicks, false)
 	if err != nil {
 		return false
 	}

@@ -26,7 +26,7 @@ const Dir = "/store"
 // UserStart is the first key of range 2, the first user range. Range 1, the system range, has all keys before it.
 var UserStart = []byte{0, 0, 0, 1}
 
-// Options of a Cluster.
+// Options configures a Cluster.
 type Options struct {
 	Stores int // the number of stores
 	// Mem selects the in-memory engine instead of Pebble on a crashable file system.
@@ -37,7 +37,7 @@ type Options struct {
 	Config func(*raftstore.Config)
 	// WrapFS wraps a store's file system each time the store starts.
 	WrapFS func(id proto.StoreID, disk *engine.CrashableFS) engine.FS
-	// Disks, unless nil, are the disks with which the stores start. Otherwise New creates a new cluster.
+	// Disks holds an existing disk for each store. If it is nil, New creates empty disks and bootstraps store 1.
 	Disks []*engine.CrashableFS
 }
 
@@ -77,7 +77,7 @@ type Node struct {
 	fatal   []error    // see FatalErrors
 }
 
-// New starts a cluster. Only store 1 has replicas: those of ranges 1 and 2.
+// New starts a cluster. Unless o.Disks is set, ranges 1 and 2 each have a single replica, on store 1.
 func New(t testing.TB, o Options) *Cluster {
 	c := &Cluster{T: t, Net: newNetwork(), opts: o}
 	c.lastRangeID.Store(uint64(proto.FirstUserRange))
@@ -110,7 +110,7 @@ func New(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// Descriptors returns the first descriptors of ranges 1 and 2.
+// Descriptors returns the initial descriptors of ranges 1 and 2.
 func Descriptors() []*internalpb.Descriptor {
 	one := func(id proto.RangeID, start, end []byte) *internalpb.Descriptor {
 		return &internalpb.Descriptor{
@@ -290,6 +290,7 @@ func (n *Node) FatalErrors() []error {
 	return append([]error(nil), n.fatal...)
 }
 
+// dial returns the connection to the store's range snapshot server, or nil if the store is not running.
 func (n *Node) dial() *grpc.ClientConn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -302,8 +303,9 @@ func (c *Cluster) Node(id proto.StoreID) *Node { return c.nodes[id-1] }
 // Nodes returns all nodes.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// Crash cuts the power of stores at about the same moment. The stores stay down, and their disks hold only the synced
-// bytes. Crash also heals all network links of these stores, including those that were cut before the call.
+// Crash simulates a power loss on the given stores, at about the same moment. The stores stay down, and their disks
+// hold only the synced bytes. Crash also heals all network links of these stores, including those that were cut before
+// the call.
 func (c *Cluster) Crash(ids ...proto.StoreID) {
 	c.acks.Lock()
 	for _, id := range ids {
@@ -325,7 +327,7 @@ func (c *Cluster) Crash(ids ...proto.StoreID) {
 		c.acks.crashes++
 	}()
 	for i, id := range ids {
-		_ = c.Node(id).Stop() // errors do not matter, because the store has no power
+		_ = c.Node(id).Stop() // errors do not matter: the disk is replaced by its copy
 		c.Node(id).SetDisk(disks[i])
 	}
 	for _, id := range ids {

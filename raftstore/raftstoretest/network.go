@@ -15,8 +15,8 @@ import (
 const (
 	// queueMax is the length of a store's message queue. Messages for a full queue are dropped.
 	queueMax = 8192
-	// messageDelay is the delay of each message. In a synctest bubble, time passes only while all goroutines wait.
-	// Without the delay, the clock of a busy cluster would stand still.
+	// messageDelay is the delay of each message. Under testing/synctest, time advances only while all goroutines are
+	// blocked. Without the delay, the clock of a busy cluster would stand still.
 	messageDelay = 50 * time.Microsecond
 )
 
@@ -26,7 +26,7 @@ var errCut = errors.New("the network is cut")
 type Network struct {
 	mu     sync.Mutex
 	cut    map[link]bool
-	filter func(*internalpb.RaftMessage) bool // false: drop
+	filter func(*internalpb.RaftMessage) bool // returns false for messages to drop; may be nil
 	queues map[proto.StoreID]chan []byte
 }
 
@@ -36,14 +36,14 @@ func newNetwork() *Network {
 	return &Network{cut: map[link]bool{}, queues: map[proto.StoreID]chan []byte{}}
 }
 
-// Cut cuts or heals the link from one store to another.
+// Cut cuts the link from one store to another if cut is true, and heals it otherwise.
 func (n *Network) Cut(from, to proto.StoreID, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[link{from, to}] = cut
 }
 
-// Isolate cuts or heals all links to and from a store.
+// Isolate cuts all links to and from a store if cut is true, and heals them otherwise.
 func (n *Network) Isolate(id proto.StoreID, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -109,7 +109,7 @@ func (e *endpoint) Snapshot(ctx context.Context, to proto.StoreID) (internalpb.R
 	return &cuttableStream{s, e.c.Net, e.from, to}, nil
 }
 
-// cuttableStream fails once the network is cut.
+// cuttableStream is a range snapshot stream whose Send and Recv fail while the link in their direction is cut.
 type cuttableStream struct {
 	internalpb.Raft_SnapshotClient
 	net      *Network
