@@ -19,7 +19,7 @@ type budget struct {
 }
 
 // reserve reserves room for a message with entries. It returns false if the message would exceed the limit. If no bytes
-// are in use, it accepts a message of any size.
+// are in use, it accepts a message of any size, so that a message larger than the limit can still get through.
 func (b *budget) reserve(size int64) bool {
 	held := b.inboxBytes.Add(size) + b.unsynced.Load()
 	if held > b.max && held > size {
@@ -59,8 +59,8 @@ func (s *Store) Step(messages []*internalpb.RaftMessage) {
 	}
 }
 
-// updateBudget updates the budget after Ready. The messages that the core has processed are subtracted from inboxBytes,
-// because their entries are now included in Effects.UnsyncedBytes.
+// updateBudget updates the budget after Ready. It subtracts the messages that the core has processed from inboxBytes,
+// because Effects.UnsyncedBytes now counts their entries.
 func (w *worker) updateBudget(e *replica.Effects) {
 	unsynced := int64(e.UnsyncedBytes)
 	w.s.budget.unsynced.Add(unsynced - w.unsyncedBytes)

@@ -25,7 +25,8 @@ var ErrStopped = errors.New("the store has stopped")
 var errStoppedBefore = fmt.Errorf("%w before the call", ErrStopped)
 
 // Calls is the API that a store offers to the rest of the node. It turns each call into an event for a core and waits
-// for the effect that answers it. It is separate from Store, which embeds it, so that the simulator can use it too.
+// for the effect that answers it. Store embeds Calls. It is a separate type so that the simulator can use it without a
+// Store.
 type Calls struct {
 	Viewer             // immutable
 	cfg    CallsConfig // immutable
@@ -37,7 +38,7 @@ type Calls struct {
 
 	liveness     liveness
 	statuses     sync.Map     // proto.RangeID -> *replica.Status; publish changes it
-	replicaCount atomic.Int64 // the number of statuses
+	replicaCount atomic.Int64 // the number of entries in statuses
 	slowDisk     slowDisk
 	space        atomic.Pointer[Space]
 	wakeSplits   chan struct{} // capacity 1; wakes RunSplits when a range is too large
@@ -55,7 +56,8 @@ type CallsConfig struct {
 	Store proto.StoreID
 	// Offer passes an event to the core that owns the range. It returns false if the core's queue is full.
 	Offer func(id proto.RangeID, f func(*replica.Core)) bool
-	// Broadcast passes an event to all cores, in the order of the calls. It never waits or drops the event.
+	// Broadcast passes an event to all cores. Each core receives the events in the order of the Broadcast calls.
+	// Broadcast never blocks and never drops an event.
 	Broadcast func(f func(*replica.Core))
 	// Workers is the number of cores. A range belongs to the core with the number id % Workers.
 	Workers int
@@ -69,13 +71,14 @@ type CallsConfig struct {
 	SplitInterval time.Duration
 	// TransferTimeout bounds the duration of a transfer of leadership.
 	TransferTimeout time.Duration
-	// Support configures the heartbeats between stores, and Send sends them without waiting.
+	// Support configures the heartbeats between stores. Send sends such a heartbeat or its answer, and must not block.
 	Support support.Config
 	Send    func(*internalpb.RaftMessage)
-	// NoLeases makes every read ask a quorum. It is for systems on which Clock stops while the machine sleeps.
+	// NoLeases makes every read ask a quorum. It is for systems on which Clock stops while the machine is suspended.
 	NoLeases bool
 	// Clock is a monotonic clock that keeps running while the machine is suspended.
-	Clock  func() time.Duration
+	Clock func() time.Duration
+	// Wait performs all blocking, so that the simulator can control it. nil selects real time.
 	Wait   wait.Scheduler
 	Logger *slog.Logger
 	// OnQueueFull is called for each proposal that a full queue refuses, OnSplit for each split. Both can be nil.
@@ -96,11 +99,11 @@ func NewCalls(cfg CallsConfig) *Calls {
 	return s
 }
 
-// Outlets holds the callbacks for those effects of a core that need a disk, a network or another core. A Store passes
-// them to its goroutines, the simulator to its scheduler.
+// Outlets holds the callbacks for those effects of a core that need a disk, a network or another core. In a Store, the
+// callbacks pass the effects to goroutines; in the simulator, to the scheduler.
 type Outlets struct {
-	// Write queues the log steps, and the apply step unless its token is 0. If it returns false, the store has stopped,
-	// and Dispatch drops the remaining effects.
+	// Write queues the log steps and the apply step. An apply step with token 0 is empty, and is skipped. Write returns
+	// false if the store has stopped; Dispatch then drops the remaining effects.
 	Write func(log []replica.LogStep, apply replica.LogStep) bool
 
 	// These receive the elements of Effects.Messages, Handoffs, Reservations, Dropped and Snapshots, respectively.
@@ -111,7 +114,7 @@ type Outlets struct {
 	Snapshot func(replica.SendSnapshot)
 }
 
-// Dispatch carries out the effects of a core, in which Fatal must be nil. It publishes the statuses before it delivers
+// Dispatch carries out the effects of a core. e.Fatal must be nil. Dispatch publishes the statuses before it delivers
 // the outcomes of proposals and reads, so a caller that has its outcome sees a status that reflects it (S4). Outcomes
 // for callers that have stopped waiting are dropped. Last, it passes the remaining effects to the Outlets.
 func (s *Calls) Dispatch(e *replica.Effects, to Outlets) {
@@ -207,8 +210,9 @@ func (s *Calls) Statuses(f func(*replica.Status) bool) {
 // Stop fails all pending calls and all later ones. A pending proposal gets an AmbiguousError. Reads and later proposals
 // get a NotLeaderError. Any other call gets ErrStopped.
 func (s *Calls) Stop() {
-	// Reads must end before proposals. A proposal that ends with an unknown outcome releases its latches, and the next
-	// leader may still commit it. A read that was confirmed after that could miss the write.
+	// Reads must end before proposals. When a proposal ends with an unknown outcome, its caller releases the latches
+	// (in-memory locks) that keep reads of the same keys waiting. The next leader may still commit the write. So a read
+	// that this store confirmed afterwards could miss the write.
 	s.liveness.stop()
 	s.reads.stop()
 	s.proposals.stop()
@@ -229,13 +233,13 @@ type waiter[T any] struct {
 	value    T
 }
 
-// call posts an event to the core that owns the range, and waits for the answer. The core runs post, with the id that
-// the answer must carry. The method can fail with ErrStopped, with the context's error, or with *rpcerr.ThrottledError
-// if the core's queue is full.
+// call posts an event to the core that owns the range, and waits for the answer. The event calls start on the core's
+// goroutine, with a new call id that the answer must carry. call can fail with ErrStopped, with the context's error, or
+// with *rpcerr.ThrottledError if the core's queue is full.
 func (w *waiters[T]) call(
-	ctx context.Context, s *Calls, id proto.RangeID, post func(c *replica.Core, call uint64),
+	ctx context.Context, s *Calls, id proto.RangeID, start func(c *replica.Core, call uint64),
 ) (answer T, err error) {
-	call, one := s.lastID.Add(1), &waiter[T]{done: make(chan struct{})}
+	call, pending := s.lastID.Add(1), &waiter[T]{done: make(chan struct{})}
 	w.mu.Lock()
 	if w.stopped {
 		w.mu.Unlock()
@@ -244,20 +248,20 @@ func (w *waiters[T]) call(
 	if w.m == nil {
 		w.m = map[uint64]*waiter[T]{}
 	}
-	w.m[call] = one
+	w.m[call] = pending
 	w.mu.Unlock()
-	if !s.cfg.Offer(id, func(c *replica.Core) { post(c, call) }) {
+	if !s.cfg.Offer(id, func(c *replica.Core) { start(c, call) }) {
 		w.remove(call)
 		return answer, rpcerr.Throttled("the store is busy", retryAfter)
 	}
-	if err := s.cfg.Wait.Await(ctx, one.done); err != nil {
+	if err := s.cfg.Wait.Await(ctx, pending.done); err != nil {
 		w.remove(call)
 		return answer, err
 	}
-	if !one.answered {
+	if !pending.answered {
 		return answer, ErrStopped
 	}
-	return one.value, nil
+	return pending.value, nil
 }
 
 func (w *waiters[T]) remove(id uint64) {
@@ -269,10 +273,10 @@ func (w *waiters[T]) remove(id uint64) {
 func (w *waiters[T]) answer(id uint64, v T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if one := w.m[id]; one != nil {
+	if pending := w.m[id]; pending != nil {
 		delete(w.m, id)
-		one.value, one.answered = v, true
-		close(one.done)
+		pending.value, pending.answered = v, true
+		close(pending.done)
 	}
 }
 
@@ -280,8 +284,8 @@ func (w *waiters[T]) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stopped = true
-	for _, one := range w.m {
-		close(one.done)
+	for _, pending := range w.m {
+		close(pending.done)
 	}
 	clear(w.m)
 }

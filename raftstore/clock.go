@@ -10,8 +10,8 @@ import (
 // moment when its followers may vote again is much larger than clockJumpMin.
 const clockJumpMin = time.Millisecond
 
-// goClocks returns a function that reads Go's monotonic clock, which stops while the machine is suspended, and the wall
-// clock.
+// goClocks returns a function that reads two clocks: awake is Go's monotonic clock, which stops while the machine is
+// suspended, and wall is the wall clock.
 func goClocks() func() (awake, wall time.Duration) {
 	began := time.Now()
 	return func() (awake, wall time.Duration) {
@@ -20,12 +20,12 @@ func goClocks() func() (awake, wall time.Duration) {
 	}
 }
 
-// newClock returns a monotonic clock that includes the time for which the machine was suspended. Its first argument
-// comes from goClocks. The second returns the total time spent suspended.
+// newClock returns a monotonic clock that includes the time for which the machine was suspended. read is the result of
+// goClocks, and suspended returns the total time spent suspended.
 //
-// Every lease check reads this clock, and measuring the suspended time costs several system calls, so the result is
-// cached. The cache is refreshed when the offset between the wall clock and Go's monotonic clock changes, which happens
-// after a suspension or when the wall clock is set.
+// Every lease check reads this clock, and a call of suspended costs several system calls. So the clock caches the
+// suspended time. The cache is refreshed when the offset between the wall clock and Go's monotonic clock changes, which
+// happens after a suspension or when the wall clock is set.
 func newClock(
 	read func() (awake, wall time.Duration), suspended func() time.Duration,
 ) func() time.Duration {

@@ -6,10 +6,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// canMeasureSuspend is true if suspendedTime can tell how long the machine has slept. Leases need that.
+// canMeasureSuspend is true if suspendedTime can measure how long the machine was suspended. Leases are disabled
+// otherwise.
 const canMeasureSuspend = true
 
-// suspendedTime returns how long the machine has slept since its boot.
+// suspendedTime returns the total time for which the machine was suspended since it booted.
 func suspendedTime() time.Duration {
 	return measureSuspend(func(clock int32) time.Duration {
 		var t unix.Timespec

@@ -45,7 +45,7 @@ type Config struct {
 
 	// Core configures the replicas. Open sets its fields Store, Reader, Spans and Logger.
 	Core replica.Config
-	// Workers is the number of goroutines that step replicas. Default 2.
+	// Workers is the number of goroutines that run replicas, each with its own Core. Default 2.
 	Workers int
 	// TickInterval is the length of a tick. Default 100 ms: with 10 election ticks, a failed leader is replaced within
 	// a second.
@@ -55,11 +55,11 @@ type Config struct {
 	InboxMax int
 	// UnsyncedBytesMax bounds the log entries in memory that are not on the disk yet. Above it, entries from other
 	// stores are dropped; their leaders send them again later. With a smaller limit, followers on slow disks fall
-	// behind earlier. A store needs a few times this much memory, because it copies the entries on their way to the
-	// disk. Default 32 MiB.
+	// behind earlier. The actual memory use is a few times this limit, because the store copies the entries on their
+	// way to the disk. Default 32 MiB.
 	UnsyncedBytesMax int64
-	// DiskReserveBytes is the free disk space that new data must not use: see Space. The default, 0, selects the result
-	// of DiskReserve.
+	// DiskReserveBytes is the free disk space that new data must not use: see Space. With the default, 0, the function
+	// DiskReserve derives the reserve from the size of the disk.
 	DiskReserveBytes uint64
 	// DiskInterval is the time between two checks of the free disk space. Default 250 ms.
 	DiskInterval time.Duration
@@ -100,8 +100,8 @@ func DefaultConfig() Config {
 	}
 }
 
-// promiseDuration returns how long this store keeps supporting another store after its last heartbeat: 800 ms by
-// default. See support.Config.Promise.
+// promiseDuration returns how long this store keeps supporting another store after that store's last heartbeat: four
+// fifths of the election timeout, 800 ms by default. See support.Config.Promise.
 func (c *Config) promiseDuration() time.Duration {
 	return time.Duration(c.Core.ElectionTicks) * c.TickInterval * 4 / 5
 }

@@ -6,32 +6,35 @@
 //   - A store is the data on one disk, kept in one storage engine. A range is a span of keys that forms one Raft group.
 //   - A range's descriptor lists its span and replicas. Its epoch is the version of the descriptor.
 //   - A worker is a goroutine that owns one Core, and with it a fixed share of the store's replicas.
-//   - Effects are the writes, messages and results that a Core hands to this package. A log step is an effect that
+//   - An event is a function that a worker calls with its Core. Other goroutines post events to the worker's inbox.
+//   - Effects are the writes, messages and results that a Core returns to this package. A log step is an effect that
 //     writes to the Raft logs. The log writer is the goroutine that carries out log steps; the applier is the one that
 //     writes the effects of committed entries.
 //   - A view is a point-in-time reader of the engine. A range snapshot is a Raft snapshot, sent as SSTables.
 //   - A lease lets a leader serve reads without contacting a quorum. Leases are based on support: an assurance, renewed
 //     by heartbeats, that one store considers another store alive (see package support).
+//   - A waiter is a call, such as Propose, that is blocked until a Core answers it.
+//   - The system range holds the cluster's own metadata.
 //
 // # What other packages do
 //
-// Package replica decides everything about Raft, membership, splits and truncation, in its type Core. The simulator
+// The type Core of package replica makes all decisions about Raft, membership, splits and log truncation. The simulator
 // runs the same Core without this package. Package txn evaluates commands; here, a command is just a batch of writes.
 // The placement driver decides where replicas are, and requests the changes of membership.
 //
 // # The life of a write
 //
 //  1. Begin returns the descriptor and the term under which the caller evaluates its command.
-//  2. Propose registers a waiter and posts the command to the inbox of the worker that owns the range. A full inbox
-//     refuses it at once. The worker takes all pending events (worker.run), and Core.Propose checks leadership, term,
-//     epoch and queues.
+//  2. Propose registers a waiter and posts the command to the inbox of the worker that owns the range. If the inbox is
+//     full, Propose fails at once. The worker takes all pending events (worker.run), and Core.Propose checks
+//     leadership, term, epoch and queues.
 //  3. Core.Ready returns the effects, and worker.dispatch distributes them. Append messages to followers go to the
 //     Transport at once, in parallel with the store's own log write.
 //  4. The log writer (runWrites) gathers the log steps of all ranges into one batch with one sync (replica.Gather).
-//     Then it sends the messages that depend on the sync, such as a follower's acknowledgements, and tells the Core
+//     Then it sends the messages that depend on the sync, such as a follower's acknowledgements, and calls Core.Done
 //     (Write.Run).
-//  5. When a quorum has the entry, the next Ready holds the apply batch. The applier commits it and tells the Core. It
-//     needs no sync, because the entry can be applied again from the log.
+//  5. When a quorum has the entry, the next Ready holds the apply batch. The applier commits the batch and calls
+//     Core.Done. The batch needs no sync, because the entry can be applied again from the log.
 //  6. The Core returns an Outcome, Calls.Dispatch passes it to the waiter, and Propose returns.
 //
 // # The life of a read
@@ -45,9 +48,10 @@
 //
 // # The life of a range snapshot
 //
-//  1. startSend queues it, and runSends streams the tables of one view (sendSnapshot, Export).
-//  2. ReceiveSnapshot asks the Core whether to accept the snapshot, given its header. Then it writes the tables to
-//     files, checks them (Importer), and tells the Core.
+//  1. On the sending store, startSend queues the snapshot, and runSends streams the tables of one view (sendSnapshot,
+//     Export).
+//  2. On the receiving store, ReceiveSnapshot passes the header to the Core, which accepts or refuses the snapshot.
+//     Then ReceiveSnapshot writes the tables to files, checks them (Importer), and calls Core.SnapshotReceived.
 //  3. The log writer ingests the tables, in order with the other log steps (install).
 //
 // # Invariants
@@ -55,18 +59,18 @@
 // The order of the Core's effects guarantees invariants I1 to I4 of package replica. This package preserves that order:
 //
 //   - S1. Log steps of one worker are carried out in the order of Ready. Core.Done is called, and the messages in
-//     LogStep.After are sent, only when the step is written, and synced if it asks for that. If the installation of a
-//     range snapshot fails, no later step is written. This order is implemented by replica.Write, which the simulator
-//     also uses.
+//     LogStep.After are sent, only after the step is written and, if LogStep.Sync is set, synced. If the installation
+//     of a range snapshot fails, no later step is written. This order is implemented by replica.Write, which the
+//     simulator also uses.
 //   - S2. Apply batches are committed in the order of Ready.
 //   - S3. After the first error the store acknowledges nothing. Store.fail stops the store, waiters get an
 //     AmbiguousError or a NotLeaderError, and Run returns the error. OnFatal is called once.
 //   - S4. A replica's Status is published before the answers and messages of the same Ready, and never reports an entry
 //     as applied before it is in the engine.
 //   - S5. Every waiter is answered, unless its context or the store ends first.
-//   - S6. Unsynced log entries in memory take a bounded number of bytes (UnsyncedBytesMax). Above that limit, entries
-//     from other stores are dropped before a Core sees them (Store.Step). So they are never acknowledged, and their
-//     leaders send them again.
+//   - S6. The memory for log entries that are not synced yet is bounded (Config.UnsyncedBytesMax). Above that limit,
+//     entries from other stores are dropped before a Core sees them (Store.Step). So they are never acknowledged, and
+//     their leaders send them again.
 //   - S7. When free disk space falls below the reserve (see Space), only writes that add data are refused. The Cores
 //     decide this separately for each range. Data that was already accepted is never dropped for lack of space.
 //
@@ -81,8 +85,8 @@
 //
 // When a worker's inbox is full (InboxMax), it refuses new work, but always accepts notifications that a write or
 // another effect has completed. The log and apply queues have no limit of their own: the Core's proposal limits and
-// Raft's inflight limits bound them. If the queue of range snapshots to send is full, the sending fails and Raft asks
-// again.
+// Raft's inflight limits bound them. If the queue of outgoing range snapshots is full, the snapshot is reported to Raft
+// as failed, and Raft requests it again.
 //
 // # How to test it
 //

@@ -12,22 +12,22 @@ import (
 // HandOver transfers the leadership of all ranges that another voter can lead. The system range comes last, because its
 // leader runs the timestamp oracle, which all other ranges need. HandOver offers a range to each voter only once.
 // Otherwise two stores that are both stopping could pass the range back and forth. HandOver returns when there is no
-// voter left to try, or when ctx ends. The result is the number of ranges that this store still leads although they
-// have other voters.
+// voter left to try, or when ctx ends. The result is the number of ranges with other voters that this store still
+// leads.
 func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
-	asked := map[proto.RangeID][]proto.ReplicaID{}
-	misses := map[proto.RangeID]int{} // attempts that found no eligible voter, by range
+	asked := map[proto.RangeID][]proto.ReplicaID{} // the voters tried so far, by range
+	misses := map[proto.RangeID]int{}              // attempts that found no ready voter, by range
 	for ctx.Err() == nil {
 		isDone := func(id proto.RangeID) bool { return misses[id] >= missesMax }
-		offers := slices.DeleteFunc(s.transferable(), isDone)
-		if len(offers) > 1 {
+		ranges := slices.DeleteFunc(s.transferable(), isDone)
+		if len(ranges) > 1 {
 			isSystem := func(id proto.RangeID) bool { return id == proto.SystemRange }
-			offers = slices.DeleteFunc(offers, isSystem)
+			ranges = slices.DeleteFunc(ranges, isSystem)
 		}
-		if len(offers) == 0 {
+		if len(ranges) == 0 {
 			break
 		}
-		for _, id := range offers {
+		for _, id := range ranges {
 			var to proto.ReplicaID
 			var retry bool
 			tried := asked[id]
@@ -36,7 +36,7 @@ func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 			case errors.Is(err, ErrStopped):
 				return len(s.transferable())
 			case err != nil: // the core's queue is full, or ctx has ended
-			case to == 0 && retry: // a new leader has not heard from its followers yet
+			case to == 0 && retry: // no voter is ready yet, for example just after an election
 				misses[id]++
 			case to == 0:
 				misses[id] = missesMax
@@ -44,24 +44,24 @@ func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 				asked[id] = append(tried, to)
 			}
 		}
-		s.awaitHandOver(ctx, offers)
+		s.awaitHandOver(ctx, ranges)
 	}
 	return len(s.transferable())
 }
 
-// missesMax is the number of attempts after which HandOver gives up on a range that has no eligible voter.
+// missesMax is the number of attempts after which HandOver gives up on a range that has no voter ready to take over.
 const missesMax = 3
 
 // handOverPolls is the number of times that awaitHandOver checks for the new leaders. All checks together take 250 ms
 // by default. A healthy voter takes over in a few milliseconds.
 const handOverPolls = transferPolls / 8
 
-// awaitHandOver waits until this store leads none of the ranges any more, for a bounded time.
-func (s *Calls) awaitHandOver(ctx context.Context, offers []proto.RangeID) {
+// awaitHandOver waits until this store leads none of the given ranges, but for at most handOverPolls checks.
+func (s *Calls) awaitHandOver(ctx context.Context, ranges []proto.RangeID) {
 	for range handOverPolls {
 		led := s.transferable()
 		isLed := func(id proto.RangeID) bool { return slices.Contains(led, id) }
-		if !slices.ContainsFunc(offers, isLed) {
+		if !slices.ContainsFunc(ranges, isLed) {
 			return
 		}
 		if s.cfg.Wait.Sleep(ctx, s.cfg.TransferTimeout/transferPolls) != nil {

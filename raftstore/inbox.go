@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// inbox passes items to the one goroutine that takes them.
+// inbox is a queue with many producers and one consumer.
 type inbox[T any] struct {
 	wake chan struct{} // capacity 1; signalled when there is an item
 
@@ -36,8 +36,9 @@ func (b *inbox[T]) put(limit int, item T) bool {
 // take empties the inbox and returns its items. The inbox stores its next items in spare, a slice that the caller no
 // longer needs.
 //
-// take first lets other runnable goroutines add their items. Go runs a goroutine right after the one that woke it, so
-// batches would otherwise stay small even on busy processors. On idle processors there is no delay.
+// take first yields the processor, so that other runnable goroutines can add their items. Without the yield, Go would
+// run the consumer right after the first producer that woke it, and batches would stay small even under load. If no
+// other goroutine is runnable, the yield causes no delay.
 func (b *inbox[T]) take(spare []T) []T {
 	runtime.Gosched()
 	b.mu.Lock()

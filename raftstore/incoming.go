@@ -14,7 +14,10 @@ import (
 
 var errNotWanted = errors.New("the replica no longer needs the range snapshot")
 
-// snapshotStream is the receiver's end of a range snapshot.
+// snapshotRetryAfterMs is the retry delay that a refusal of a range snapshot suggests to the sender.
+const snapshotRetryAfterMs = 500
+
+// snapshotStream is the receiver's end of the gRPC stream that carries a range snapshot.
 type snapshotStream interface {
 	Context() context.Context
 	Recv() (*internalpb.SnapshotChunk, error)
@@ -38,7 +41,7 @@ type download struct {
 	// log writer reads it afterwards.
 	tables []string
 	answer chan replica.Reservation // capacity 1: the core's answer to ReserveSnapshot
-	done   chan error               // capacity 1: nil when the range snapshot is installed
+	done   chan error               // capacity 1: the result; nil means installed
 }
 
 // newIncoming returns an incoming without downloads. It removes the files of range snapshots that a crash has left
@@ -48,7 +51,7 @@ func newIncoming(s *Store) (*incoming, error) {
 		return nil, fmt.Errorf("clear %s: %w", s.cfg.SnapshotDir, err)
 	}
 	if err := s.cfg.FS.MkdirAll(s.cfg.SnapshotDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make %s: %w", s.cfg.SnapshotDir, err)
+		return nil, fmt.Errorf("create directory %s: %w", s.cfg.SnapshotDir, err)
 	}
 	return &incoming{s: s, slots: make(chan struct{}, s.cfg.ReceiveSlots), m: map[uint64]*download{}}, nil
 }
@@ -57,9 +60,10 @@ func (in *incoming) add() *download {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.lastID++
-	b := &download{id: in.lastID, answer: make(chan replica.Reservation, 1), done: make(chan error, 1)}
-	in.m[b.id] = b
-	return b
+	dl := &download{
+		id: in.lastID, answer: make(chan replica.Reservation, 1), done: make(chan error, 1)}
+	in.m[dl.id] = dl
+	return dl
 }
 
 func (in *incoming) get(id uint64) *download {
@@ -70,14 +74,14 @@ func (in *incoming) get(id uint64) *download {
 
 // reserved passes the core's answer to the ReceiveSnapshot call that waits for it.
 func (in *incoming) reserved(r replica.Reservation) {
-	if b := in.get(r.Snapshot); b != nil {
-		b.answer <- r
+	if dl := in.get(r.Snapshot); dl != nil {
+		dl.answer <- r
 	}
 }
 
 func (in *incoming) tables(id uint64) []string {
-	if b := in.get(id); b != nil {
-		return b.tables
+	if dl := in.get(id); dl != nil {
+		return dl.tables
 	}
 	return nil
 }
@@ -85,27 +89,27 @@ func (in *incoming) tables(id uint64) []string {
 // finish reports the result of a range snapshot to the ReceiveSnapshot call that waits for it. Only the first result
 // counts.
 func (in *incoming) finish(id uint64, err error) {
-	if b := in.get(id); b != nil {
+	if dl := in.get(id); dl != nil {
 		select {
-		case b.done <- err:
+		case dl.done <- err:
 		default: // there is a result already
 		}
 	}
 }
 
 // forget removes a download and its remaining files.
-func (in *incoming) forget(b *download) {
+func (in *incoming) forget(dl *download) {
 	in.mu.Lock()
-	delete(in.m, b.id)
+	delete(in.m, dl.id)
 	in.mu.Unlock()
-	for _, t := range b.tables {
+	for _, t := range dl.tables {
 		_ = in.s.cfg.FS.Remove(t) // fails if the table was installed; Open removes leftovers
 	}
 }
 
 // ReceiveSnapshot receives one range snapshot. It answers the sender twice: first to accept or refuse the snapshot,
-// before any data is sent, and again once the snapshot is installed or discarded. It holds one chunk and one table's
-// buffer in memory.
+// before any data is sent, and again once the snapshot is installed or discarded. It writes the data to files as it
+// arrives, so it holds only one chunk in memory.
 func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -117,40 +121,43 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	}
 	if !s.Space().fits(h.ApproximateBytes) {
 		return stream.Send(&internalpb.SnapshotResponse{
-			Reason: "the receiver has too little free disk space", RetryAfterMs: 500})
+			Reason:       "the receiver has too little free disk space",
+			RetryAfterMs: snapshotRetryAfterMs})
 	}
 	select {
 	case s.incoming.slots <- struct{}{}:
 		defer func() { <-s.incoming.slots }()
 	default:
 		return stream.Send(&internalpb.SnapshotResponse{
-			Reason: "the receiver is busy with other range snapshots", RetryAfterMs: 500})
+			Reason:       "the receiver is busy with other range snapshots",
+			RetryAfterMs: snapshotRetryAfterMs})
 	}
-	b := s.incoming.add()
-	defer s.incoming.forget(b)
+	dl := s.incoming.add()
+	defer s.incoming.forget(dl)
 	id := proto.RangeID(h.Message.RangeId)
 	w := s.workerOf(id)
-	w.post(func(c *replica.Core) { c.ReserveSnapshot(b.id, h.Message, h.State) })
+	w.post(func(c *replica.Core) { c.ReserveSnapshot(dl.id, h.Message, h.State) })
 	select {
-	case r := <-b.answer:
+	case r := <-dl.answer:
 		if !r.Accepted {
-			return stream.Send(&internalpb.SnapshotResponse{Reason: r.Reason, RetryAfterMs: 500})
+			return stream.Send(&internalpb.SnapshotResponse{
+				Reason: r.Reason, RetryAfterMs: snapshotRetryAfterMs})
 		}
 	case <-s.stopped:
 		return ErrStopped
 	}
 	err = stream.Send(&internalpb.SnapshotResponse{Accepted: true})
 	if err == nil {
-		err = s.receiveTables(stream, b)
+		err = s.receiveTables(stream, dl)
 	}
 	if err != nil {
-		w.post(func(c *replica.Core) { c.SnapshotAborted(id, b.id) })
+		w.post(func(c *replica.Core) { c.SnapshotAborted(id, dl.id) })
 		return fmt.Errorf("receive a snapshot of range %d: %w", id, err)
 	}
 	message := h.Message
-	w.post(func(c *replica.Core) { c.SnapshotReceived(b.id, message) })
+	w.post(func(c *replica.Core) { c.SnapshotReceived(dl.id, message) })
 	select { // the core now owns the tables, so wait for it even if the stream ends
-	case err := <-b.done:
+	case err := <-dl.done:
 		if err != nil {
 			return stream.Send(&internalpb.SnapshotResponse{Accepted: true, Reason: err.Error()})
 		}
@@ -161,13 +168,13 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 }
 
 // receiveTables writes the tables of a range snapshot to files.
-func (s *Store) receiveTables(stream snapshotStream, b *download) error {
+func (s *Store) receiveTables(stream snapshotStream, dl *download) error {
 	fs := s.cfg.FS
-	in, err := NewImporter(fs, fs.PathJoin(s.cfg.SnapshotDir, fmt.Sprintf("in-%d", b.id)))
+	in, err := NewImporter(fs, fs.PathJoin(s.cfg.SnapshotDir, fmt.Sprintf("in-%d", dl.id)))
 	if err != nil {
 		return err
 	}
-	defer func() { b.tables = in.Close() }()
+	defer func() { dl.tables = in.Close() }()
 	for {
 		chunk, err := stream.Recv()
 		if errors.Is(err, io.EOF) {

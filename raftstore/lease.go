@@ -16,10 +16,10 @@ import (
 // liveness holds the state of the heartbeats between this store and others (see package support). It does not belong to
 // a worker, so that heartbeats never wait behind the work of ranges.
 type liveness struct {
-	view        atomic.Pointer[support.View] // the newest view of table; nil after Stop
+	view        atomic.Pointer[support.View] // the newest result of table.View; nil after Stop
 	withdrawals atomic.Uint64                // how often this store has withdrawn its support
 
-	mu    sync.Mutex // guards table, and keeps messages and views in order
+	mu    sync.Mutex // guards table; held while sending messages and views, to keep their order
 	table *support.Table
 }
 
@@ -55,8 +55,8 @@ func (s *Calls) requestSupport(store proto.StoreID) {
 }
 
 // changeSupport applies change to the support table, publishes the table's new view, and then sends the messages that
-// change returned. The order matters: a heartbeat may make another store withdraw its support at once, so the leases
-// that depend on that support must end before the heartbeat is sent.
+// change returned. The order matters: a heartbeat can report that this store gets no answers, and its receiver then
+// withdraws its support at once. So the leases that depend on that support must end before the heartbeat is sent.
 func (s *Calls) changeSupport(change func(t *support.Table, now int64) []*internalpb.RaftMessage) {
 	l := &s.liveness
 	l.mu.Lock()
@@ -104,16 +104,17 @@ func (s *Store) runSupport(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		var longest int64
+		var longest int64 // the longest time since any worker's last tick, in nanoseconds
 		for _, w := range s.workers {
-			longest = max(longest, w.sinceTick.Add(int64(step)))
+			longest = max(longest, w.sinceTickNs.Add(int64(step)))
 		}
 		if longest <= int64(limit) {
 			s.AdvanceSupport()
 			continue
 		}
 		s.changeSupport(func(t *support.Table, now int64) []*internalpb.RaftMessage {
-			t.Advance(now) // send nothing, but keep detecting failed stores for the other workers
+			// Discard the heartbeats, but still advance the table: the other workers must learn of failed stores.
+			t.Advance(now)
 			return nil
 		})
 	}

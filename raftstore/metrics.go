@@ -29,7 +29,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		logSync:            logSync,
 		logWrites:          counter("log_writes", "Batches written to the log, at most one sync each."),
 		logSteps:           counter("log_steps", "Log steps that were combined into log writes."),
-		applyWrites:        counter("apply_writes", "Batches of applied commands."),
+		applyWrites:        counter("apply_writes", "Batches written to apply committed entries."),
 		splits:             counter("splits", "Ranges split by this store."),
 		queueFull:          counter("queue_full", "Proposals refused because a queue was full."),
 		slowDisk:           counter("slow_disk_ticks", "Ticks at which the disk lagged behind a quorum."),

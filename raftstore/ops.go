@@ -23,8 +23,8 @@ const retryAfter = 20 * time.Millisecond
 const changeTimeout = 10 * time.Second
 
 // Begin returns the replica's status, whose descriptor and term the caller needs to evaluate a command on the range. It
-// fails unless this store leads the range and has applied an entry of the current term. Until it has, the engine may
-// lack writes that earlier leaders have committed.
+// fails unless this store leads the range and has applied an entry of the current term. Before such an entry is
+// applied, the engine may lack writes that earlier leaders have committed.
 func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 	st, ok := s.Status(id)
 	switch {
@@ -52,6 +52,7 @@ func notLeader(id proto.RangeID, store proto.StoreID) error {
 	return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(id), LeaderStore: uint64(store)}}
 }
 
+// storeOf returns the store of a replica, or 0 if d does not list the replica.
 func storeOf(d *internalpb.Descriptor, id proto.ReplicaID) proto.StoreID {
 	for _, p := range d.GetReplicas() {
 		if p.ReplicaId == uint64(id) {
@@ -61,6 +62,7 @@ func storeOf(d *internalpb.Descriptor, id proto.ReplicaID) proto.StoreID {
 	return 0
 }
 
+// leaderStore returns the store of the given replica of a range, or 0 if that store is not known.
 func (s *Calls) leaderStore(id proto.RangeID, leader proto.ReplicaID) proto.StoreID {
 	if st, ok := s.Status(id); ok {
 		return storeOf(st.Descriptor, leader)
@@ -172,9 +174,10 @@ func (s *Calls) runOnCore(ctx context.Context, id proto.RangeID, f func(*replica
 }
 
 // Report returns the part of a heartbeat to the placement driver that describes this store's replicas, in the order of
-// range ids. It lists as orphans the replicas that have had no leader for at least orphanTicks. With changesOnly,
-// Report leaves out the replicas that have been asleep (idle) ever since its previous call. After an error, the next
-// call must not set changesOnly, because changes may have been lost.
+// range ids. Replicas that have had no leader for at least orphanTicks are listed as orphans: they may have been
+// removed from their ranges without learning of it. With changesOnly, Report leaves out the replicas that have been
+// asleep (idle) ever since its previous call. After an error, the next call must not set changesOnly, because changes
+// may have been lost.
 func (s *Calls) Report(
 	ctx context.Context, orphanTicks int, changesOnly bool,
 ) (*internalpb.HeartbeatRequest, error) {
@@ -195,7 +198,7 @@ func (s *Calls) Report(
 			}
 		}
 	}
-	for core := range s.cfg.Workers {
+	for core := range s.cfg.Workers { // the range id n belongs to core n, so this visits every core
 		if err := s.runOnCore(ctx, proto.RangeID(core), describe); err != nil {
 			return nil, fmt.Errorf("describe the ranges of store %d: %w", s.cfg.Store, err)
 		}
@@ -210,7 +213,8 @@ func (s *Calls) Report(
 	return r, nil
 }
 
-// NotifyRemoved tells a replica of this store that it was removed from the range.
+// NotifyRemoved informs a replica on this store that it was removed from the range, so that it deletes its data. It is
+// best effort: the notification is dropped if the core's queue is full.
 func (s *Calls) NotifyRemoved(id proto.RangeID, rep proto.ReplicaID) {
 	s.cfg.Offer(id, func(c *replica.Core) {
 		c.Message(&internalpb.RaftMessage{RangeId: uint64(id), ToStore: uint64(s.cfg.Store), ToReplica: uint64(rep),

@@ -13,8 +13,14 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// stallTimeout is the time without progress after which a range snapshot is aborted. A receiver that is cut off must
-// not occupy a sender.
+// sendQueueMax is the capacity of Store.sends.
+const sendQueueMax = 64
+
+// sendFailurePause is the time that a sender waits before it reports a failure to raft, which would retry soon after.
+const sendFailurePause = 200 * time.Millisecond
+
+// stallTimeout is the time without progress after which a range snapshot is aborted. Without it, an unreachable
+// receiver could block a sender goroutine until Config.SnapshotTimeout.
 const stallTimeout = 30 * time.Second
 
 // sendJob is a range snapshot to send, with the worker that must learn the result.
@@ -46,7 +52,7 @@ func (s *Store) runSends(ctx context.Context) {
 			if err != nil {
 				s.metrics.snapshotsFailed.Inc()
 				s.cfg.Logger.Info("range snapshot failed", append(attrs, slog.Any("error", err))...)
-				_ = wait.Real{}.Sleep(ctx, 200*time.Millisecond)
+				_ = wait.Real{}.Sleep(ctx, sendFailurePause)
 			} else {
 				s.metrics.snapshotsSent.Inc()
 				s.metrics.snapshotBytes.Add(float64(size))
@@ -57,7 +63,8 @@ func (s *Store) runSends(ctx context.Context) {
 	}
 }
 
-// sendSnapshot sends the range's data. Raft's metadata, the range's state and the data all come from one view.
+// sendSnapshot sends one range snapshot and returns its uncompressed size in bytes. Raft's metadata, the range's state
+// and the data all come from one view.
 func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (size uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.SnapshotTimeout)
 	defer cancel()
@@ -105,6 +112,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 			if err := send(c); err != nil {
 				return err
 			}
+			// Limit the rate: due is the time that total bytes should take at SnapshotBytesPerSecond.
 			due := time.Duration(float64(total) / float64(s.cfg.SnapshotBytesPerSecond) * float64(time.Second))
 			if ahead := due - time.Since(began); ahead > 0 {
 				_ = wait.Real{}.Sleep(ctx, ahead)

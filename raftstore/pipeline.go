@@ -14,16 +14,16 @@ import (
 // scratchBytesMax is the size above which the memory of a batch is freed instead of reused.
 const scratchBytesMax = 4 << 20
 
-// queue passes steps from the workers to the goroutine that writes them. It has no limit of its own, because the
-// limits of the core's proposal queues and raft's inflight bytes bound the steps.
+// queue passes steps from the workers to the goroutine that writes them. It has no limit of its own, because the core's
+// proposal limits and raft's inflight limits already bound the pending steps.
 type queue struct {
 	*inbox[replica.Job]
-	purpose string          // begins the error message of a failed write
+	purpose string          // the prefix of the error message for a failed write
 	onWrite func(steps int) // updates the metrics after each batch
 }
 
-// runWrites writes the steps of all ranges until ctx ends or the store fails. Pending steps share one batch and at
-// most one sync, as far as replica.Gather allows.
+// runWrites writes the steps of all ranges until ctx ends or the store fails. Pending steps share one batch and at most
+// one sync. Only the installation of a range snapshot is written separately (replica.Gather).
 func (s *Store) runWrites(ctx context.Context, q *queue) {
 	disk := &replica.Disk{
 		Commit: s.commit, Send: s.cfg.Transport.Send,

@@ -26,7 +26,8 @@ func (s *Calls) noteSlowDisk() {
 // SlowDisk returns the number of ticks at which this store's disk lagged behind a quorum of some range.
 func (s *Calls) SlowDisk() uint64 { return s.slowDisk.ticks.Load() }
 
-// NotifySlowDisk signals the channel once, when the result of SlowDisk next grows. The channel must have capacity 1.
+// NotifySlowDisk arranges for one signal on wake, the next time that the count returned by SlowDisk increases. wake
+// must have capacity 1.
 func (s *Calls) NotifySlowDisk(wake chan<- struct{}) {
 	s.slowDisk.wake.Store(&wake)
 	s.slowDisk.armed.Store(true)

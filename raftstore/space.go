@@ -26,8 +26,8 @@ func DiskReserve(totalBytes uint64) uint64 {
 }
 
 // fits reports whether a range snapshot of the given size would leave at least half of the reserve free. A snapshot may
-// use the other half, because leaders send one to a store that is low on space only when the range needs that store for
-// a quorum.
+// use the other half because it is then urgent: a leader sends a snapshot to a store that is low on space only if the
+// range needs that store for a quorum.
 func (s Space) fits(bytes uint64) bool {
 	return s.TotalBytes == 0 || s.FreeBytes >= s.ReserveBytes/2+bytes
 }
@@ -40,7 +40,7 @@ func (s *Calls) Space() Space {
 	return Space{}
 }
 
-// SetSpace sets the result of Space.
+// SetSpace records the result of a check of the disk, which Space then returns.
 func (s *Calls) SetSpace(space Space) { s.space.Store(&space) }
 
 // checkSpace measures the free disk space and reports whether Space.Low has changed.
@@ -63,7 +63,7 @@ func (s *Store) checkSpace() (changed bool) {
 	return space.Low != before.Low
 }
 
-// runSpace checks the disk at each DiskInterval until ctx ends, and tells the cores when Space.Low changes.
+// runSpace checks the disk at each DiskInterval until ctx ends, and notifies the cores when Space.Low changes.
 func (s *Store) runSpace(ctx context.Context) {
 	t := time.NewTicker(s.cfg.DiskInterval)
 	defer t.Stop()

@@ -16,8 +16,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// ErrNoSplitKey means that a range cannot be split, because it holds only data that must stay together: a single key,
-// or the tail block of one stream (see Config.SplitPoint).
+// ErrNoSplitKey means that a range cannot be split, because it holds only data that must stay together: for example a
+// single key, or the newest records of one stream. Config.SplitPoint decides which keys must stay together.
 var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 
 // RunSplits splits the ranges that this store leads and that are too large, one after the other. It returns when ctx
@@ -27,34 +27,36 @@ var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 // status shows an oversized range. If a pass fails to split a range, or finds none that it can try, RunSplits sleeps
 // for SplitInterval. Without that pause, every write to an unsplittable range would trigger another pass.
 func (s *Calls) RunSplits(ctx context.Context) {
-	refused := map[proto.RangeID]uint64{} // range -> size at which it could not be split
+	unsplittable := map[proto.RangeID]uint64{} // range -> size at which it could not be split
 	for s.cfg.Wait.Await(ctx, s.wakeSplits) == nil {
-		ids := s.oversizedRanges(refused)
-		if !s.splitAll(ctx, ids, refused) && s.cfg.Wait.Sleep(ctx, s.cfg.SplitInterval) != nil {
+		ids := s.oversizedRanges(unsplittable)
+		if !s.splitAll(ctx, ids, unsplittable) &&
+			s.cfg.Wait.Sleep(ctx, s.cfg.SplitInterval) != nil {
 			return
 		}
 		if len(ids) > 0 {
-			// Check again. A range that is still too large would not wake this loop while it is idle.
+			// Run another pass. A range may still be too large, and if it is idle, it publishes no status that would
+			// wake this loop.
 			wait.Signal(s.wakeSplits)
 		}
 	}
 }
 
 // splitAll splits ranges in the middle. It returns true if ids is not empty and every split succeeded. For each range
-// without a split key, it records the range's size in refused.
+// without a split key, it records the range's size in unsplittable.
 func (s *Calls) splitAll(
-	ctx context.Context, ids []proto.RangeID, refused map[proto.RangeID]uint64,
+	ctx context.Context, ids []proto.RangeID, unsplittable map[proto.RangeID]uint64,
 ) bool {
 	all := len(ids) > 0
 	for _, id := range ids {
 		_, _, err := s.Split(ctx, id, nil)
-		delete(refused, id)
+		delete(unsplittable, id)
 		if err == nil {
 			continue
 		}
 		all = false
 		if st, ok := s.Status(id); ok && errors.Is(err, ErrNoSplitKey) {
-			refused[id] = st.Bytes
+			unsplittable[id] = st.Bytes
 		}
 		if ctx.Err() == nil {
 			s.cfg.Logger.Info("split failed", slog.Uint64("range", uint64(id)), slog.Any("error", err))
@@ -63,12 +65,12 @@ func (s *Calls) splitAll(
 	return all
 }
 
-// oversizedRanges lists the ranges to split, in the order of ids. A range that could not be split is tried again when
-// it has grown by a quarter.
-func (s *Calls) oversizedRanges(refused map[proto.RangeID]uint64) (ids []proto.RangeID) {
+// oversizedRanges lists the ranges to split, sorted by id. A range that had no split key is listed again only when it
+// has grown by a quarter.
+func (s *Calls) oversizedRanges(unsplittable map[proto.RangeID]uint64) (ids []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
 		if st.Leads && st.AppliedTerm == st.Term && st.Bytes > s.cfg.SplitBytes && st.Range != proto.SystemRange &&
-			st.Bytes > refused[st.Range]+refused[st.Range]/4 {
+			st.Bytes > unsplittable[st.Range]+unsplittable[st.Range]/4 {
 			ids = append(ids, st.Range)
 		}
 		return true
@@ -151,10 +153,14 @@ func (s *Calls) splitPoint(ctx context.Context, d *internalpb.Descriptor, key []
 	return &replica.Split{Key: f.key, LeftBytes: f.leftBytes}, nil
 }
 
+// cancelCheckKeys is the number of keys that splitFinder.walk reads between two checks of its context.
+const cancelCheckKeys = 4096
+
 // splitFinder reads a range from its start to the split key and adds up the sizes.
 type splitFinder struct {
 	d *internalpb.Descriptor
-	// want is the requested split key. nil: the first possible key after half of the bytes.
+	// want is the requested split key. If it is nil, the range is split at the first permitted key after half of its
+	// bytes.
 	want []byte
 	half uint64 // half of the range's size in bytes
 	// splitPoint is CallsConfig.SplitPoint.
@@ -165,6 +171,7 @@ type splitFinder struct {
 	notBefore []byte // the last result of splitPoint: the range cannot be split before it
 }
 
+// walk sets f.key and f.leftBytes. If it finds no split key, it leaves f.key nil or returns ErrNoSplitKey.
 func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 	lower, upper := keys.DataSpan(f.d.Start, f.d.End)
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
@@ -180,7 +187,7 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 			return ErrNoSplitKey
 		}
 	}
-	steps := 0
+	keysRead := 0
 	for ok := it.SeekGE(lower); ok; ok = it.Next() {
 		k, v := it.Item()
 		key, _, err := keys.ParseData(k)
@@ -196,7 +203,7 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 			return nil
 		}
 		f.leftBytes += uint64(len(k) + len(v))
-		if steps++; steps%4096 == 0 && ctx.Err() != nil {
+		if keysRead++; keysRead%cancelCheckKeys == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
@@ -206,7 +213,8 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 	return nil
 }
 
-// tryCandidate sets f.key to the first possible split key at or after the candidate, if that lies inside the range.
+// tryCandidate sets f.key to the first permitted split key at or after the candidate, if that key lies inside the
+// range.
 func (f *splitFinder) tryCandidate(r storage.Reader, candidate []byte) error {
 	k, err := f.splitPoint(r, candidate)
 	if err != nil || k == nil {

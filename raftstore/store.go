@@ -18,19 +18,20 @@ import (
 	"github.com/vipkv/vipkv/raftstore/support"
 )
 
-// Store holds the replicas on one disk: cores, their workers, the log writer, the applier, range snapshots and splits.
+// Store runs the replicas on one disk. It owns the workers and their cores, the log writer, the applier, and the
+// goroutines for range snapshots and splits.
 type Store struct {
 	*Calls
 	cfg     Config       // immutable after Open
 	workers []*worker    // immutable after Open; workerOf returns the owner of a range
-	logs    *queue       // log writes and installations
-	applies *queue       // applies
+	logs    *queue       // the log writer's input: log writes and installations of range snapshots
+	applies *queue       // the applier's input
 	spans   *lockedSpans // shared by all cores
 	metrics *metrics
 	budget  budget
 
 	incoming *incoming
-	// sends holds the range snapshots that wait for a sender. If it is full, the sending fails and raft asks again.
+	// sends holds the range snapshots that wait for a sender. If it is full, startSend reports a failure to raft.
 	sends chan sendJob
 
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
@@ -45,7 +46,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		cfg: cfg, spans: &lockedSpans{table: replica.NewSpanTable()}, metrics: newMetrics(cfg.Registerer),
-		sends: make(chan sendJob, 64), stopped: make(chan struct{}),
+		sends: make(chan sendJob, sendQueueMax), stopped: make(chan struct{}),
 		budget: budget{max: cfg.UnsyncedBytesMax},
 	}
 	s.logs = &queue{newInbox[replica.Job](), "write the log", func(steps int) {
@@ -127,7 +128,7 @@ func (s *Store) stop() {
 	})
 }
 
-// fail stops the store for good (S3). Only the first error counts.
+// fail stops the store permanently (S3). Only the first error counts.
 func (s *Store) fail(err error) {
 	err = classify(err)
 	if s.failure.CompareAndSwap(nil, &err) {
@@ -149,6 +150,7 @@ func classify(err error) error {
 	return err
 }
 
+// err returns the error that has stopped the store, or nil if the store has not failed.
 func (s *Store) err() error {
 	if p := s.failure.Load(); p != nil {
 		return *p

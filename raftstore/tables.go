@@ -25,7 +25,7 @@ func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 	x.enc, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
 		zstd.WithWindowSize(snapshotChunkBytes))
 	if err != nil {
-		return 0, fmt.Errorf("make an encoder: %w", err)
+		return 0, fmt.Errorf("create a zstd encoder: %w", err)
 	}
 	if err := x.walk(view, d, tableBytes); err != nil {
 		return x.total, err
@@ -39,13 +39,14 @@ func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 type exporter struct {
 	send      func(*internalpb.SnapshotChunk, uint64) error
 	enc       *zstd.Encoder
-	buf       []byte
-	sum       *xxhash.Digest
-	tableSize uint64 // the bytes sent of the current table, before compression
-	total     uint64 // the bytes sent of all tables, before compression
-	tables    uint32 // the number of complete tables
+	buf       []byte         // the current chunk, before compression
+	sum       *xxhash.Digest // the checksum of the current table
+	tableSize uint64         // bytes of the current table sent so far, before compression
+	total     uint64         // bytes of all tables sent so far, before compression
+	tables    uint32         // the number of complete tables
 }
 
+// walk writes the range's data into tables, and starts a new table whenever one reaches tableBytes.
 func (x *exporter) walk(view storage.Reader, d *internalpb.Descriptor, tableBytes int64) (err error) {
 	lower, upper := keys.DataSpan(d.Start, d.End)
 	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
@@ -111,6 +112,7 @@ func (x *exporter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
+// flush compresses the buffered bytes and sends them as one chunk.
 func (x *exporter) flush() error {
 	if len(x.buf) == 0 {
 		return nil
@@ -126,7 +128,7 @@ func (x *exporter) flush() error {
 // Importer writes the tables of one range snapshot to files and verifies the size and checksum of each.
 type Importer struct {
 	fs     engine.FS
-	prefix string // of the files' paths
+	prefix string // the common prefix of the files' paths
 	dec    *zstd.Decoder
 	buf    []byte
 	tables []string // the paths of the files created so far
@@ -141,7 +143,7 @@ type Importer struct {
 func NewImporter(fs engine.FS, prefix string) (*Importer, error) {
 	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
 	if err != nil {
-		return nil, fmt.Errorf("make a decoder: %w", err)
+		return nil, fmt.Errorf("create a zstd decoder: %w", err)
 	}
 	return &Importer{fs: fs, prefix: prefix, dec: dec}, nil
 }
@@ -151,7 +153,7 @@ func (t *Importer) Add(chunk *internalpb.SnapshotChunk) (complete bool, err erro
 	switch k := chunk.Kind.(type) {
 	case *internalpb.SnapshotChunk_Data:
 		if t.buf, err = t.dec.DecodeAll(k.Data, t.buf[:0]); err != nil {
-			return false, fmt.Errorf("decompress: %w", err)
+			return false, fmt.Errorf("decompress a chunk: %w", err)
 		}
 		return false, t.write(t.buf)
 	case *internalpb.SnapshotChunk_TableEnd:

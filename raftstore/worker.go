@@ -11,14 +11,14 @@ import (
 // event is a call to a worker's core.
 type event = func(*replica.Core)
 
-// worker steps the replicas of one core. Its goroutine owns the core.
+// worker is the goroutine that owns one core and passes events and ticks to it.
 type worker struct {
 	s    *Store
 	core *replica.Core
 	box  *inbox[event]
 
-	sinceTick atomic.Int64 // in nanoseconds; runSupport adds to it, each tick resets it
-	awake     atomic.Int64 // Core.Awake after the last tick
+	sinceTickNs atomic.Int64 // runSupport adds the elapsed time, and each tick resets it to 0
+	awake       atomic.Int64 // Core.Awake after the last tick
 
 	// steppedBytes and unsyncedBytes are this worker's share of the store's budget. steppedBytes is the size of the
 	// messages with entries that the core has processed since the last call of updateBudget. unsyncedBytes is the value
@@ -51,7 +51,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		if tick {
 			w.core.Tick()
-			w.sinceTick.Store(0)
+			w.sinceTickNs.Store(0)
 			w.awake.Store(int64(w.core.Awake()))
 		}
 		effects := w.core.Ready()
