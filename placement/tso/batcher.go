@@ -17,8 +17,8 @@ type Fetch func(ctx context.Context, count uint32) (first proto.Timestamp, err e
 
 // BatcherConfig configures a Batcher.
 type BatcherConfig struct {
-	// CallsMax is how many calls may be in flight: 2 by default, so that a request that just missed a call need not
-	// wait for its whole round trip.
+	// CallsMax is how many calls may be in flight: 2 by default. With only one, a request that arrives just after a
+	// call was sent would first have to wait for that call to return.
 	CallsMax int
 	// BatchMax is the most timestamps that a shared call asks for: 8,192 by default, at most CountMax. A larger request
 	// gets a call of its own.
@@ -61,7 +61,7 @@ func (r *request) answer(first proto.Timestamp, err error) {
 // Batcher groups concurrent requests for timestamps into shared calls.
 type Batcher struct {
 	cfg  BatcherConfig
-	wake chan struct{} // capacity CallsMax
+	wake chan struct{} // wakes a loop when a request arrives; capacity CallsMax
 
 	mu struct {
 		sync.Mutex
@@ -136,8 +136,8 @@ func (b *Batcher) loop(ctx context.Context, fetch Fetch) {
 	}
 }
 
-// takeBatch removes a batch of waiting requests from the queue. Later requests go into another batch (I6). count is
-// the number of timestamps that the batch needs.
+// takeBatch removes a batch of waiting requests from the queue. Requests that arrive later must go into another batch
+// (I6). count is the number of timestamps that the batch needs.
 func (b *Batcher) takeBatch() (batch []*request, count int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

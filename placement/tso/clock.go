@@ -10,7 +10,7 @@ const slewDivisor = 10
 type Clock struct {
 	baseTime int64 // the cluster's time when the monotonic clock showed baseMono
 	baseMono int64 // the monotonic clock at the last Aim or Forward
-	gap      int64 // distance to the target at that moment; negative if the target is behind
+	gap      int64 // the target minus baseTime: the time still to gain or, if negative, to lose
 }
 
 // At returns the cluster's time at the monotonic reading mono. It never goes back. Between two calls it advances by 0.9
@@ -33,8 +33,8 @@ func (c *Clock) Aim(mono, low, high int64) {
 	c.gap = min(max(c.baseTime, low-remainder), high-remainder) - c.baseTime
 }
 
-// Forward advances the time to the given value, unless it is later already, and drops the target. Until the next Aim,
-// the time runs as fast as the monotonic clock.
+// Forward makes the cluster's time jump to the value to, unless the time is already later. It also clears the target.
+// Until the next Aim, the time runs as fast as the monotonic clock.
 func (c *Clock) Forward(mono, to int64) {
 	*c = Clock{baseTime: max(c.At(mono), to), baseMono: max(c.baseMono, mono)}
 }

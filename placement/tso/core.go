@@ -12,10 +12,10 @@ const (
 	// logicalMax is the number of timestamps in one millisecond.
 	logicalMax = 1 << proto.TimestampLogicalBits
 
-	// DefaultWindowMs is how far the saved bound lies ahead of the cluster's time. Timestamps jump forward by about
-	// that much at most when the leader changes.
+	// DefaultWindowMs is how far the saved bound lies ahead of the cluster's time. When the leader changes, timestamps
+	// jump forward by up to about this much.
 	DefaultWindowMs = 3000
-	// CountMax is the most timestamps that one call may take. They must fit into one millisecond.
+	// CountMax is the most timestamps that one call may take. All timestamps of a block have the same physical part.
 	CountMax = logicalMax - 1
 	// headroomMs is the minimum distance between the next timestamp and a new bound. It matters right after a failover,
 	// when timestamps start above the old bound and are thus ahead of the cluster's time. It is much smaller than the
@@ -23,10 +23,11 @@ const (
 	headroomMs = 8
 )
 
-// ErrSuperseded means that a later Start or Stop has ended the incarnation. The outcome of its load or save no longer
-// counts.
+// ErrSuperseded means that a later Start or Stop has ended the incarnation. The result of the incarnation's load or
+// save is ignored.
 var ErrSuperseded = errors.New("the oracle was started or stopped again meanwhile")
 
+// phase is the state of the current incarnation.
 type phase uint8
 
 const (
@@ -39,9 +40,9 @@ const (
 // PendingSave describes one write of the bound. Like any write, it needs an MVCC timestamp, which is Version. Version
 // is below the new bound and above all timestamps taken so far, and is never handed out to a caller.
 type PendingSave struct {
-	Generation uint64
-	Term       uint64
-	BoundMs    int64
+	Generation uint64 // the incarnation that writes
+	Term       uint64 // that incarnation's term of leadership
+	BoundMs    int64  // the new bound
 	Version    proto.Timestamp
 }
 
@@ -80,7 +81,8 @@ func (c *Core) Start(term uint64) (generation uint64, err error) {
 	return c.generation, nil
 }
 
-// Loaded takes the saved bound (0 for a new cluster) and returns the first bound to save (I2).
+// Loaded receives the bound that the caller has loaded, which is 0 in a new cluster. It returns the incarnation's first
+// save, which the caller must carry out (I2).
 func (c *Core) Loaded(generation uint64, boundMs, nowMs int64) (PendingSave, error) {
 	if generation != c.generation || c.phase != loading {
 		return PendingSave{}, ErrSuperseded
@@ -119,8 +121,9 @@ func (c *Core) Abort(generation uint64) {
 	}
 }
 
-// Stop ends the incarnation if it belongs to term or an older one. Older terms never start again. The same term may be
-// started again, which is safe because it then loads a bound above all timestamps handed out before.
+// Stop ends the incarnation, unless the incarnation belongs to a later term than the given one. Afterwards Start
+// refuses all terms before the given one. The given term itself may be started again. That is safe, because the new
+// incarnation loads a bound above all timestamps handed out so far.
 func (c *Core) Stop(term uint64) {
 	if term > 0 {
 		c.retiredTerm = max(c.retiredTerm, term-1)
@@ -153,9 +156,9 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 	return proto.MakeTimestamp(physical, logical), true
 }
 
-// next returns the start of the next block of count timestamps. The block starts at nowMs if that lies between the
-// previous block and the bound. Otherwise it directly follows the previous block (I3). That happens for calls in the
-// same millisecond, after a failover, and when a save is late.
+// next returns the start of the next block of count timestamps. The block starts at nowMs if nowMs lies after the
+// previous block and below the bound. Otherwise the block directly follows the previous block (I3). The second case
+// occurs for calls in the same millisecond, after a failover, and when the save of a higher bound is late.
 func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 	physical, logical = c.physical, c.logical
 	fault.Sometimes("oracle-clock-behind", nowMs < physical)
@@ -171,9 +174,9 @@ func (c *Core) next(count, nowMs int64) (physical, logical int64) {
 // nextBound returns the bound to save at nowMs.
 func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.physical+headroomMs) }
 
-// Extend returns the next save if one is due and none is in flight. A save is due when the bound is within half a
-// window of nowMs, or within half of headroomMs of the next timestamp. If force is true, a save is due at once. The
-// caller sets force when Bound.Members has changed.
+// Extend returns the next save if one is due and none is in flight. A save is due when the bound is at most half a
+// window ahead of nowMs, or at most headroomMs/2 ahead of the next timestamp. If force is true, a save is due at once.
+// The caller sets force when Bound.Members has changed.
 func (c *Core) Extend(nowMs int64, force bool) (PendingSave, bool) {
 	if c.phase != serving || c.saving {
 		return PendingSave{}, false
@@ -181,8 +184,8 @@ func (c *Core) Extend(nowMs int64, force bool) (PendingSave, bool) {
 	if !force && c.bound > max(nowMs+c.windowMs/2, c.physical+headroomMs/2) {
 		return PendingSave{}, false
 	}
-	// PendingSave.Version is always below the new bound. After very many failed saves it may reach the old bound. That
-	// does not break I1, because PendingSave.Version is never handed out.
+	// Each save uses up one timestamp, as its Version. That timestamp is always below the new bound, but after very
+	// many failed saves it may reach the old bound. This does not break I1, because the timestamp is never handed out.
 	physical, logical := c.next(1, nowMs)
 	c.physical, c.logical, c.saving = physical, logical+1, true
 	return PendingSave{

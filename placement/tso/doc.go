@@ -1,14 +1,17 @@
 // Package tso is the timestamp oracle. It hands out timestamps that always increase, across crashes and changes of
-// leader. It also keeps the cluster's time, which no single node's clock can move.
+// leader. It also keeps the cluster's time: a clock that follows the majority of the nodes' wall clocks, so that a
+// single wrong clock does not affect it.
 //
-// The oracle serves on the node that leads the system range. It saves one record, the bound, which is an upper limit on
-// all timestamps handed out. It saves the bound through a Saver, which refuses writes of a node that no longer leads.
-// Package kv/member implements the Saver with the system range. The oracle never reads a wall clock: the nodes report
-// their wall clocks to it.
+// The oracle runs on the node that leads the system range, which holds the cluster's metadata. It saves one record, the
+// bound, which is an upper limit on all timestamps handed out. It saves the bound through a Saver, which refuses writes
+// of a node that no longer leads. Package kv/member implements the Saver with the system range. The oracle never reads
+// a wall clock: the nodes report their wall clocks to it.
 //
 // A timestamp consists of a physical part, in milliseconds since 1970, and a logical counter. An incarnation is one run
 // of the oracle, from Start to Stop; a number called its generation identifies it. A block is a run of consecutive
-// timestamps. A full stop means that all nodes were down at the same time.
+// timestamps. The window is the distance by which a new bound lies ahead of the cluster's time (Config.WindowMs). The
+// members are the nodes whose clocks determine the cluster's time. A full stop means that all nodes were down at the
+// same time.
 //
 // The life of one request:
 //
@@ -31,12 +34,12 @@
 //
 // Invariants:
 //
-//	I1. Every timestamp handed out has a physical part below a bound whose save was acknowledged.
+//	I1. The physical part of every timestamp handed out is below a bound that has been saved successfully.
 //	I2. An incarnation starts above the bound that it loaded, and serves only after its own first bound was saved.
 //	I3. Within an incarnation every block lies above all earlier ones. Right after a failover the cluster's time may
 //	    be below the previous incarnation's bound, but timestamps are still above that bound.
-//	I4. The outcome of a load or save counts only for the incarnation that started the load or save, as identified by
-//	    its generation. A late outcome of an older incarnation changes nothing.
+//	I4. The result of a load or save of the bound is used only by the incarnation that began the operation. A result
+//	    that arrives after its incarnation has ended changes nothing.
 //	I5. A block is handed out only if this node confirms, after taking the block, that it still leads the system range
 //	    in the oracle's term. Otherwise the block is discarded.
 //	I6. (Batcher) A request gets its timestamps from a call to the oracle that was sent after the request arrived.
@@ -51,7 +54,7 @@
 //
 // Goroutines and locks: Core, Clock and timekeeper have no goroutines or locks; a simulator drives them directly.
 // Oracle.mu guards them and is never held across Saver or Confirm calls. Oracle.Run is one loop that extends the bound
-// and follows the clocks. Batcher.mu guards the queue; Batcher.Run owns the loops that fetch.
+// and follows the clocks. Batcher.mu guards the queue; Batcher.Run owns the loops that call the oracle.
 //
 // How to test it: `go test -race ./placement/tso`. TestLeadersInSequence and TestWrongClocksDoNotMoveTheTime check the
 // main properties. ADR 0008 and 0012 record the decisions.

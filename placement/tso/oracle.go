@@ -19,21 +19,21 @@ import (
 // the node that leads the system range.
 var ErrNotServing = errors.New("the timestamp oracle does not serve on this node")
 
-// ErrFewClocks means that fewer than a majority of the nodes reported their clocks lately, so the time cannot be
+// ErrFewClocks means that fewer than a majority of the nodes reported their clocks recently, so the time cannot be
 // corrected.
-var ErrFewClocks = errors.New("too few nodes reported their clocks lately to correct the " +
-	"cluster's time; a majority is needed: start the missing nodes, then try again")
+var ErrFewClocks = errors.New("too few nodes reported their clocks recently: correcting the " +
+	"cluster's time needs a majority: start the missing nodes, then try again")
 
 // Bound is the record that an oracle saves.
 type Bound struct {
-	Ms uint64 // all timestamps handed out are below this millisecond; 0 before the first
-	// Members are the nodes whose clocks determine the cluster's time. They are saved here because the next oracle may
-	// start before its node's placement driver is active, and so before Config.Members can list them.
+	Ms uint64 // all timestamps handed out are below this millisecond; 0 if no bound was saved yet
+	// Members are the nodes whose clocks determine the cluster's time. Normally Config.Members gets them from the
+	// placement driver. They are saved here too, because the next oracle may start before its node's driver is active.
 	Members []proto.NodeID
 }
 
-// Saver keeps the bound. Both calls are fenced by the term: they fail without effect when the node does not lead the
-// system range in that term. Once LoadBound has returned in some term, no save of an older term takes effect.
+// Saver keeps the bound. Both methods fail without effect unless this node leads the system range in the given term.
+// Once LoadBound has returned in some term, no save of an older term takes effect.
 type Saver interface {
 	// LoadBound returns the newest saved bound, or the zero value when none was saved.
 	LoadBound(ctx context.Context, term uint64) (Bound, error)
@@ -63,8 +63,8 @@ type Config struct {
 	// Members returns the nodes whose clocks determine the cluster's time, or nil while they are unknown. It may take
 	// locks, because the oracle holds none during the call.
 	Members func() []proto.NodeID
-	// Confirm returns nil if this node is known to have led the system range in this term at some moment after the call
-	// began. Otherwise Timestamps returns its error.
+	// Confirm checks that this node still leads the system range in the given term. It returns nil only if that was
+	// true at some moment after Confirm was called. If Confirm fails, Timestamps returns its error.
 	Confirm func(ctx context.Context, system proto.RangeID, term uint64) error
 	// Logger receives failed saves and jumps of the time. If it is nil, nothing is logged.
 	Logger *slog.Logger
@@ -130,10 +130,10 @@ func New(cfg Config, saver Saver) (*Oracle, error) {
 	return o, nil
 }
 
-// Start begins to serve for a term of leadership. It loads the saved bound, saves its own, and returns when the
-// oracle serves. After an error or a Stop the oracle does not serve and may be started again, even in the same term.
-// Start fails with ErrSuperseded if Stop is called meanwhile, if the oracle is already running in this term or a later
-// one, or if a later term was stopped.
+// Start begins to serve for a term of leadership. It loads the saved bound, saves its own, and returns when the oracle
+// serves. After an error or a Stop the oracle does not serve and may be started again, even in the same term. Start
+// fails with ErrSuperseded if Stop is called meanwhile, if the oracle is already running in this term or a later one,
+// or if Stop was called earlier with a later term.
 func (o *Oracle) Start(ctx context.Context, term uint64) error {
 	o.mu.Lock()
 	generation, err := o.mu.core.Start(term)
@@ -152,6 +152,7 @@ func (o *Oracle) Start(ctx context.Context, term uint64) error {
 	return nil
 }
 
+// start does the I/O of Start: it loads the bound and saves the incarnation's first bound.
 func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
 	bound, err := o.saver.LoadBound(ctx, term)
 	if err != nil {
@@ -184,7 +185,8 @@ func (o *Oracle) savedLocked(s PendingSave, members []proto.NodeID) error {
 	return nil
 }
 
-// begin starts the cluster's time for an incarnation that has loaded its bound, and returns the first bound to save.
+// begin starts the cluster's time for an incarnation that has loaded its bound, and returns the first save together
+// with the members to store in it.
 func (o *Oracle) begin(generation uint64, bound Bound) (PendingSave, []proto.NodeID, error) {
 	self, members := o.cfg.Self(), bound.Members
 	if bound.Ms == 0 { // a new cluster, of which this is the only node
@@ -196,7 +198,8 @@ func (o *Oracle) begin(generation uint64, bound Bound) (PendingSave, []proto.Nod
 		return PendingSave{}, nil, ErrSuperseded
 	}
 	mono := o.mono()
-	// A bound is normally saved one window ahead, so the previous oracle's time had reached the bound minus the window.
+	// A bound normally lies one window ahead of the time at which it was saved. So the previous oracle's time had
+	// reached at least the bound minus the window.
 	o.mu.time.begin(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, self, members)
 	s, err := o.mu.core.Loaded(generation, int64(bound.Ms), o.nowLocked(mono))
 	return s, members, err
@@ -231,7 +234,8 @@ func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Time
 			return 0, err
 		}
 		if changed == nil {
-			// I5: if this node was paused, another one may have handed out later timestamps meanwhile.
+			// Confirm the leadership (I5). If this node was paused, a new leader may have handed out later timestamps
+			// meanwhile.
 			if err := o.cfg.Confirm(ctx, proto.SystemRange, term); err != nil {
 				return 0, err
 			}
@@ -253,9 +257,10 @@ func checkCount(count int64) error {
 	return nil
 }
 
-// take allocates a block, and returns the term in which the oracle serves. If the block does not fit below the bound,
-// take counts the caller as a waiter and returns a channel that closes when it should try again. isWaiter is true if
-// the previous call counted the caller as a waiter.
+// take allocates a block, and returns its first timestamp and the term in which the oracle serves. If the block does
+// not fit below the bound, take instead adds the caller to o.mu.waiters and returns the channel changed, which is
+// closed when the caller should try again. On that retry the caller must set isWaiter, so that take removes it from the
+// count.
 func (o *Oracle) take(
 	count uint32, isWaiter bool,
 ) (first proto.Timestamp, term uint64, changed <-chan struct{}, err error) {

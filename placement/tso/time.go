@@ -13,8 +13,9 @@ func (o *Oracle) mono() int64 { return o.cfg.MonotonicMs() * usPerMs }
 // nowLocked returns the cluster's time in milliseconds at the monotonic reading mono.
 func (o *Oracle) nowLocked(mono int64) int64 { return o.mu.time.clock.At(mono) / usPerMs }
 
-// AddReading stores a node's reading, even while the oracle is not serving. After a full stop, nodes that look for the
-// placement driver send their readings to every node, so a new oracle knows their clocks when it starts.
+// AddReading stores a node's reading, even while the oracle is not serving. This helps after a full stop. The nodes
+// then search for the placement driver by sending their heartbeats, which carry readings, to every node. So a new
+// oracle already knows their clocks when it starts.
 func (o *Oracle) AddReading(r Reading) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -52,9 +53,9 @@ func (o *Oracle) steerWith(members []proto.NodeID) (from, to int64) {
 	return from, o.nowLocked(mono)
 }
 
-// Time returns the cluster's time in milliseconds since 1970. After a full stop, the time is not certain until
-// enough nodes have reported their clocks: the time may still jump, and nodes must not remember it. ok is false
-// unless the oracle serves.
+// Time returns the cluster's time in milliseconds since 1970. After a full stop, certain is false until enough nodes
+// have reported their clocks. Until then the time may still jump, so nodes must not remember it. ok is false unless the
+// oracle serves.
 func (o *Oracle) Time() (ms int64, certain, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -75,13 +76,13 @@ func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain b
 	return offsets, lag / usPerMs, o.mu.time.certain
 }
 
-// upperBoundAheadMaxMs bounds how far TrueTimeUpperBound is ahead of the cluster's time, so that a badly wrong clock
-// cannot move it further.
+// upperBoundAheadMaxMs bounds how far TrueTimeUpperBound is ahead of the cluster's time, which limits the effect of a
+// badly wrong clock. It is one year.
 const upperBoundAheadMaxMs = 365 * 24 * 3600 * 1000
 
 // TrueTimeUpperBound returns an upper limit for the true time, in milliseconds since 1970, that holds even if any
 // minority of the clocks is wrong. It is at most upperBoundAheadMaxMs after the cluster's time. Use it as the start of
-// a period that must not end too early.
+// a period that must not end too early, such as the lifetime of a certificate.
 func (o *Oracle) TrueTimeUpperBound() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -102,12 +103,12 @@ func (o *Oracle) TrueTimeUpperBound() int64 {
 type Correction struct {
 	FromMs, ToMs int64 // the cluster's time before and after
 	AheadMs      int64 // how far the time is now ahead of the clocks' median, or 0
-	CatchUpMs    int64 // how long until the slowed cluster time matches the wall clocks
+	CatchUpMs    int64 // how long the cluster's time must run slower to lose AheadMs
 }
 
 // Correct sets the time forward to the median of the nodes' clocks. It returns once the saved bound is above the new
-// time, so that the next oracle does not fall behind it. The time never goes back. Correct fails with ErrNotServing,
-// ErrFewClocks or the context's error. In the last case, the time has already been changed.
+// time, so that the correction survives a failover. The time never goes back. Correct fails with ErrNotServing,
+// ErrFewClocks or the context's error. If it returns the context's error, the time has already been changed.
 func (o *Oracle) Correct(ctx context.Context) (Correction, error) {
 	o.steer() // updates the members
 	o.mu.Lock()

@@ -17,8 +17,9 @@ type timekeeper struct {
 	certain bool
 }
 
-// begin starts the time of a new oracle. The time starts at the value that this node remembers, or at floor if that is
-// later. floor is a time that an earlier oracle had reached. members are the cluster's nodes as far as they are known.
+// begin starts the time of a new oracle. The time starts at self.ClusterMs, which is the time that this node remembers,
+// or at floor if floor is later. floor is a time, in microseconds, that an earlier oracle had reached. members are the
+// cluster's nodes as far as they are known.
 func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.NodeID) {
 	t.members, t.certain = members, self.ClusterMs > 0
 	t.readings.put(self, mono)
@@ -28,33 +29,33 @@ func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.Node
 
 // steer adjusts the time to the readings. Callers repeat it several times a second.
 func (t *timekeeper) steer(mono int64) {
-	e, majority := t.readings.estimate(t.members, mono)
-	remembered, count := t.readings.rememberedTime(t.members, mono)
+	clocks, majorityReported := t.readings.estimate(t.members, mono)
+	remembered, remembering := t.readings.rememberedTime(t.members, mono)
 	switch {
-	case t.certain && majority:
-		t.clock.Aim(mono, e.low, e.high)
+	case t.certain && majorityReported:
+		t.clock.Aim(mono, clocks.low, clocks.high)
 	case t.certain:
 		// Too few clocks have reported: run at the rate of the monotonic clock (I7).
 		now := t.clock.At(mono)
 		t.clock.Aim(mono, now, now)
-	case 2*count > len(t.members):
+	case 2*remembering > len(t.members):
 		// The time is uncertain, and a majority of the members remembers a time: continue from it.
 		t.clock.Forward(mono, remembered)
 		t.certain = true
-	case majority && count > 0:
+	case majorityReported && remembering > 0:
 		// Only a minority remembers a time: continue from it, but stay within the interval that the clocks allow.
-		t.clock.Forward(mono, min(max(remembered, e.low), e.high))
+		t.clock.Forward(mono, min(max(remembered, clocks.low), clocks.high))
 		t.certain = true
-	case majority:
+	case majorityReported:
 		// No member remembers a time, as after a full stop: take the time from the clocks.
-		t.clock.Forward(mono, e.low)
-		t.certain = e.allReported || e.high-e.low <= clockSkewMaxUs
+		t.clock.Forward(mono, clocks.low)
+		t.certain = clocks.allReported || clocks.high-clocks.low <= clockSkewMaxUs
 	}
 }
 
 // jumpToMedian sets the time forward to the median of the clocks, at an administrator's request, and returns how far
-// the time is then ahead of the median. If no majority of the members reported lately, it changes nothing and ok is
-// false.
+// the time is then ahead of the median. If fewer than a majority of the members have reported recently, it changes
+// nothing and ok is false.
 func (t *timekeeper) jumpToMedian(mono int64) (ahead int64, ok bool) {
 	e, ok := t.readings.estimate(t.members, mono)
 	if !ok {
