@@ -11,8 +11,8 @@ func placementMutants() []Mutant {
 			Focus:   "monotonic wipe",
 			Edits: []Edit{
 				{"placement/schedule.Planner.grow", "v := p.view", `
-	if MUTANT && len(m.voters) > 1 {
-		last := m.voters[len(m.voters)-1].GetReplicaId()
+	if MUTANT && len(groups.voters) > 1 {
+		last := groups.voters[len(groups.voters)-1].GetReplicaId()
 		drop := step{action: enterJoint, remove: []uint64{last}}
 		return newOperator(r, RemoveReplica, "a mutant", drop, step{action: leaveJoint}), ""
 	}

@@ -9,8 +9,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// movable reports whether the range's leader is live, and the range has no operator, no back-off and no joint
-// configuration.
+// movable reports whether balancing or draining may begin an operator for the range. The range must have a live leader,
+// and must not be busy or in a joint configuration.
 func (p *Planner) movable(r *Range) bool {
 	return p.view.hasLiveLeader(r) && !r.joint() && !p.busy(r.ID())
 }
@@ -61,24 +61,25 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 	if spread(stores, func(l *load) int { return l.leaders }) <= tolerance {
 		return
 	}
-	led := map[proto.StoreID][]*Range{}
+	rangesByLeader := map[proto.StoreID][]*Range{}
 	for _, r := range c.Ranges {
-		// Skip the system range, because transferring it briefly interrupts the driver and the timestamp oracle.
+		// Skip the system range, because a transfer of its leadership briefly interrupts the driver and the timestamp
+		// oracle.
 		if p.movable(r) && r.ID() != proto.SystemRange {
-			led[r.Leader] = append(led[r.Leader], r)
+			rangesByLeader[r.Leader] = append(rangesByLeader[r.Leader], r)
 		}
 	}
 	for budget := p.cfg.TransfersPerTick; budget > 0; {
 		slices.SortFunc(stores, func(a, b *load) int {
 			return cmp.Or(cmp.Compare(b.leaders, a.leaders), cmp.Compare(a.ID, b.ID))
 		})
-		least := stores[len(stores)-1].leaders
+		fewestLeaders := stores[len(stores)-1].leaders
 		begun := 0
 		for _, from := range stores {
-			if from.leaders-least <= tolerance || begun > 0 {
+			if from.leaders-fewestLeaders <= tolerance || begun > 0 {
 				break
 			}
-			begun = p.transferChain(led, from, tolerance)
+			begun = p.transferChain(rangesByLeader, from, tolerance)
 		}
 		if begun == 0 {
 			return
@@ -103,15 +104,17 @@ type hop struct {
 }
 
 // transferChain begins the shortest chain of transfers from the given store to any store whose leader count is lower by
-// more than the tolerance. It searches breadth first through led, which lists the movable ranges that each store leads.
-// It returns the number of transfers that it began.
-func (p *Planner) transferChain(led map[proto.StoreID][]*Range, from *load, tolerance int) int {
+// more than the tolerance. It searches breadth first through rangesByLeader, which lists the movable ranges that each
+// store leads. It returns the number of transfers that it began.
+func (p *Planner) transferChain(
+	rangesByLeader map[proto.StoreID][]*Range, from *load, tolerance int,
+) int {
 	cameFrom := map[proto.StoreID]hop{from.ID: {}}
 	queue := []proto.StoreID{from.ID}
 	for len(queue) > 0 {
 		at := queue[0]
 		queue = queue[1:]
-		for _, r := range led[at] {
+		for _, r := range rangesByLeader[at] {
 			if p.busy(r.ID()) {
 				continue
 			}
@@ -131,7 +134,8 @@ func (p *Planner) transferChain(led map[proto.StoreID][]*Range, from *load, tole
 	return 0
 }
 
-// beginChain begins all transfers of the chain that transferChain has found, and returns their number.
+// beginChain begins all transfers of the chain that transferChain has found, and returns their number. cameFrom maps
+// each store to the hop that leads to it.
 func (p *Planner) beginChain(cameFrom map[proto.StoreID]hop, from, to proto.StoreID) int {
 	n := 0
 	for at := to; at != from; at = cameFrom[at].from {
@@ -173,8 +177,9 @@ func (p *Planner) balanceReplicas(c *Cluster) {
 	}
 }
 
-// moveOne begins the move of one replica, to a store with fewer than limit incoming replicas. ranges lists the movable
-// ranges on each store. moveOne returns false if no move is possible or needed.
+// moveOne begins to move one replica from a store with many replicas to a store with fewer. The target store must have
+// fewer than limit incoming replicas. ranges lists the movable ranges on each store. moveOne returns false if no move
+// is possible or needed.
 func (p *Planner) moveOne(ranges map[proto.StoreID][]*Range, stores []*load, tolerance, limit int) bool {
 	slices.SortFunc(stores, func(a, b *load) int {
 		return cmp.Or(cmp.Compare(b.replicas, a.replicas), cmp.Compare(a.ID, b.ID))
@@ -203,8 +208,9 @@ func (p *Planner) moveOne(ranges map[proto.StoreID][]*Range, stores []*load, tol
 }
 
 // pickReplica chooses a replica to move from the source store (from) to the target store (to), and returns it with its
-// range. The range must have no replica on the target, and the move must not put more of its replicas into the same
-// failure domains (sharedLevels). pickReplica prefers ranges that the source does not lead.
+// range. The range must have no replica on the target, and the target must not share more failure domains with the
+// range's other replicas than the source does (sharedLevels). pickReplica prefers ranges that the source does not lead.
+// It returns nil if no range qualifies.
 func (p *Planner) pickReplica(ranges []*Range, from, to *load) (*Range, *internalpb.Replica) {
 	var fallback *Range
 	for _, r := range ranges {

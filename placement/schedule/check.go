@@ -9,8 +9,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// healthy reports whether a leader on a live store has reported the range, and the range has exactly the wanted
-// number of voters, all on live stores. It also counts the live voters.
+// healthy returns the number of the range's voters on live stores. ok is true if the range is healthy: it has a live
+// leader and exactly Config.Replicas replicas, all of which are voters on live stores.
 func (v *view) healthy(r *Range) (liveVoters int, ok bool) {
 	ok = v.hasLiveLeader(r) && len(r.Desc.GetReplicas()) == v.cfg.Replicas
 	for _, rep := range r.Desc.GetReplicas() {
@@ -34,29 +34,29 @@ type replicaGroups struct {
 }
 
 func (v *view) groupReplicas(r *Range) replicaGroups {
-	var m replicaGroups
+	var groups replicaGroups
 	for _, rep := range r.Desc.GetReplicas() {
 		state := v.stateOf(rep)
 		switch {
 		case rep.GetRole() == internalpb.ReplicaRole_LEARNER && state == Live:
-			m.learners = append(m.learners, rep)
+			groups.learners = append(groups.learners, rep)
 		case rep.GetRole() == internalpb.ReplicaRole_LEARNER && state == Lost:
-			m.lostLearners = append(m.lostLearners, rep)
+			groups.lostLearners = append(groups.lostLearners, rep)
 		case rep.GetRole() == internalpb.ReplicaRole_LEARNER:
 		case state == Lost:
-			m.lostVoters = append(m.lostVoters, rep)
+			groups.lostVoters = append(groups.lostVoters, rep)
 		default:
-			m.voters = append(m.voters, rep)
+			groups.voters = append(groups.voters, rep)
 			if state == Unreachable {
-				m.unreachable++
+				groups.unreachable++
 			}
 		}
 	}
-	return m
+	return groups
 }
 
 // planRepair returns the operator that repairs a range, or nil if the range needs no repair or cannot be repaired now.
-// If the range will still lack replicas after the operator, or cannot be repaired, the returned note gives the reason.
+// If a problem remains that the operator does not solve, note describes the problem.
 func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 	if note := p.blockedReason(r); note != "" {
 		return nil, note
@@ -64,28 +64,28 @@ func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 	if r.joint() {
 		return newOperator(r, FinishJoint, "a joint configuration was left behind", step{action: leaveJoint}), ""
 	}
-	m := p.view.groupReplicas(r)
-	need := p.cfg.Replicas - len(m.voters)
+	groups := p.view.groupReplicas(r)
+	need := p.cfg.Replicas - len(groups.voters)
 	switch {
 	case need > 0:
-		if o, note = p.grow(r, &m, need); o != nil {
+		if o, note = p.grow(r, &groups, need); o != nil {
 			return o, note
 		}
-	case need < 0 || len(m.lostVoters) > 0:
-		return p.shrink(r, &m, -need)
-	case len(m.learners) > 0:
-		rep := m.learners[len(m.learners)-1]
+	case need < 0 || len(groups.lostVoters) > 0:
+		return p.shrink(r, &groups, -need)
+	case len(groups.learners) > 0:
+		rep := groups.learners[len(groups.learners)-1]
 		return newOperator(r, RemoveReplica, fmt.Sprintf("the learner on store %d is not needed", rep.GetStoreId()),
 			step{action: removeLearner, remove: []uint64{rep.GetReplicaId()}}), ""
 	}
-	if len(m.lostLearners) > 0 {
-		rep := m.lostLearners[0]
+	if len(groups.lostLearners) > 0 {
+		rep := groups.lostLearners[0]
 		return newOperator(r, RemoveReplica, fmt.Sprintf("learner on lost store %d", rep.GetStoreId()),
 			step{action: removeLearner, remove: []uint64{rep.GetReplicaId()}}), note
 	}
-	if note == "" && m.unreachable > 0 {
+	if note == "" && groups.unreachable > 0 {
 		note = fmt.Sprintf("%d of %d voters are on unreachable stores",
-			m.unreachable, len(m.voters))
+			groups.unreachable, len(groups.voters))
 	}
 	return nil, note
 }
@@ -101,8 +101,8 @@ func (p *Planner) blockedReason(r *Range) string {
 	case ok && p.view.hasLiveLeader(r):
 		return ""
 	case p.view.hasLiveLeader(r):
-		// The leader is still reporting, so it must have a quorum. The other stores can reach the leader but cannot
-		// reach the driver.
+		// The leader is still reporting, so it must have a quorum. This means that some stores can reach the leader,
+		// although their heartbeats do not reach the driver.
 		return fmt.Sprintf("only %d of %d voters are on live stores (%s)", live, all,
 			p.view.noHeartbeatText(r))
 	case !p.view.canElect(r):
@@ -127,40 +127,44 @@ func (v *view) noHeartbeatText(r *Range) string {
 	return "no heartbeat from " + storeList(ids)
 }
 
-// grow returns the operator that brings a range to Config.Replicas voters in one joint step, which also removes the
-// lost voters (I3). It promotes existing learners before it adds new ones. If there are too few stores, the returned
-// note says so. In that case the operator is nil, except that a range with a single voter still gets a learner as a
-// second copy.
-func (p *Planner) grow(r *Range, m *replicaGroups, need int) (o *operator, note string) {
+// grow returns the operator that brings a range to Config.Replicas voters; need is the number of missing voters. The
+// operator uses existing learners before it adds new ones. It promotes them in one joint step, which also removes the
+// lost voters (I3).
+//
+// If too few stores can take a replica, note says so and the operator is nil. There is one exception: a range with a
+// single voter still gets a learner, as a second copy of its data.
+func (p *Planner) grow(r *Range, groups *replicaGroups, need int) (o *operator, note string) {
 	v := p.view
+	// taken holds the stores that already have a replica. others lists the stores of the future voters.
 	taken, others := map[proto.StoreID]bool{}, []proto.StoreID{}
 	for _, rep := range r.Desc.GetReplicas() {
 		taken[proto.StoreID(rep.GetStoreId())] = true
 	}
-	for _, rep := range m.voters {
+	for _, rep := range groups.voters {
 		others = append(others, proto.StoreID(rep.GetStoreId()))
 	}
 	var promote []proto.StoreID
-	for _, rep := range m.learners {
+	for _, rep := range groups.learners {
 		if len(promote) < need {
 			promote = append(promote, proto.StoreID(rep.GetStoreId()))
 		}
 	}
 	others = append(others, promote...)
 	var steps []step
-	var why string
+	var noTargetReason string
 	for len(promote) < need {
-		var l *load
-		if l, why = v.pickTarget(taken, others, p.cfg.AddsPerStoreMax); l == nil {
+		var target *load
+		target, noTargetReason = v.pickTarget(taken, others, p.cfg.AddsPerStoreMax)
+		if target == nil {
 			break
 		}
-		steps = append(steps, step{action: addLearner, store: l.ID})
-		promote, others = append(promote, l.ID), append(others, l.ID)
-		taken[l.ID] = true
+		steps = append(steps, step{action: addLearner, store: target.ID})
+		promote, others = append(promote, target.ID), append(others, target.ID)
+		taken[target.ID] = true
 	}
-	kind, reason := AddReplicas, fmt.Sprintf("%d of %d voters", len(m.voters), p.cfg.Replicas)
+	kind, reason := AddReplicas, fmt.Sprintf("%d of %d voters", len(groups.voters), p.cfg.Replicas)
 	var remove []uint64
-	for i, rep := range m.lostVoters {
+	for i, rep := range groups.lostVoters {
 		if i == 0 {
 			kind, reason = ReplaceReplica, ""
 		} else {
@@ -171,10 +175,10 @@ func (p *Planner) grow(r *Range, m *replicaGroups, need int) (o *operator, note 
 	}
 	if len(promote) < need {
 		note = fmt.Sprintf("needs %d replicas, and there are only %s", p.cfg.Replicas, p.liveStoresText())
-		if why != "" {
-			note = fmt.Sprintf("needs %d replicas: %s", p.cfg.Replicas, why)
+		if noTargetReason != "" {
+			note = fmt.Sprintf("needs %d replicas: %s", p.cfg.Replicas, noTargetReason)
 		}
-		if len(m.voters) == 1 && len(m.lostVoters) == 0 && len(steps) > 0 {
+		if len(groups.voters) == 1 && len(groups.lostVoters) == 0 && len(steps) > 0 {
 			return newOperator(r, AddReplicas, "a second copy, as a learner", steps...), note
 		}
 		return nil, note
@@ -183,6 +187,7 @@ func (p *Planner) grow(r *Range, m *replicaGroups, need int) (o *operator, note 
 	return newOperator(r, kind, reason, steps...), ""
 }
 
+// liveStoresText describes the live stores for a note, such as "2 live stores, 1 of them draining".
 func (p *Planner) liveStoresText() string {
 	live, draining := 0, 0
 	for i := range p.view.loads {
@@ -203,10 +208,11 @@ func (p *Planner) liveStoresText() string {
 	return text
 }
 
-// shrink removes lost and surplus voters in one joint step. Among the surplus, voters on unreachable stores go first,
-// then those on the store with the most replicas, and the leader last.
-func (p *Planner) shrink(r *Range, m *replicaGroups, surplus int) (o *operator, note string) {
-	victims := slices.Clone(m.voters)
+// shrink returns the operator that removes, in one joint step, all lost voters and as many other voters as surplus
+// says. It picks voters on unreachable stores first, then voters on the stores with the most replicas, and the leader
+// last. If the step is not safe now, the operator is nil and note gives the reason.
+func (p *Planner) shrink(r *Range, groups *replicaGroups, surplus int) (o *operator, note string) {
+	victims := slices.Clone(groups.voters)
 	slices.SortStableFunc(victims, func(a, b *internalpb.Replica) int {
 		if c := cmp.Compare(p.view.stateOf(a), p.view.stateOf(b)); c != 0 { // Unreachable < Live
 			return c
@@ -224,9 +230,10 @@ func (p *Planner) shrink(r *Range, m *replicaGroups, surplus int) (o *operator, 
 		}
 		return cmp.Compare(b.GetReplicaId(), a.GetReplicaId())
 	})
-	reason := fmt.Sprintf("%d voters, %d wanted", len(m.voters)+len(m.lostVoters), p.cfg.Replicas)
+	reason := fmt.Sprintf("%d voters, %d wanted",
+		len(groups.voters)+len(groups.lostVoters), p.cfg.Replicas)
 	var remove []uint64
-	for _, rep := range m.lostVoters {
+	for _, rep := range groups.lostVoters {
 		remove = append(remove, rep.GetReplicaId())
 	}
 	for _, rep := range victims[:max(0, surplus)] {
@@ -234,7 +241,7 @@ func (p *Planner) shrink(r *Range, m *replicaGroups, surplus int) (o *operator, 
 	}
 	s := step{action: enterJoint, remove: remove}
 	if _, blocker := p.view.checkEnterJoint(r, &s); blocker != "" {
-		return nil, "surplus voters stay: " + blocker
+		return nil, "surplus voters cannot be removed: " + blocker
 	}
 	return newOperator(r, RemoveReplica, reason, s, step{action: leaveJoint}), ""
 }

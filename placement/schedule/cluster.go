@@ -9,10 +9,10 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// StoreState says whether a store is alive, as far as the driver can tell from its heartbeats.
+// StoreState says whether a store is alive, judging by its heartbeats.
 type StoreState uint8
 
-// The states of a store. The zero value is the safest assumption.
+// The states of a store. The zero value is Unreachable, because that state causes no data to move.
 const (
 	// Unreachable: no recent heartbeat. Nothing new is placed on the store, nothing is moved off it.
 	Unreachable StoreState = iota
@@ -38,25 +38,26 @@ type Store struct {
 	ID       proto.StoreID
 	State    StoreState
 	Draining bool // its leaders move away, and it gets neither leaders nor replicas
-	// Awaited is true while a new driver still waits for the store's first report. Its state is Unreachable, but it may
-	// be live.
+	// Awaited is true while a new driver still waits for the store's first report. Meanwhile the store's State is
+	// Unreachable, although the store may be running.
 	Awaited bool
 	// Locality is where the store is, from the outermost level to the innermost: region, zone, rack, host. All stores
 	// have the same levels. A level that the node does not name is "".
 	Locality []string
 
-	CapacityBytes, AvailableBytes uint64 // capacity 0: unknown
+	// CapacityBytes is the size of the store's disk, or 0 if that is unknown. AvailableBytes is the free space.
+	CapacityBytes, AvailableBytes uint64
 }
 
 // Range is one range as its leader reported it. The planner keeps no reference to it between calls.
 type Range struct {
-	Desc     *internalpb.Descriptor // never nil, never changed in place
-	Reported bool                   // a leader has reported it to this driver
-	Leader   proto.StoreID          // 0: unknown
-	Term     uint64
-	Applied  uint64 // the leader's applied index
-	Bytes    uint64 // size of the range's data
-	Progress []*internalpb.ReplicaProgress
+	Desc     *internalpb.Descriptor        // never nil, never changed in place
+	Reported bool                          // a leader has reported it to this driver
+	Leader   proto.StoreID                 // 0: unknown
+	Term     uint64                        // the leader's Raft term
+	Applied  uint64                        // the leader's applied index
+	Bytes    uint64                        // size of the range's data
+	Progress []*internalpb.ReplicaProgress // how far each replica has replicated the log
 }
 
 // ID returns the range's id.
@@ -125,8 +126,9 @@ func (r *Range) caughtUp(id uint64, lag uint64) bool {
 	return p.GetRecentlyActive() && p.GetMatch() > 0 && !r.lags(id, lag)
 }
 
-// lags reports whether a replica is known to be more than lag entries behind the leader. Unlike caughtUp, it ignores
-// whether the replica is active: once in each election timeout, a leader briefly counts every replica as inactive.
+// lags reports whether a replica is known to be receiving a range snapshot, or to be more than lag entries behind the
+// leader. Unlike caughtUp, it ignores whether the replica is active. The reason is that a leader briefly counts every
+// replica as inactive, once in each election timeout.
 func (r *Range) lags(id uint64, lag uint64) bool {
 	p := r.progress(id)
 	return p != nil && (p.GetInSnapshot() || p.GetMatch()+lag < r.Applied)
@@ -135,8 +137,8 @@ func (r *Range) lags(id uint64, lag uint64) bool {
 // match returns the last log index that a replica has acknowledged, or 0 if that is unknown.
 func (r *Range) match(id uint64) uint64 { return r.progress(id).GetMatch() }
 
-// inOldHalf and inNewHalf select the voters of the two halves of a joint configuration. Outside of one, both select
-// all voters.
+// inOldHalf and inNewHalf select the voters of the two halves of a joint configuration. If the configuration is not
+// joint, both select all voters.
 func inOldHalf(rep *internalpb.Replica) bool {
 	return rep.GetRole() == internalpb.ReplicaRole_VOTER || rep.GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING
 }
@@ -149,9 +151,10 @@ func inNewHalf(rep *internalpb.Replica) bool {
 type Config struct {
 	// Replicas is how many voters a range should have: 3 by default. It must be odd.
 	Replicas int
-	// AddsPerStoreMax is how many replicas a store may receive at once: 4 by default. Moves for balance use half of it.
+	// AddsPerStoreMax is how many replicas a store may receive at once: 4 by default. Balancing uses only half of this
+	// limit.
 	AddsPerStoreMax int
-	// ChecksPerTick is how many ranges in need of repair are checked in one tick: 1000 by default. It bounds the work
+	// ChecksPerTick is the most ranges for which one tick tries to plan a repair: 1000 by default. It bounds the work
 	// that one call of Tick does. The number of concurrent repairs is usually bounded by AddsPerStoreMax instead.
 	ChecksPerTick int
 	// TransfersPerTick is how many leader transfers for balance may begin in one tick: 4 by default.

@@ -1,6 +1,6 @@
 // Package schedule decides where replicas and leaders should be. It is a state machine: each tick maps the state of the
 // cluster to operators. An operator is a sequence of steps that changes the placement of one range. The package is
-// deterministic and PURE: no clock, no locks, no I/O, and no output depends on the order of a map.
+// deterministic and pure: no clock, no locks, no I/O, and no output depends on the order of a map.
 //
 // Package placement collects the state of the cluster and sends the steps to leaders. Stores split ranges by themselves
 // (package raftstore). Ranges are never merged, and balancing looks only at the numbers of replicas and leaders, not at
@@ -8,7 +8,9 @@
 //
 // A store is live, unreachable or lost, depending on how long ago it last sent a heartbeat (StoreState). A draining
 // store is one that should give up its leaders. Voters are replaced through a Raft joint configuration, whose old half
-// and new half are the sets of voters before and after the change. The driver is the placement driver.
+// and new half are the sets of voters before and after the change. A joint step enters such a configuration, and so
+// promotes and removes several replicas at once. A dead voter is a voter on a lost store. "The driver" means the
+// placement driver (package placement).
 //
 // The life of one decision:
 //
@@ -16,28 +18,31 @@
 //  2. It repairs ranges in order of urgency (repair): the system range, then those with the fewest live voters. A
 //     repair ends an unfinished joint configuration, replaces missing and lost replicas, or removes surplus ones
 //     (planRepair).
-//  3. It moves leaders off draining stores and balances them (drainLeaders, balanceLeaders).
-//  4. It balances the replicas (balanceReplicas).
+//  3. It moves leaders off draining stores, and balances the numbers of leaders among the stores (drainLeaders,
+//     balanceLeaders).
+//  4. It balances the numbers of replicas among the stores (balanceReplicas).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
 //     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
 // The number of replicas is Config.Replicas, three by default. On fewer than three stores, a range has one voter: two
 // voters would be less available, because the range would stop when either of them is lost. A second store gets a
-// learner, which is only a copy of the data. When a third store joins, it gets a learner too, and both learners become
-// voters in one joint step. If a range loses one of three voters and no replacement is available, the dead voter stays
-// in the configuration. Removing it would gain nothing, because a quorum would still need both of the others.
+// learner, which holds a copy of the data but does not vote. When a third store joins, it gets a learner too, and both
+// learners become voters in one joint step. If a range loses one of three voters and no replacement is available, the
+// dead voter stays in the configuration. Removing it would gain nothing, because a quorum would still need both of the
+// others.
 //
 // Invariants:
 //
 //	I1. A joint configuration is entered only while live voters are a majority of the old half and of the new half.
 //	I2. A learner is promoted only when it is active, has acknowledged the range's data, is not receiving a range
 //	    snapshot, and is close to the leader's applied index.
-//	I3. A dead voter leaves in the same joint step in which its replacement becomes a voter, never before.
+//	I3. A dead voter is removed in the same joint step in which its replacement becomes a voter, never before.
 //	I4. Every step carries the epoch of the descriptor that the decision was based on.
 //	I5. A range has at most one operator. It is cancelled when the range is split or merged, or when its replicas are
 //	    changed by a request that is not one of the operator's steps.
-//	I6. Balancing moves a leader or replica only if the counts of two stores differ by more than the tolerance. The
-//	    counts include the effects of running operators. So a balanced cluster stays unchanged.
+//	I6. Balancing moves a leader or replica only if the counts of leaders or replicas on two stores differ by more than
+//	    the tolerance (see Config.LeaderTolerance). The counts include the effects of running operators. So a balanced
+//	    cluster stays unchanged.
 //	I7. When a range needs a change that cannot be made now, Planner.Note says why.
 //
 // Goroutines and locks: none; the caller serialises calls.

@@ -11,7 +11,7 @@ import (
 type Health struct {
 	// Ranges is the number of all ranges.
 	Ranges uint32
-	// WithoutLeader counts the ranges that no leader on a live store has reported. Their keys can be neither read nor
+	// WithoutLeader counts the ranges that have no known leader on a live store. Their keys can be neither read nor
 	// written.
 	WithoutLeader uint32
 	// WithoutQuorum counts the ranges in WithoutLeader that have too few live voters to elect a leader.
@@ -51,8 +51,8 @@ func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 // one it would step down.
 func (v *view) hasLiveLeader(r *Range) bool { return r.Reported && v.state(r.Leader) == Live }
 
-// canElect reports whether a majority of the voters is on live or awaited stores. In a joint configuration both halves
-// need a majority.
+// canElect reports whether the range may be able to elect a leader: a majority of its voters is on stores that are live
+// or awaited (see Store.Awaited). In a joint configuration both halves need a majority.
 func (v *view) canElect(r *Range) bool {
 	for _, half := range []func(*internalpb.Replica) bool{inOldHalf, inNewHalf} {
 		possiblyLive, all := 0, 0
@@ -82,8 +82,9 @@ func (v *view) upToDateVoters(r *Range) (n int) {
 	return n
 }
 
-// wantedVoters returns how many voters a range should have: Config.Replicas or, if there are fewer stores, the number
-// of stores rounded down to an odd number. Unreachable and lost stores count too.
+// wantedVoters returns how many voters a range should have. That is normally Config.Replicas. If the cluster has fewer
+// stores, it is the number of stores, rounded down to an odd number. Unreachable and lost stores are included in the
+// number of stores.
 func (v *view) wantedVoters() int {
 	n := len(v.loads)
 	return max(1, min(v.cfg.Replicas, n-(n+1)%2))
@@ -103,7 +104,7 @@ func (p *Planner) QuorumDependents(ranges []*Range) map[proto.StoreID]uint32 {
 }
 
 // hasQuorumWithout reports whether the range's live, up-to-date voters are still a quorum without the given replica. In
-// a joint configuration both halves need a quorum.
+// a joint configuration, it checks each half in which that replica votes. It returns true for a learner.
 func (v *view) hasQuorumWithout(r *Range, excluded *internalpb.Replica) bool {
 	for _, half := range []func(*internalpb.Replica) bool{inOldHalf, inNewHalf} {
 		if !half(excluded) {

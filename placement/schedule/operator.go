@@ -23,6 +23,7 @@ const (
 	DrainLeader    Kind = "drain-leader"
 )
 
+// action is the type of a step.
 type action uint8
 
 const (
@@ -33,6 +34,7 @@ const (
 	transfer                    // transfer leadership to the voter on step.store
 )
 
+// step is one request to the leader of a range.
 type step struct {
 	action  action
 	store   proto.StoreID   // used by addLearner and transfer
@@ -44,15 +46,16 @@ type step struct {
 type operator struct {
 	rangeID proto.RangeID
 	kind    Kind
-	reason  string
+	reason  string // why the operator began; shown in events and notes
 	steps   []step
 	current int // index of the current step
 
-	// version is the range's Epoch.Version when the operator began, and conf is its Epoch.Conf when the operator last
-	// advanced. A split or merge changes the version and cancels the operator.
+	// version is the range's Epoch.Version when the operator began. A split or merge changes the range's version, which
+	// cancels the operator. conf is the range's Epoch.Conf when advance last ran. If the range's conf changes although
+	// no step was completed, another request has changed the replicas, which also cancels the operator.
 	version, conf uint64
 
-	progressTick uint64 // tick of the last progress
+	progressTick uint64 // the tick at which the operator last made progress; see timedOut
 	matchSum     uint64 // sum of the lagging learners' match indexes; a change counts as progress
 }
 
@@ -96,8 +99,8 @@ func (s *step) membershipReached(r *Range) bool {
 	return true
 }
 
-// advance skips the steps that are done. It reports whether all steps are done, or returns a reason to cancel the
-// operator.
+// advance moves o.current past the steps that are done. finished is true if no step is left. If the operator must be
+// cancelled, cancelReason says why.
 func (o *operator) advance(r *Range, tick uint64) (finished bool, cancelReason string) {
 	epoch := r.Desc.GetEpoch()
 	if epoch.GetVersion() != o.version {
@@ -148,8 +151,9 @@ func (o *operator) targets() []proto.StoreID {
 	return out
 }
 
-// request returns the current step as a request to the range's leader, or nil and the reason to wait. If the step would
-// remove the leader, it first returns a request to transfer the leadership.
+// request returns the current step as a request to the range's leader. If the step has to wait, req is nil and blocker
+// gives the reason. If the step would remove the leader, req transfers the leadership instead, and the step follows in
+// a later call.
 func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest, blocker string) {
 	if o.current >= len(o.steps) {
 		return nil, ""
@@ -184,6 +188,8 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 	}, ""
 }
 
+// transferTo returns a request to transfer the leadership to the given replica. If that replica is nil, it returns the
+// reason to wait instead, as request does.
 func (o *operator) transferTo(r *Range, to *internalpb.Replica) (*internalpb.AdminRangeRequest, string) {
 	if to == nil {
 		return nil, "no voter that is live and caught up can take the leadership"

@@ -27,7 +27,7 @@ type Planner struct {
 	backoff map[proto.RangeID]uint64 // the tick at which each range may retry after a timeout
 	notes   map[proto.RangeID]string // see Note
 	view    *view                    // the cluster of the last Tick
-	events  []Event                  // since the last Tick
+	events  []Event                  // collected for the result of the next Tick
 }
 
 // New returns a planner without operators. It panics if Validate refuses the config.
@@ -41,8 +41,9 @@ func New(cfg Config) *Planner {
 	}
 }
 
-// Tick advances the time by one tick, ends operators that are done or must be cancelled, and begins new ones. It checks
-// all ranges, which takes time. While BusyRanges is 0 and the cluster is unchanged, the caller may call Skip instead.
+// Tick advances the time by one tick, ends operators that are done or must be cancelled, and begins new ones. It
+// examines all ranges, which is expensive. While BusyRanges is 0 and the cluster is unchanged, the caller may call Skip
+// instead.
 func (p *Planner) Tick(c *Cluster) []Event {
 	p.tick++
 	p.view = newView(&p.cfg, c)
@@ -70,8 +71,8 @@ func (p *Planner) Tick(c *Cluster) []Event {
 // Skip advances the time by one tick without any decision.
 func (p *Planner) Skip() { p.tick++ }
 
-// BusyRanges counts the running operators and the ranges that are backing off after a timeout. While it is not 0, Tick
-// has work to do.
+// BusyRanges counts the running operators and the ranges that are backing off after a timeout. While the count is above
+// 0, the caller must call Tick and not Skip.
 func (p *Planner) BusyRanges() int { return len(p.ops) + len(p.backoff) }
 
 // Note describes the running operator of a range, or the reason why a needed change is not made. Administrators see it.
@@ -102,6 +103,8 @@ func (p *Planner) Step(r *Range) *internalpb.AdminRangeRequest {
 	return req
 }
 
+// find returns the index of a range's operator in p.ops, and whether the range has an operator. If it has none, the
+// index is the position at which to insert one.
 func (p *Planner) find(id proto.RangeID) (int, bool) {
 	return slices.BinarySearchFunc(p.ops, id, func(o *operator, id proto.RangeID) int {
 		return cmp.Compare(o.rangeID, id)
@@ -142,7 +145,7 @@ func (p *Planner) advance(c *Cluster) {
 	p.ops = keep
 }
 
-// advanceOne advances an operator and reports whether it continues.
+// advanceOne advances an operator. It returns false if the operator is done or was cancelled.
 func (p *Planner) advanceOne(o *operator, r *Range) bool {
 	finished, cancelReason := o.advance(r, p.tick)
 	if cancelReason == "" && !finished {
@@ -178,13 +181,15 @@ func (p *Planner) begin(o *operator, r *Range) {
 	p.event(o, "begun: "+o.reason)
 }
 
+// note sets the range's note (see Note), unless text is empty.
 func (p *Planner) note(r *Range, text string) {
 	if text != "" {
 		p.notes[r.ID()] = text
 	}
 }
 
-// noteOperator adds the operator's current step, and the reason why it waits, if any, to the range's note.
+// noteOperator appends a description of the operator's current step to the range's note. If the step has to wait, the
+// description includes the reason.
 func (p *Planner) noteOperator(o *operator, r *Range) {
 	text := string(o.kind) + ": "
 	if before := p.notes[o.rangeID]; before != "" {
@@ -199,7 +204,7 @@ func (p *Planner) noteOperator(o *operator, r *Range) {
 	p.notes[o.rangeID] = text + ": " + o.reason
 }
 
-// repair checks the ranges that need repair, the most urgent first, at most ChecksPerTick of them.
+// repair plans repairs for the ranges that need one, the most urgent first. It handles at most ChecksPerTick ranges.
 func (p *Planner) repair(c *Cluster) {
 	budget := p.cfg.ChecksPerTick
 	for _, level := range p.triage(c) {
@@ -235,6 +240,8 @@ func (p *Planner) repairOne(r *Range) {
 // range, then those with the fewest live voters. Ranges without a live leader come last, because nothing can be done
 // for them now.
 func (p *Planner) triage(c *Cluster) [][]*Range {
+	// Level 0 is for the system range, level 1+n for ranges with n live voters (0 to Replicas), and the last level for
+	// ranges without a live leader.
 	levels := make([][]*Range, p.cfg.Replicas+3)
 	for _, r := range c.Ranges {
 		live, ok := p.view.healthy(r)

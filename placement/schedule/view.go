@@ -20,8 +20,8 @@ type load struct {
 // view is the state of the cluster during one tick.
 type view struct {
 	cfg   *Config
-	loads []load // sorted by store id
-	index map[proto.StoreID]int
+	loads []load                // sorted by store id
+	index map[proto.StoreID]int // the position of each store in loads
 }
 
 func newView(cfg *Config, c *Cluster) *view {
@@ -44,6 +44,7 @@ func newView(cfg *Config, c *Cluster) *view {
 	return v
 }
 
+// load returns the load of a store, or nil if the store is unknown.
 func (v *view) load(id proto.StoreID) *load {
 	if i, ok := v.index[id]; ok {
 		return &v.loads[i]
@@ -51,7 +52,8 @@ func (v *view) load(id proto.StoreID) *load {
 	return nil
 }
 
-// state returns the state of a store. An unknown store is Lost: it has no record, so it cannot come back.
+// state returns the state of a store. An unknown store counts as Lost, because it is not a member of the cluster and so
+// cannot come back.
 func (v *view) state(id proto.StoreID) StoreState {
 	if l := v.load(id); l != nil {
 		return l.State
@@ -108,8 +110,8 @@ func (v *view) countRemoval(r *Range, id uint64) {
 	}
 }
 
-// countLive returns how many replicas match the filter and how many of them are on live stores. ok is true if the live
-// replicas are a majority.
+// countLive counts the replicas that keep selects. all is their number, and live is the number of them that are on live
+// stores. ok is true if live is a majority of all.
 func (v *view) countLive(r *Range, keep func(*internalpb.Replica) bool) (live, all int, ok bool) {
 	for _, rep := range r.Desc.GetReplicas() {
 		if !keep(rep) {
@@ -133,7 +135,7 @@ func (v *view) checkEnterJoint(r *Range, s *step) (ids []uint64, blocker string)
 	for _, store := range s.promote {
 		rep := r.replicaOn(store)
 		if rep == nil {
-			return nil, fmt.Sprintf("the learner on store %d is not there yet", store)
+			return nil, fmt.Sprintf("the learner on store %d has not been added yet", store)
 		}
 		if !r.caughtUp(rep.GetReplicaId(), v.cfg.LagEntriesMax) {
 			return nil, fmt.Sprintf("the learner on store %d is catching up", store)
@@ -153,8 +155,8 @@ func (v *view) checkEnterJoint(r *Range, s *step) (ids []uint64, blocker string)
 	return ids, ""
 }
 
-// successor returns the voter that should take over from the current leader, or nil: it must be live, caught up and not
-// among the given replica ids. The store with the fewest leaders is preferred.
+// successor returns the voter that should take over from the current leader, or nil if there is none. The voter must
+// pass canLead, and its replica id must not be in removed. The store with the fewest leaders is preferred.
 func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 	var best *internalpb.Replica
 	var bestLoad *load
@@ -178,7 +180,8 @@ func (v *view) canLead(r *Range, rep *internalpb.Replica) bool {
 }
 
 // transferBlocked explains why a transfer for balance or draining must be cancelled, or returns "". A transfer is
-// cancelled as soon as its target cannot lead, because each attempt blocks the range's writes.
+// cancelled as soon as its target cannot lead. Retrying it would do harm, because each attempt blocks the range's
+// writes.
 func (v *view) transferBlocked(o *operator, r *Range) string {
 	if o.kind != TransferLeader && o.kind != DrainLeader {
 		return ""
@@ -198,10 +201,12 @@ func (v *view) hasSpace(l *load) bool {
 // pickTarget picks the store for a new replica. The others parameter lists the stores of the range's other replicas.
 // Stores in the taken set are excluded.
 //
-// Of the live stores with space, only those that share the fewest locality levels with the other replicas are
-// candidates. Of the candidates with fewer than addsMax incoming replicas, it picks the one with the fewest replicas.
-// If all candidates are at that limit, it returns no store rather than one that shares more levels. When it returns no
-// store, it also returns the reason, which is empty if there are simply too few live stores.
+// A store is eligible if it is live, is not draining and has space. The candidates are the eligible stores that share
+// the fewest locality levels with the other replicas. pickTarget skips candidates that already have addsMax incoming
+// replicas, and picks the remaining candidate with the fewest replicas. If all candidates are skipped, it returns nil
+// rather than a store that shares more levels.
+//
+// When the store is nil, why gives the reason. why is empty if there are simply too few live stores.
 func (v *view) pickTarget(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
 	var eligible []*load
 	lowOnSpace := false
@@ -222,18 +227,18 @@ func (v *view) pickTarget(taken map[proto.StoreID]bool, others []proto.StoreID, 
 		}
 		return nil, ""
 	}
-	shared := -1
+	fewestShared := -1
 	for _, l := range eligible {
-		if n := v.sharedLevels(l.ID, others); shared < 0 || n < shared {
-			shared = n
+		if n := v.sharedLevels(l.ID, others); fewestShared < 0 || n < fewestShared {
+			fewestShared = n
 		}
 	}
 	var best *load
 	for _, l := range eligible {
-		if v.sharedLevels(l.ID, others) != shared {
+		if v.sharedLevels(l.ID, others) != fewestShared {
 			continue
 		}
-		why = fmt.Sprintf("store %d is receiving %d replicas, the limit", l.ID, l.incoming)
+		why = fmt.Sprintf("store %d is receiving %d replicas, which is the limit", l.ID, l.incoming)
 		if l.incoming < addsMax && (best == nil || l.replicas < best.replicas) {
 			best = l
 		}
