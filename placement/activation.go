@@ -23,16 +23,20 @@ type member struct {
 	reported bool // a heartbeat has arrived
 	// lastHeartbeatMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the
 	// join.
-	lastHeartbeatMs     int64
-	bootEpoch, sequence uint64 // of the last heartbeat; bootEpoch counts the store's starts
-	generation          uint64 // the highest reported; see internalpb.Process
-	bootID              []byte // identifies the process that reported this generation
+	lastHeartbeatMs int64
+	bootEpoch       uint64 // how often the store has been started, according to the last heartbeat
+	sequence        uint64 // the number of the last heartbeat; restarts with each new bootEpoch
+	// generation is the highest generation that the store has reported. The generation is a counter in the store's data
+	// directory. Other nodes use it to detect a process that runs on an old copy (see internalpb.Process).
+	generation uint64
+	bootID     []byte // identifies the process that reported this generation
 
-	used, capacity, available uint64 // bytes of its disk
+	used, capacity, available uint64 // bytes: the store's files, the whole disk, free space
 	reserve                   uint64 // bytes of its disk to keep free
 	replicas                  uint32 // the number of replicas on its store
-	wantsDrain                bool   // stopping, or its disk is slow or nearly full
-	slowDisk, lowDisk         bool   // its disk is slow, or is nearly full
+	wantsDrain                bool   // the node is stopping, or slowDisk or lowDisk is true
+	slowDisk                  bool   // its disk is slower than those of other nodes
+	lowDisk                   bool   // its disk has less free space than the reserve
 
 	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
 	unreached []uint64                   // ids of the nodes that it cannot reach
@@ -51,7 +55,7 @@ func (m *member) node() proto.NodeID   { return proto.NodeID(m.rec.GetNode().Get
 func (m *member) store() proto.StoreID { return proto.StoreID(m.rec.GetStoreId()) }
 
 // shouldDrain reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its
-// disk hangs or is low on space, or an administrator drained it.
+// disk is slow or is low on space, or an administrator drained it.
 func (m *member) shouldDrain() bool { return m.wantsDrain || m.rec.GetDrained() }
 
 // activation is the driver's state in one term of leadership.
@@ -67,13 +71,14 @@ type activation struct {
 
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
-	// Records to be saved. After a save, an entry is deleted unless it was replaced meanwhile.
+	// The records that have changed and still have to be saved. After a save, Flush deletes an entry unless the record
+	// has changed again meanwhile.
 	dirtyRanges map[proto.RangeID]*internalpb.Descriptor
 	dirtyNodes  map[proto.NodeID]*internalpb.NodeRecord
 
-	// The member lists for responses. Responses share these slices, so they are rebuilt, never modified, when the
-	// members change. Removed members appear only in states, and stay there forever so that every node learns of the
-	// removal.
+	// The member lists for responses. Responses share these slices, so a change of the members builds new slices
+	// instead of modifying the old ones. A removed member is left out of infos and nodeOfStore. It stays in states
+	// forever, so that every node learns of the removal.
 	infos       []*internalpb.NodeInfo
 	nodeOfStore []uint64 // flattened pairs of store id and node id
 	states      []*internalpb.MemberState
@@ -116,8 +121,8 @@ func (a *activation) loadNodes(ctx context.Context, state State) error {
 			return fmt.Errorf("load nodes: record %q: %w", kv.Key, err)
 		}
 		if len(rec.ClusterId) > 0 && !bytes.Equal(rec.ClusterId, a.clusterID) {
-			// The record was restored from a copy of another cluster. That cluster may still be running at these
-			// addresses, so forget them.
+			// This cluster was restored from a copy of another cluster, and the record still has the addresses that the
+			// node had there. The other cluster may still be running at these addresses, so clear them.
 			rec.Node.PeerAddress, rec.Node.ClientAddress, rec.Node.HttpAddress = "", "", ""
 		}
 		a.members = append(a.members, &member{rec: rec})
@@ -158,6 +163,7 @@ func (a *activation) loadRanges(ctx context.Context, state State) error {
 	return nil
 }
 
+// member returns the member that has the given store, or nil.
 func (a *activation) member(store proto.StoreID) *member {
 	i := sort.Search(len(a.members), func(i int) bool { return a.members[i].store() >= store })
 	if i < len(a.members) && a.members[i].store() == store {
@@ -175,6 +181,7 @@ func (a *activation) memberOfNode(id proto.NodeID) *member {
 	return nil
 }
 
+// rebuildMemberLists sorts the members, and rebuilds infos, nodeOfStore and states from them.
 func (a *activation) rebuildMemberLists() {
 	a.needsPlan = true
 	slices.SortFunc(a.members, func(x, y *member) int {
@@ -207,14 +214,16 @@ const firstReportGraceFactor = 2
 func (a *activation) updateStates(now int64, cfg *Config) []*member {
 	var changed []*member
 	for _, m := range a.members {
-		state, silent := schedule.Live, now-m.lastHeartbeatMs
+		state, silentMs := schedule.Live, now-m.lastHeartbeatMs
 		switch {
-		case m.rec.GetRemoved() || silent > max(cfg.LostAfter.Milliseconds(), m.rec.GetDownForMs()):
+		case m.rec.GetRemoved() ||
+			silentMs > max(cfg.LostAfter.Milliseconds(), m.rec.GetDownForMs()):
 			state = schedule.Lost
-		case !m.reported || silent > cfg.UnreachableAfter.Milliseconds():
+		case !m.reported || silentMs > cfg.UnreachableAfter.Milliseconds():
 			state = schedule.Unreachable
 		}
-		awaited := !m.reported && silent <= firstReportGraceFactor*cfg.UnreachableAfter.Milliseconds()
+		awaited := !m.reported &&
+			silentMs <= firstReportGraceFactor*cfg.UnreachableAfter.Milliseconds()
 		if awaited != m.awaited {
 			m.awaited, a.needsPlan = awaited, true
 		}
@@ -229,11 +238,11 @@ func (a *activation) updateStates(now int64, cfg *Config) []*member {
 	return changed
 }
 
-// extendDeadlines is called after the driver was paused for ms milliseconds. It moves each member's last heartbeat
-// forward by that time, so that the pause does not count as silence.
-func (a *activation) extendDeadlines(now, ms int64) {
+// discountPause is called after the driver was paused for pauseMs. It moves each member's last heartbeat forward by
+// that time, so that the pause does not count as silence.
+func (a *activation) discountPause(now, pauseMs int64) {
 	for _, m := range a.members {
-		m.lastHeartbeatMs = min(m.lastHeartbeatMs+ms, now)
+		m.lastHeartbeatMs = min(m.lastHeartbeatMs+pauseMs, now)
 	}
 }
 
@@ -244,6 +253,7 @@ func (a *activation) plan(cfg *Config) []schedule.Event {
 	return events
 }
 
+// plannerInput returns the cluster as the planner needs it. levels is Config.LocalityLevels.
 func (a *activation) plannerInput(levels []string) *schedule.Cluster {
 	c := &schedule.Cluster{Ranges: a.ranges.ordered, Stores: make([]schedule.Store, 0, len(a.members))}
 	for _, m := range a.members {
@@ -262,14 +272,15 @@ func (a *activation) plannerInput(levels []string) *schedule.Cluster {
 	return c
 }
 
-// applyReport stores a leader's report of a range (I2). It returns the range, or nil when the report is stale.
-func (a *activation) applyReport(from *member, h *internalpb.RangeHeartbeat) *schedule.Range {
-	desc := h.GetDesc()
+// applyReport stores a leader's report of a range (I2). It returns the range, or nil if the report is stale or
+// incomplete.
+func (a *activation) applyReport(from *member, report *internalpb.RangeHeartbeat) *schedule.Range {
+	desc := report.GetDesc()
 	if desc.GetRangeId() == 0 || desc.GetEpoch() == nil {
 		return nil
 	}
 	known := a.ranges.byID[proto.RangeID(desc.GetRangeId())]
-	if known != nil && h.GetTerm() < known.Term {
+	if known != nil && report.GetTerm() < known.Term {
 		return nil
 	}
 	r, changed, ok := a.ranges.put(desc)
@@ -287,7 +298,7 @@ func (a *activation) applyReport(from *member, h *internalpb.RangeHeartbeat) *sc
 			delete(old.ledRanges, r.ID())
 		}
 	}
-	r.Reported, r.Leader, r.Term = true, from.store(), h.GetTerm()
-	r.Applied, r.Bytes, r.Progress = h.GetApplied(), h.GetBytes(), h.GetProgress()
+	r.Reported, r.Leader, r.Term = true, from.store(), report.GetTerm()
+	r.Applied, r.Bytes, r.Progress = report.GetApplied(), report.GetBytes(), report.GetProgress()
 	return r
 }

@@ -12,8 +12,9 @@ import (
 // heartbeats, so this limit must be well above the delay of a heartbeat, which may reach a second.
 const toleratedOffsetMs = 5000
 
-// Members returns the nodes whose clocks determine the cluster's time. A member is left out if it was removed, or if it
-// is lost and holds no replicas. Members returns nil when the driver is not active.
+// Members returns the nodes whose clocks determine the cluster's time, which is the clock of the timestamp oracle. A
+// member is left out if it was removed, or if it is lost and holds no replicas. Members returns nil when the driver is
+// not active.
 func (d *Driver) Members() (out []proto.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -30,9 +31,9 @@ func (d *Driver) Members() (out []proto.NodeID) {
 
 // clocks holds the results of Config.ClockOffsets.
 type clocks struct {
-	offsets   map[proto.NodeID]int64
-	lagMs     int64
-	uncertain bool
+	offsets   map[proto.NodeID]int64 // each node's clock minus the cluster's time, in milliseconds
+	lagMs     int64                  // how far the cluster's time is behind the majority of clocks
+	uncertain bool                   // the cluster's time may still jump; see Config.ClockOffsets
 }
 
 func (d *Driver) clocks() (c clocks) {
@@ -44,12 +45,13 @@ func (d *Driver) clocks() (c clocks) {
 	return c
 }
 
-// problemOf describes a node's wrong clock, or returns "". It compares the node's clock with the majority of clocks,
-// because the cluster's time may itself be wrong.
+// problemOf describes a node's wrong clock, or returns "". It compares the node's clock with the majority of clocks and
+// not with the cluster's time, which may itself be wrong.
 func (c *clocks) problemOf(node proto.NodeID) string {
-	ms, known := c.offsets[node]
-	if off := ms - c.lagMs; known && max(off, -off) > toleratedOffsetMs {
-		return fmt.Sprintf("has a clock that is %s: correct the clock", formatOffset(off))
+	offsetMs, known := c.offsets[node]
+	aheadMs := offsetMs - c.lagMs // how far the clock is ahead of the majority
+	if known && max(aheadMs, -aheadMs) > toleratedOffsetMs {
+		return fmt.Sprintf("has a clock that is %s: correct the clock", formatOffset(aheadMs))
 	}
 	return ""
 }
@@ -61,11 +63,12 @@ func (c *clocks) problem() string {
 		return "the cluster's time is not certain yet after a full restart: too few nodes have " +
 			"reported their clocks, or the clocks differ"
 	case c.lagMs > toleratedOffsetMs:
-		return fmt.Sprintf("the cluster's time is %s the nodes' clocks and catches up by 0.1 s a "+
-			"second: if the clocks are right, run vipkv cluster correct-clock", formatOffset(-c.lagMs))
+		return fmt.Sprintf("the cluster's time is %s the nodes' clocks and catches up by 0.1 s "+
+			"per second: if the clocks are right, run vipkv cluster correct-clock",
+			formatOffset(-c.lagMs))
 	case c.lagMs < -toleratedOffsetMs:
 		return fmt.Sprintf("the cluster's time is %s of the nodes' clocks; it never goes back, and "+
-			"the clocks catch up by 0.1 s a second", formatOffset(-c.lagMs))
+			"the clocks catch up by 0.1 s per second", formatOffset(-c.lagMs))
 	}
 	return ""
 }

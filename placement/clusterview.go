@@ -13,8 +13,8 @@ import (
 
 // ClusterView describes the cluster to administrators. It returns the state of every store that was not removed, and a
 // list of problems. For every range it returns the change in progress, or the reason why a needed change is not made.
-// The list of problems does not cover connectivity between nodes: the gateway derives that from StoreStatus.Unreached
-// and from its own node's observations.
+// The list of problems does not cover connectivity between nodes: the gateway finds such problems itself, from
+// StoreStatus.Unreached and from the observations of its own node.
 func (d *Driver) ClusterView(
 	_ context.Context, _ *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {
@@ -29,13 +29,13 @@ func (d *Driver) ClusterView(
 	resp := &internalpb.ClusterViewResponse{
 		ClusterId: d.cfg.ClusterID, DriverNode: uint64(d.cfg.NodeID),
 	}
-	needed := a.planner.QuorumDependents(a.ranges.ordered)
+	dependentRanges := a.planner.QuorumDependents(a.ranges.ordered)
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {
 			continue
 		}
 		s := m.status(now, &clocks)
-		s.Needed = needed[m.store()]
+		s.Needed = dependentRanges[m.store()]
 		resp.Stores = append(resp.Stores, s)
 		for _, p := range []string{m.problem(now), clocks.problemOf(m.node())} {
 			if p != "" {
@@ -73,9 +73,10 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 	}
 }
 
-// problem describes a member's problem, or returns "".
+// problem describes a member's problem as the rest of a sentence that begins with the node's name. It returns "" if the
+// member has no problem.
 func (m *member) problem(now int64) string {
-	silent := max(0, now-m.lastHeartbeatMs) / 1000
+	silentSeconds := max(0, now-m.lastHeartbeatMs) / 1000
 	switch {
 	case m.state == schedule.Live && m.slowDisk:
 		return "leads no ranges for now: writes to its disk hung"
@@ -91,7 +92,7 @@ func (m *member) problem(now int64) string {
 	case m.awaited:
 		return "has not reported to the placement driver yet"
 	}
-	text := fmt.Sprintf("is %s: no heartbeat for %d s", m.state, silent)
+	text := fmt.Sprintf("is %s: no heartbeat for %d s", m.state, silentSeconds)
 	if ms := m.rec.GetDownForMs(); ms > 0 && m.state != schedule.Lost {
 		text += fmt.Sprintf("; its replicas are not replaced before %v",
 			time.Duration(ms)*time.Millisecond)
@@ -138,8 +139,8 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 	return health, problems
 }
 
-// nodeState returns the state that administrators see. A store whose first heartbeat is still awaited is shown as
-// unknown, because it may be live, although the planner treats it as unreachable.
+// nodeState returns the state that administrators see. While a store's first heartbeat is still awaited, the planner
+// treats the store as unreachable. Administrators see it as unknown instead, because it may be live.
 func (m *member) nodeState() vipkvpb.NodeState {
 	switch {
 	case m.state == schedule.Live:

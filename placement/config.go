@@ -16,14 +16,14 @@ type KV struct {
 	Key, Value []byte
 }
 
-// State is the driver's part of the system range. Both calls are fenced by the term: they fail without effect when
-// this node does not lead the system range in that term.
+// State is the driver's part of the system range. Both methods fail without effect unless this node leads the system
+// range in the given term.
 type State interface {
 	// Load returns all records with keys that begin with prefix, sorted by key. It sees every acknowledged save of this
 	// term and earlier ones.
 	Load(ctx context.Context, term uint64, prefix string) ([]KV, error)
-	// Save writes and deletes records atomically. After an error the outcome is unknown, but the failed save never takes
-	// effect after a later one was acknowledged.
+	// Save writes and deletes records atomically. After an error the outcome is unknown, and the save may still take
+	// effect. However, it cannot take effect once a later save has been acknowledged.
 	Save(ctx context.Context, term uint64, puts []KV, deletes [][]byte) error
 }
 
@@ -41,27 +41,28 @@ type Config struct {
 	FlushMax int
 	// SaveTimeout bounds a flush: 5 s by default.
 	SaveTimeout time.Duration
-	// UnreachableAfter is how long a store may send no heartbeat before it is unreachable and takes neither replicas nor
-	// leaders: 2 s by default, four heartbeats.
+	// UnreachableAfter is how long a store may send no heartbeat before it counts as unreachable: 2 s by default, which
+	// is four heartbeat intervals. An unreachable store gets neither new replicas nor leaders.
 	UnreachableAfter time.Duration
-	// LostAfter is how long a store may send no heartbeat before its replicas are replaced: 60 s by default. A shorter
-	// time copies data for every long restart; a longer one leaves ranges with less redundancy.
+	// LostAfter is how long a store may send no heartbeat before its replicas are replaced: 60 s by default. With a
+	// shorter time, a slow restart of a node causes its data to be copied needlessly. With a longer time, ranges lack a
+	// replica for longer after a real failure.
 	LostAfter time.Duration
 	// IDBlock is how many ids are reserved by one save: 1000 by default. A failover skips the reserved ids that are
 	// still unused.
 	IDBlock uint64
-	// LocalityLevels lists the keys of a node's locality map that describe failure domains, the largest first: region,
-	// zone, rack, host by default.
+	// LocalityLevels lists the keys of a node's locality map that describe failure domains, from the largest domain to
+	// the smallest. The default is region, zone, rack, host.
 	LocalityLevels []string
 	// Schedule configures the planner.
 	Schedule schedule.Config
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	NowMs func() int64
-	// ClockOffsets compares the nodes' wall clocks with the cluster's time (see tso.Oracle.Offsets). The map gives the
-	// milliseconds by which each node's clock is ahead. lagMs is how far the cluster's time lags the majority of
-	// clocks. The last result reports whether the cluster's time is certain. After all nodes were stopped, the time is
-	// uncertain until enough nodes have reported their clocks. If ClockOffsets is nil, ClusterView reports no problems
-	// with clocks.
+	// ClockOffsets compares the nodes' wall clocks with the cluster's time (see tso.Oracle.Offsets). offsets gives the
+	// milliseconds by which each node's clock is ahead of the cluster's time. lagMs is how far the cluster's time is
+	// behind the majority of clocks. certain is false while the cluster's time may still jump. That is the case after
+	// all nodes were stopped, until enough nodes have reported their clocks. If ClockOffsets is nil, ClusterView
+	// reports no problems with clocks.
 	ClockOffsets func() (offsets map[proto.NodeID]int64, lagMs int64, certain bool)
 	// Logger gets an event for each move of a replica or leader, with the reason. Nil logs nothing.
 	Logger *slog.Logger
@@ -88,8 +89,8 @@ func (c Config) Validate() error {
 	case c.FlushMax < 1 || c.IDBlock < 1:
 		return fmt.Errorf("placement: FlushMax and IDBlock must be positive")
 	case c.UnreachableAfter < 2*c.Tick || c.LostAfter < c.UnreachableAfter:
-		return fmt.Errorf("placement: UnreachableAfter (%v) must be at least two ticks, LostAfter (%v) no shorter",
-			c.UnreachableAfter, c.LostAfter)
+		return fmt.Errorf("placement: UnreachableAfter (%v) must be at least two ticks "+
+			"and at most LostAfter (%v)", c.UnreachableAfter, c.LostAfter)
 	case c.NowMs == nil:
 		return fmt.Errorf("placement: NowMs is required")
 	}

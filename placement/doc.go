@@ -1,15 +1,19 @@
-// Package placement is the placement driver. It knows the nodes, stores and ranges of a cluster, hands out ids, answers
-// which range holds a key, and moves replicas and leaders as package schedule decides.
+// Package placement is the placement driver. It keeps track of the nodes, stores and ranges of a cluster. It hands out
+// ids, looks up the range that holds a key, and moves replicas and leaders as package schedule decides.
 //
-// The driver stores its records in the system range, which holds the cluster's own metadata, through the State
-// interface. It is active only on the node that leads that range. An activation is the driver's state during one term
-// of that leadership. While no driver is active, ranges still replicate and elect leaders (package raftstore), but get
-// no new replicas. The timestamp oracle is package tso; the node starts and stops it together with the driver.
+// The system range holds the cluster's own metadata. The driver stores its records there, through the State interface.
+// The driver is active only on the node that leads the system range. An activation is the driver's state during one
+// term of that leadership. While no driver is active, ranges still replicate and elect leaders (package raftstore), but
+// get no new replicas. The timestamp oracle is package tso; the node starts and stops it together with the driver.
 //
-// A member is a node of the cluster, together with its single store. A store is live while it sends heartbeats,
-// unreachable after a short silence, and lost after a long one. The replicas of a lost store are replaced. A range's
-// descriptor lists its span and replicas, and its epoch is the descriptor's version. The range map holds the newest
-// known descriptor of each range.
+// A member is a node of the cluster, together with its single store. A store is silent while it sends no heartbeats. It
+// is live while its heartbeats arrive, unreachable after a short silence, and lost after a long one. The replicas of a
+// lost store are replaced. A draining store gives up its leaders and gets no new replicas.
+//
+// A range's descriptor lists its span and replicas. The descriptor's epoch consists of two counters: version grows with
+// each split or merge, and conf grows with each change of the replicas. The range map holds the newest known descriptor
+// of each range. The planner (schedule.Planner) decides on changes to ranges. It calls such a change an operator, and
+// an operator consists of steps.
 //
 // The life of one decision:
 //
@@ -22,16 +26,17 @@
 //
 // Invariants:
 //
-//	I1. Results of Join and AllocateIDs are saved, in the term of the activation, before they are returned. No id is
-//	    ever handed out twice.
-//	I2. A leader's report of a range is accepted only if its term and epoch are at least as new as those already
-//	    known. In the range map no two ranges overlap; of two overlapping descriptors, the one with the higher version
-//	    stays.
-//	I3. A replica is declared removed only if a descriptor of its range does not list it, although the replica was
-//	    added before that descriptor (its id is below NextReplicaId). Replica ids are never reused, so the descriptor
-//	    need not be the latest one.
-//	I4. A store is lost only after it has sent no heartbeat for LostAfter, or for the longer time that an
-//	    administrator passed to Drain. Time before the activation does not count, nor do pauses of the driver itself.
+//	I1. Join and AllocateIDs return a result only after it has been saved in the term of the activation. No id is ever
+//	    handed out twice.
+//	I2. A leader's report of a range is accepted only if its term and epoch are at least as new as those already known.
+//	    In the range map no two ranges overlap; of two overlapping descriptors, the map keeps the one with the higher
+//	    epoch version.
+//	I3. The driver reports a replica as removed only if a descriptor of its range proves the removal: the replica's id
+//	    is below the descriptor's NextReplicaId, so the replica was added earlier, but the descriptor does not list it.
+//	    Replica ids are never reused, so even a stale descriptor is a valid proof.
+//	I4. A store is lost only after it has sent no heartbeat for LostAfter, or for the longer time that an administrator
+//	    passed to Drain. The silence is measured from the activation at the earliest, and excludes pauses of the driver
+//	    itself.
 //	I5. Changes to a range are planned only after its leader has reported to this activation.
 //	I6. Every State call carries the term of its activation. Saves run one at a time, so an older record never
 //	    overwrites a newer one.

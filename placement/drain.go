@@ -17,14 +17,15 @@ import (
 // replaced.
 const downForMax = 7 * 24 * time.Hour
 
-// Drain keeps leaders and new replicas off a node until the drain is undone. It also sets how long the node may be
-// silent before its replicas are replaced. It returns once the node's record is saved; the next ticks move the leaders.
+// Drain keeps leaders and new replicas off a node until a later request sets Undo. Drain also sets how long the node
+// may be silent before its replicas are replaced. It returns once the node's record is saved; the next ticks move the
+// leaders.
 //
 // It fails with NotLeader if the driver is not active, and with InvalidArgument if the node is unknown or was removed.
 // After an error from State, the change may still take effect.
 func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error {
-	id, downFor := proto.NodeID(req.GetNodeId()), req.GetDownForMs()
-	if downFor < 0 || downFor > downForMax.Milliseconds() || req.GetUndo() && downFor != 0 {
+	id, downForMs := proto.NodeID(req.GetNodeId()), req.GetDownForMs()
+	if downForMs < 0 || downForMs > downForMax.Milliseconds() || req.GetUndo() && downForMs != 0 {
 		return rpcerr.Invalid("down_for_ms", "must be between 0 and a week, and 0 if undo is set")
 	}
 	if err := d.acquireSaveToken(ctx); err != nil {
@@ -43,7 +44,7 @@ func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error
 		return rpcerr.Invalid("node_id", fmt.Sprintf("node %d is not a member of this cluster", id))
 	}
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
-	rec.Drained, rec.DownForMs = !req.GetUndo(), downFor
+	rec.Drained, rec.DownForMs = !req.GetUndo(), downForMs
 	m.rec, a.dirtyNodes[id], a.needsPlan = rec, rec, true
 	d.mu.Unlock()
 	if err := d.flushAll(ctx); err != nil {

@@ -19,9 +19,9 @@ const (
 	// planEveryTicks is how often the planner runs even if activation.needsPlan is false. Some decisions depend on the
 	// progress of replication, which does not set that flag.
 	planEveryTicks = 25
-	// stallMs is the longest normal gap between two ticks. After a longer gap, the driver assumes that it was paused
-	// and could not receive heartbeats.
-	stallMs = 1000
+	// tickGapMaxMs is the longest normal gap between two ticks. After a longer gap, the driver assumes that it was
+	// paused and could not receive heartbeats.
+	tickGapMaxMs = 1000
 )
 
 // ErrSuperseded means that another Activate or Deactivate has ended this activation.
@@ -31,13 +31,13 @@ var ErrSuperseded = errors.New("the placement driver was activated or deactivate
 type Driver struct {
 	cfg       Config
 	state     State
-	saveToken chan struct{} // a semaphore of capacity 1, held around State.Save (I6)
+	saveToken chan struct{} // holds one token, which a caller of State.Save must take (I6)
 
 	mu struct { // never held across State calls
 		sync.Mutex
 		act           *activation // nil while the driver is not active
 		retiredTerm   uint64      // terms up to this one cannot be activated any more
-		deactivations uint64      // counts deactivations, so that Activate can detect one
+		deactivations uint64      // lets Activate detect a Deactivate during its load
 		lastTickMs    int64       // time of the last tick
 	}
 }
@@ -93,7 +93,8 @@ func (d *Driver) staleLocked(term uint64) bool {
 	return term <= d.mu.retiredTerm || (d.mu.act != nil && term <= d.mu.act.term)
 }
 
-// Deactivate ends the activation if it belongs to term or an older one. Calls in flight fail with NotLeader.
+// Deactivate ends the activation, unless the activation belongs to a later term than the given one. Calls in flight
+// fail with NotLeader.
 func (d *Driver) Deactivate(term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -106,7 +107,7 @@ func (d *Driver) Deactivate(term uint64) {
 	}
 	if d.mu.act != nil {
 		d.mu.act = nil
-		d.cfg.Logger.Info("placement driver not active any more", "term", term)
+		d.cfg.Logger.Info("placement driver deactivated", "term", term)
 	}
 }
 
@@ -120,12 +121,13 @@ func (d *Driver) Active() (term uint64, ok bool) {
 	return d.mu.act.term, true
 }
 
-// notLeader is the error of a driver that is not active. The caller in the node adds the address of the active driver.
+// notLeader is the error of a driver that is not active. Package kv/member adds the address of the active driver to it.
 func notLeader() error {
 	return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(proto.SystemRange)}}
 }
 
-// Run ticks and flushes until ctx ends. It owns two goroutines and returns nil after both.
+// Run calls Tick and Flush periodically, each in its own goroutine, until ctx ends. It returns nil when both goroutines
+// have ended.
 func (d *Driver) Run(ctx context.Context) error {
 	wait.All(d.cfg.Wait, func() { d.tickLoop(ctx) }, func() { d.flushLoop(ctx) })
 	return nil
@@ -159,13 +161,13 @@ func (d *Driver) Tick() {
 		return
 	}
 	now := d.cfg.NowMs()
-	if gap := now - d.mu.lastTickMs; gap > stallMs {
-		a.extendDeadlines(now, gap)
+	if gap := now - d.mu.lastTickMs; gap > tickGapMaxMs {
+		a.discountPause(now, gap)
 		d.cfg.Logger.Warn("placement driver was paused", "ms", gap)
 	}
 	d.mu.lastTickMs = now
 	for _, m := range a.updateStates(now, &d.cfg) {
-		d.cfg.Logger.Info("store state", "store", m.store(), "state", m.state.String())
+		d.cfg.Logger.Info("store changed its state", "store", m.store(), "state", m.state.String())
 	}
 	a.ticks++
 	if !a.needsPlan && a.planner.BusyRanges() == 0 && a.ticks%planEveryTicks != 0 {
@@ -204,6 +206,7 @@ func (d *Driver) flushAll(ctx context.Context) error {
 	}
 }
 
+// flushSome saves one batch of changed records. more is true if further records remain to be saved.
 func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 	d.mu.Lock()
 	a := d.mu.act

@@ -17,10 +17,12 @@ import (
 // every heartbeat response contains them.
 const nodeInfoMax = 4 << 10
 
-// Join adds a node to the cluster. The request's public key identifies the node. A node without an id gets a new one,
-// which is also its store's id; the record is saved before the answer. A retry with the same key gets the same ids. A
-// request with an id comes from a member that has lost its key: it gets a new certificate, and the old one becomes
-// invalid.
+// Join adds a node to the cluster. The request's public key identifies the node. A node without an id gets a new id,
+// which is also the id of its store. Join saves the node's record before it returns. A retry with the same key gets the
+// same ids.
+//
+// A request that already has a node id comes from a member that has lost its private key. Join raises the number of
+// that member's certificate (NodeRecord.Issue), which makes the old certificate invalid.
 //
 // Join fails with NotLeader if the driver is not active, and passes on errors from State. It fails with InvalidArgument
 // if the given id is unknown or was removed, if a live node asks for a new certificate, or if the peer address belongs
@@ -82,8 +84,8 @@ func (d *Driver) Join(
 	}, nil
 }
 
-// admit returns the record for a joining node. A new node gets an id above all earlier ids. Members whose last
-// heartbeat was at or after cutoffMs count as running.
+// admit returns the record for a joining node. A new node gets an id above all earlier ids. cutoffMs is passed to
+// member.mayBeRunning.
 //
 // An earlier join from the same address, with another key, may have left a member that never sent a heartbeat.
 // admit then also returns that stale member's record, marked as removed. The caller must save both records together.
@@ -97,9 +99,9 @@ func (a *activation) admit(
 		rec, err := a.renew(info, hash[:], cutoffMs)
 		return rec, nil, err
 	}
-	var greatest uint64
+	var highestID uint64
 	for _, m := range a.members {
-		greatest = max(greatest, uint64(m.node()), uint64(m.store()))
+		highestID = max(highestID, uint64(m.node()), uint64(m.store()))
 		if len(req.GetPublicKey()) > 0 && bytes.Equal(m.rec.GetPublicKeyHash(), hash[:]) &&
 			!m.rec.GetRemoved() {
 			return a.rejoin(m, info), nil, nil // the answer to its first request was lost
@@ -109,7 +111,8 @@ func (a *activation) admit(
 		}
 		if m.mayBeRunning(cutoffMs) {
 			return nil, nil, rpcerr.Invalid("node.peer_address", fmt.Sprintf(
-				"%s belongs to node %d, which %s", info.GetPeerAddress(), m.node(), m.runState()))
+				"%s belongs to node %d, which %s",
+				info.GetPeerAddress(), m.node(), m.runningText()))
 		}
 		if !m.reported && m.rec.GetNode().GetBootEpoch() == 0 && len(a.rangesOn(m.store())) == 0 {
 			// The stale member may have a certificate, which must become invalid.
@@ -117,14 +120,14 @@ func (a *activation) admit(
 			stale.Removed = true
 		}
 	}
-	info.NodeId = greatest + 1
+	info.NodeId = highestID + 1
 	return &internalpb.NodeRecord{
-		Node: info, StoreId: greatest + 1, PublicKeyHash: hash[:], Issue: 1}, stale, nil
+		Node: info, StoreId: highestID + 1, PublicKeyHash: hash[:], Issue: 1}, stale, nil
 }
 
 // rejoin returns the record of a member that asks to join again. Before the member's first heartbeat, the record takes
-// the addresses of the request. Afterwards only heartbeats change them, so a request by another machine in the
-// member's name changes nothing.
+// the addresses of the request. After that, only heartbeats change the addresses. So another machine that sends a
+// request in the member's name cannot change them.
 func (a *activation) rejoin(m *member, info *internalpb.NodeInfo) *internalpb.NodeRecord {
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 	if rec.Node.GetBootEpoch() == 0 {
@@ -153,24 +156,25 @@ func (a *activation) renew(
 	}
 	if m.mayBeRunning(cutoffMs) {
 		return nil, rpcerr.Invalid("node.node_id", fmt.Sprintf(
-			"node %d %s: stop it before it gets a new certificate", id, m.runState()))
+			"node %d %s: stop it before it gets a new certificate", id, m.runningText()))
 	}
 	rec.PublicKeyHash, rec.Issue = hash, rec.Issue+1
 	return rec, nil
 }
 
-// mayBeRunning reports whether the member may be running: it has sent a heartbeat since cutoffMs, or this activation
-// began after cutoffMs and cannot know whether the previous driver received one.
+// mayBeRunning reports whether the member has sent a heartbeat at or after cutoffMs, or may have. If this activation
+// began after cutoffMs, the member may have sent a heartbeat to the previous driver. That does not apply to a member
+// that joined during this activation.
 func (m *member) mayBeRunning(cutoffMs int64) bool {
 	return m.lastHeartbeatMs >= cutoffMs && (m.reported || !m.newlyJoined)
 }
 
-// runState describes the result of mayBeRunning in an error message.
-func (m *member) runState() string {
+// runningText returns the words for an error message about a member for which mayBeRunning is true.
+func (m *member) runningText() string {
 	if m.reported {
 		return "is running"
 	}
-	return "may be running (the placement driver has just started and cannot tell yet)"
+	return "may be running (the placement driver has just started and awaits its first heartbeat)"
 }
 
 // putRecord stores a saved record in memory.
@@ -211,7 +215,8 @@ func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64
 	}
 	defer d.releaseSaveToken()
 	for {
-		// Another call may have saved a block while this one waited, or may have used up the block that this one saved.
+		// Try the reserved block first: another call may have reserved a new block while this call waited for the
+		// token. The loop is needed because other calls may use up the block that this call reserves.
 		first, a, err := d.takeIDs(count)
 		if err != nil || first != 0 {
 			return first, err
@@ -232,7 +237,8 @@ func (d *Driver) saveAndTakeIDs(ctx context.Context, count uint64) (first uint64
 	}
 }
 
-// takeIDs takes ids from the reserved block. If the block has too few left, it returns 0 and the current activation.
+// takeIDs takes count ids from the reserved block, and returns the first of them and the current activation. If the
+// block has too few ids left, first is 0.
 func (d *Driver) takeIDs(count uint64) (first uint64, a *activation, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

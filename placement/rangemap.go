@@ -16,8 +16,8 @@ import (
 // rangeMap holds the known ranges, by id and by key.
 type rangeMap struct {
 	byID    map[proto.RangeID]*schedule.Range
-	ordered []*schedule.Range // sorted by id; the planner's input
-	byStart *btree.BTreeG[*schedule.Range]
+	ordered []*schedule.Range              // sorted by id; the planner's input
+	byStart *btree.BTreeG[*schedule.Range] // sorted by start key; the spans do not overlap
 	// displaced holds the ranges whose known descriptor is stale: a newer range covers at least a part of their span,
 	// usually after a split. They are not in byStart, and stay here until their leader reports a newer descriptor.
 	displaced map[proto.RangeID]*schedule.Range
@@ -33,12 +33,12 @@ func newRangeMap() *rangeMap {
 	}
 }
 
-// overlaps reports whether the spans of a and b overlap. An empty end is the end of all data.
+// overlaps reports whether the spans of a and b overlap. An empty end key means that the span has no upper limit.
 func overlaps(a, b *internalpb.Descriptor) bool {
 	return beforeEnd(a.GetStart(), b.GetEnd()) && beforeEnd(b.GetStart(), a.GetEnd())
 }
 
-// beforeEnd reports whether key lies below the span's end.
+// beforeEnd reports whether key lies below end, the end key of a span.
 func beforeEnd(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
 
 // ascendFrom calls f for the ranges in key order, beginning with the one that holds key, until f returns false.
@@ -54,8 +54,9 @@ func (m *rangeMap) ascendFrom(key []byte, f func(r *schedule.Range) bool) {
 	m.byStart.AscendGreaterOrEqual(from, f)
 }
 
-// put stores a descriptor if it is newer than the known descriptors of its range and of its span (I2). It returns the
-// range. The changed result reports whether the map was modified. ok is false if the descriptor was rejected as stale.
+// put stores a descriptor if it is newer than the known descriptor of its range and than all descriptors that it
+// overlaps (I2). It returns the descriptor's range. changed is true if the map was modified. ok is false if the
+// descriptor is stale. For a descriptor that is already known, ok is true and changed is false.
 func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok bool) {
 	id := proto.RangeID(d.GetRangeId())
 	r = m.byID[id]
@@ -110,8 +111,8 @@ func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok
 }
 
 // lookup returns up to limit ranges, beginning with the one that holds start. The newest descriptors may leave a gap,
-// for example when only the right side of a split has reported. In place of the gap, lookup then returns the displaced
-// range that used to contain the gap's first key.
+// for example when only the right side of a split has reported. lookup fills such a gap with the displaced range that
+// used to contain the gap's first key.
 func (m *rangeMap) lookup(start []byte, limit int) []*schedule.Range {
 	var out []*schedule.Range
 	next, atEnd := start, false
@@ -135,7 +136,7 @@ func (m *rangeMap) lookup(start []byte, limit int) []*schedule.Range {
 	return out
 }
 
-// allReported reports whether the leaders of all ranges have reported to this activation: together, the reported ranges
+// allReported reports whether the leaders of all ranges have reported to this activation, and these ranges together
 // cover all keys.
 func (m *rangeMap) allReported() bool {
 	next, ok := []byte(nil), true
@@ -159,8 +160,9 @@ func (m *rangeMap) displacedAt(key []byte) *schedule.Range {
 	return best
 }
 
-// newer reports whether a is newer than b. It compares descriptors of different ranges by version, then by range id.
-// The order is total, so the result of displacedAt does not depend on the order of map iteration.
+// newer reports whether a is newer than b. The descriptors may belong to different ranges. It compares their epoch
+// versions, and then their range ids. The order is total, so the result of displacedAt does not depend on the order of
+// map iteration.
 func newer(a, b *internalpb.Descriptor) bool {
 	av, bv := a.GetEpoch().GetVersion(), b.GetEpoch().GetVersion()
 	return av > bv || (av == bv && a.GetRangeId() > b.GetRangeId())

@@ -10,7 +10,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Keys of the driver's records: they belong to tenant 0. The values are messages defined in records.proto.
+// Keys of the records in the system range. They belong to tenant 0, the system tenant. The values are messages defined
+// in records.proto.
 const (
 	nodePrefix   = "node/"
 	rangePrefix  = "range/"
@@ -18,7 +19,8 @@ const (
 
 	// OracleKey is the key of the oracle's OracleRecord. The implementation of tso.Saver writes it.
 	OracleKey = "oracle"
-	// AuthorityKey is the key of the AuthorityRecord. The first node of a new cluster writes it.
+	// AuthorityKey is the key of the AuthorityRecord, which holds the cluster's certificate authority. The first node
+	// of a new cluster writes it.
 	AuthorityKey = "authority"
 )
 
@@ -42,7 +44,7 @@ func encodeRecord(key []byte, m gproto.Message) (KV, error) {
 }
 
 // BootstrapDescriptors returns the two ranges of a new cluster, each with one voter on the first store. The system
-// range has the span of tenant 0, the first user range everything else.
+// range covers the keys of tenant 0. The first user range covers all other keys.
 func BootstrapDescriptors(store proto.StoreID) []*internalpb.Descriptor {
 	border := keys.TenantPrefix(proto.SystemTenant + 1)
 	descriptor := func(id proto.RangeID, start, end []byte) *internalpb.Descriptor {
@@ -57,8 +59,9 @@ func BootstrapDescriptors(store proto.StoreID) []*internalpb.Descriptor {
 	}
 }
 
-// BootstrapRecords returns the driver's first records, sorted by key, for the first batch of a new cluster's system
-// range: the first node (node 1, store 1; ids in info are ignored), the two ranges, and the allocator of ids.
+// BootstrapRecords returns the records with which the system range of a new cluster starts, sorted by key. They
+// describe the allocator of ids, the first node and the two ranges. The first node has node id 1 and store id 1; the id
+// in info is ignored.
 func BootstrapRecords(info *internalpb.NodeInfo) ([]KV, error) {
 	first := gproto.Clone(info).(*internalpb.NodeInfo)
 	first.NodeId = 1

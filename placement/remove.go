@@ -22,8 +22,9 @@ func removedError(field string, id proto.NodeID) error {
 		"empty its directories and let it join as a new node", id))
 }
 
-// Remove ends the membership of a dead node forever and returns the node's last known names and addresses. Its record
-// stays, so that its id is never reused and all nodes refuse its certificate. Removing a node again changes nothing.
+// Remove permanently removes a stopped node from the cluster, and returns the node's last known names and addresses.
+// The node's record stays, so that its id is never reused and all nodes refuse its certificate. Removing a node again
+// changes nothing.
 //
 // Remove fails with ErrNotRemovable if the node sent a heartbeat within UnreachableAfter or may still hold replicas
 // (I7). It can also fail with NotLeader, with InvalidArgument for an unknown node, or with an error from State.
@@ -67,7 +68,8 @@ func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeI
 	return rec.Node, nil
 }
 
-// removable returns the node's member if it may be removed, or was removed before.
+// removable returns the node's member if the node may be removed now or is already removed. Otherwise the error says
+// why the node cannot be removed.
 func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member, error) {
 	m := a.memberOfNode(id)
 	if m == nil {
@@ -81,13 +83,14 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 		return nil, fmt.Errorf("node %d %w: %s", id, ErrNotRemovable, fmt.Sprintf(format, args...))
 	}
 	silent := time.Duration(now-m.lastHeartbeatMs) * time.Millisecond
-	wait := (cfg.UnreachableAfter - silent).Truncate(time.Second) + time.Second
+	retryAfter := (cfg.UnreachableAfter - silent).Truncate(time.Second) + time.Second
 	switch held := a.rangesOn(m.store()); {
 	case silent <= cfg.UnreachableAfter && m.reported:
-		return refuse("it is running, or was a moment ago: stop it, and try again %v later", wait)
+		return refuse("it is running, or was a moment ago: stop it, and try again %v later",
+			retryAfter)
 	case silent <= cfg.UnreachableAfter:
 		return refuse("the placement driver has just started and does not know yet "+
-			"whether the node runs: try again in %v", wait)
+			"whether the node is running: try again in %v", retryAfter)
 	case len(held) > 0:
 		return refuse("it still holds replicas of %d ranges, the first is range %d: they are "+
 			"replaced once the node has been silent for %v, if %d other nodes are live. "+

@@ -15,13 +15,16 @@ import (
 )
 
 const (
-	lookupMax   = 1000    // the most ranges that Lookup returns
-	allocateMax = 100_000 // the most ids that one call of AllocateIDs hands out
+	lookupDefault = 100     // how many ranges Lookup returns if the request sets no limit
+	lookupMax     = 1000    // the most ranges that Lookup returns
+	allocateMax   = 100_000 // the most ids that one call of AllocateIDs hands out
 )
 
 // Heartbeat stores a store's report and returns the cluster's members and the scheduling steps for the store. It does
-// no I/O. The driver retains parts of both the request and the response, so the caller must not modify either. Errors:
-// NotLeader; InvalidArgument when the store is unknown or was removed; Throttled while it is being removed.
+// no I/O. The driver retains parts of both the request and the response, so the caller must not modify either.
+//
+// It fails with NotLeader if the driver is not active, with InvalidArgument if the store is unknown or was removed, and
+// with Throttled while the store is being removed.
 func (d *Driver) Heartbeat(
 	_ context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
@@ -36,12 +39,13 @@ func (d *Driver) Heartbeat(
 		return nil, err
 	}
 	resp := a.membership()
-	boot := req.GetStore().GetBootEpoch()
-	if boot < m.bootEpoch || (boot == m.bootEpoch && req.GetSequence() <= m.sequence && m.reported) {
+	bootEpoch := req.GetStore().GetBootEpoch()
+	if bootEpoch < m.bootEpoch ||
+		(bootEpoch == m.bootEpoch && req.GetSequence() <= m.sequence && m.reported) {
 		return resp, nil // a newer heartbeat has overtaken this one
 	}
 	if req.GetChangesOnly() &&
-		(!m.reported || boot != m.bootEpoch || req.GetSequence() != m.sequence+1) {
+		(!m.reported || bootEpoch != m.bootEpoch || req.GetSequence() != m.sequence+1) {
 		resp.WantsAll = true // this driver lacks the report that the changes are based on
 		return resp, nil
 	}
@@ -50,7 +54,7 @@ func (d *Driver) Heartbeat(
 		a.needsPlan = true
 	}
 	m.reported, m.lastHeartbeatMs = true, d.cfg.NowMs()
-	m.bootEpoch, m.sequence = boot, req.GetSequence()
+	m.bootEpoch, m.sequence = bootEpoch, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()
 	m.lowDisk = req.GetLowDisk()
@@ -58,7 +62,7 @@ func (d *Driver) Heartbeat(
 	m.unreached = req.GetUnreached()
 	a.updateNode(m, req.GetNode())
 	if issue := req.GetStore().GetIssue(); issue > m.rec.GetIssue() {
-		// Issue numbers the certificates that the node was given. If the records were restored from an older copy, the
+		// Issue is the number of the node's newest certificate. If the records were restored from an older copy, the
 		// node may hold a newer certificate than its record shows.
 		rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 		rec.Issue = issue
@@ -153,8 +157,8 @@ func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 	a.rebuildMemberLists()
 }
 
-// removedOrphans returns those of the orphans that were removed from their ranges (I3). An orphan is a replica that has
-// long been without a leader.
+// removedOrphans returns the orphans that their ranges have removed (I3). An orphan is a replica that has had no leader
+// for a long time, so its store asks the driver whether the replica still belongs to the range.
 func (a *activation) removedOrphans(
 	orphans []*internalpb.OrphanReplica,
 ) []*internalpb.OrphanReplica {
@@ -174,14 +178,14 @@ func (a *activation) removedOrphans(
 }
 
 // Lookup returns the cluster's nodes and the known ranges. The ranges are in key order, beginning with the one that
-// holds req.Start. It returns at most req.Limit ranges (default 100, at most 1000). A leader store of 0 means that the
+// holds req.Start. It returns at most req.Limit ranges (default 100, at most 1000). LeaderStore is 0 for a range whose
 // leader is unknown.
 func (d *Driver) Lookup(
 	_ context.Context, req *internalpb.LookupRequest,
 ) (*internalpb.LookupResponse, error) {
 	limit := min(int(req.GetLimit()), lookupMax)
 	if limit == 0 {
-		limit = 100
+		limit = lookupDefault
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
