@@ -60,7 +60,8 @@ func (s systemRange) inTerm(term uint64) systemRange {
 	return s
 }
 
-// execute carries out a request. If the given timestamp is not 0, a write uses it instead of asking the oracle.
+// execute carries out a request on the system range. A write uses the timestamp at as its version. If at is 0, the
+// write gets a timestamp from the oracle.
 func (s systemRange) execute(
 	ctx context.Context, request gproto.Message, at proto.Timestamp,
 ) (*mvcc.Response, error) {
@@ -75,6 +76,7 @@ func (s systemRange) execute(
 	return s.executor.Execute(ctx, cmd)
 }
 
+// get returns the value of a key, or nil if the key does not exist.
 func (s systemRange) get(ctx context.Context, key string) ([]byte, error) {
 	resp, err := s.execute(ctx, &vipkvpb.GetRequest{Key: []byte(key)}, 0)
 	if err != nil {
@@ -102,10 +104,10 @@ func (s systemRange) commit(ctx context.Context, mutations []*vipkvpb.Mutation) 
 	return nil
 }
 
-// scan reads all keys with a prefix in pages, all at one timestamp.
+// scan returns all items whose keys begin with prefix. It reads all pages at the same timestamp.
 func (s systemRange) scan(ctx context.Context, prefix string) (items []*vipkvpb.Item, err error) {
 	start, end := []byte(prefix), []byte(prefix)
-	end = append(end[:len(end)-1:len(end)-1], end[len(end)-1]+1) // prefixes end with a slash
+	end[len(end)-1]++ // cannot overflow, because prefixes are ASCII
 	page := &vipkvpb.ScanResponse{}
 	for {
 		resp, err := s.execute(ctx, &vipkvpb.ScanRequest{Start: start, End: end, At: page.At}, 0)

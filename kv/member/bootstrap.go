@@ -24,13 +24,16 @@ import (
 const bootstrapTime = proto.Timestamp(1 << proto.TimestampLogicalBits)
 
 // Bootstrap writes the first two ranges of a new cluster, with the driver's first records and the certificate
-// authority. The caller writes the store's identity afterwards, as the last step. After a crash before that, the
-// store has no identity and Bootstrap starts over.
+// authority. system encrypts the records, and self describes the first node. Bootstrap returns the ids of that node,
+// and the authority.
+//
+// The caller writes the store's identity afterwards, as the last step. After a crash before that step the store has no
+// identity, and the caller calls Bootstrap again.
 func Bootstrap(
 	e engine.Engine, system *encryption.Domain, self *internalpb.NodeInfo,
 ) (authority.Member, *authority.Authority, error) {
 	first := authority.Member{Node: 1, Store: 1, CertificateNumber: 1}
-	if err := ClearRanges(e); err != nil { // left by an interrupted attempt
+	if err := ClearRanges(e); err != nil { // an interrupted attempt may have left ranges
 		return first, nil, err
 	}
 	_, _ = rand.Read(first.Cluster[:]) // never fails

@@ -26,8 +26,8 @@ type clusterTime struct {
 
 // observe records the cluster's time from a heartbeat response. A newly started oracle reports a provisional time,
 // which may still jump, until enough nodes have reported their clocks. After that its time is certain (see
-// tso.Oracle.Time). If this node's estimate is already certain, observe ignores a provisional time. The node then
-// sends its own estimate to the new oracle in the next heartbeat.
+// tso.Oracle.Time). If this node already has a certain time from an earlier oracle, observe ignores a provisional time.
+// The node keeps its estimate, and sends it to the new oracle in the next heartbeat.
 func (t *clusterTime) observe(resp *internalpb.HeartbeatResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,16 +66,16 @@ func (t *clusterTime) reading(node proto.NodeID) tso.Reading {
 	return r
 }
 
-// ClusterMs returns this node's estimate of the cluster's time, in milliseconds since 1970. Request ids need it,
-// because the cluster compares them with its own time. Before the placement driver's first answer it returns the wall
-// clock's time.
+// ClusterMs returns this node's estimate of the cluster's time, in milliseconds since 1970. A request id must contain
+// this time, because the cluster checks the id's age against its own time. Before the placement driver's first answer,
+// ClusterMs returns the wall clock's time.
 func (m *Member) ClusterMs() int64 { return m.time.nowMs() }
 
 // registerClock adds the metric of the clock's offset.
 func (m *Member) registerClock(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_node_clock_offset_seconds",
-		Help: "How far this node's wall clock is ahead of the cluster's time; negative: behind.",
+		Help: "How far this node's wall clock is ahead of the cluster's time (negative if behind).",
 	},
 		func() float64 { return float64(m.time.wallMs()-m.ClusterMs()) / 1000 }))
 }

@@ -24,11 +24,11 @@ import (
 )
 
 // These constants pace garbage collection. After a batch of work that took time t, the collector sleeps for
-// restNormal * t, so it is busy 5% of the time. While disk space is low (see collector.diskIsLow), it sleeps for only
-// restLowDisk * t and is busy 50% of the time.
+// restFactorNormal * t, so it is busy 5% of the time. While disk space is low (see collector.diskIsLow), it sleeps for
+// only restFactorLowDisk * t and is busy 50% of the time.
 const (
-	restNormal  = 19
-	restLowDisk = 1
+	restFactorNormal  = 19
+	restFactorLowDisk = 1
 	// A round is one pass over all ranges that this node leads. The pause before a round is collector.history /
 	// roundsInHistory, but at most roundPauseMax.
 	roundsInHistory = 15
@@ -63,8 +63,9 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// peak is the largest size of a replica since its last compaction. epoch is the range's epoch version. A change of
-// epoch shows that the replica may have shrunk because of a split, and not because data was deleted.
+// peak is the largest size that a replica has had since its last compaction, together with the version of the range's
+// epoch at the last check. If that version has changed, the replica may have shrunk because of a split, and not because
+// data was deleted.
 type peak struct{ bytes, epoch uint64 }
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
@@ -74,27 +75,29 @@ const reclaimBytesMin = 4 << 20
 // size, and by more than reclaimBytesMin. While disk space is low, shrinking by more than an eighth is enough. It also
 // updates c.peaks.
 func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
-	low, largest := c.diskIsLow(), map[proto.RangeID]peak{}
+	diskLow, peaks := c.diskIsLow(), map[proto.RangeID]peak{}
 	c.store.Statuses(func(st *replica.Status) bool {
-		was, epoch := max(c.peaks[st.Range].bytes, st.Bytes), st.Descriptor.GetEpoch().GetVersion()
-		if !low && epoch != c.peaks[st.Range].epoch {
-			was = st.Bytes // a split deletes nothing
+		peakBytes := max(c.peaks[st.Range].bytes, st.Bytes)
+		epoch := st.Descriptor.GetEpoch().GetVersion()
+		if !diskLow && epoch != c.peaks[st.Range].epoch {
+			peakBytes = st.Bytes // the range was split, which frees no disk space
 		}
-		largest[st.Range] = peak{was, epoch}
-		lost := was - st.Bytes
-		if st.Descriptor != nil && (low && lost > was/8 || lost > max(was/2, reclaimBytesMin)) {
+		peaks[st.Range] = peak{peakBytes, epoch}
+		shrunkBy := peakBytes - st.Bytes
+		if st.Descriptor != nil &&
+			(diskLow && shrunkBy > peakBytes/8 || shrunkBy > max(peakBytes/2, reclaimBytesMin)) {
 			shrunk = append(shrunk, st)
 		}
 		return true
 	})
-	c.peaks = largest
+	c.peaks = peaks
 	slices.SortFunc(shrunk, byRange)
 	return shrunk
 }
 
 // reclaim frees the disk space of deleted data. It compacts the replicas that have shrunk. It also compacts their raft
-// logs, because the deleted data passed through these logs. This is needed because the engine starts compactions only
-// when new data arrives, and a node with a full disk accepts no new data.
+// logs, because the deleted data passed through these logs. The engine would not do this by itself on a full disk: it
+// starts compactions only when new data arrives, and a node with a full disk accepts no new data.
 func (c *collector) reclaim(ctx context.Context) error {
 	for _, st := range c.shrunkReplicas() {
 		begun := c.monotonicMs()
@@ -118,21 +121,23 @@ func (c *collector) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// hasRoomFor reports whether the disk has room for a compaction that writes this many bytes. It returns true if the
-// size of the disk is unknown.
+// hasRoomFor reports whether the disk has room for a compaction that writes this many bytes. The compaction may use
+// most of the disk's reserve, but must leave an eighth of it free. hasRoomFor returns true if the size of the disk is
+// unknown.
 func (c *collector) hasRoomFor(bytes uint64) bool {
 	disk := c.store.Space()
 	return disk.TotalBytes == 0 || disk.FreeBytes >= bytes+disk.ReserveBytes/8
 }
 
-// diskIsLow reports whether the free disk space is less than twice the reserve. The reserve is the level at which the
-// store stops accepting new data.
+// diskIsLow reports whether the free disk space is less than twice the reserve. The store stops accepting new data when
+// the free space falls below the reserve.
 func (c *collector) diskIsLow() bool {
 	disk := c.store.Space()
 	return disk.FreeBytes < 2*disk.ReserveBytes
 }
 
-// transient reports whether a retry may succeed: the range has changed or is busy.
+// transient reports whether err is expected to go away by itself, for example because the range has changed or is busy.
+// That is assumed for every rpcerr.Error except an IntegrityError, which means that data is damaged.
 func transient(err error) bool {
 	var e rpcerr.Error
 	var damaged *rpcerr.IntegrityError
@@ -187,16 +192,17 @@ func (c *collector) warn(ctx context.Context, message string, id proto.RangeID, 
 func (c *collector) walk(
 	ctx context.Context, id proto.RangeID, safePoint proto.Timestamp,
 ) (err error) {
-	w := mvcc.NewWalk(safePoint)
+	progress := mvcc.NewWalk(safePoint)
 	for done := false; !done; {
-		begun, before := c.monotonicMs(), w.Removed()
-		if done, err = c.executor.Collect(ctx, id, w); err != nil {
+		begun, before := c.monotonicMs(), progress.Removed()
+		if done, err = c.executor.Collect(ctx, id, progress); err != nil {
 			return err
 		}
-		c.removedBytes.Add(w.Removed() - before)
+		c.removedBytes.Add(progress.Removed() - before)
 		tookMs := c.monotonicMs() - begun
-		if !c.truncate(ctx, id, w.Truncations()) { // not counted in tookMs, because it mostly waits
-			w.DiscardProgress()
+		// Truncations are not counted in tookMs, because they mostly wait for other ranges.
+		if !c.truncate(ctx, id, progress.Truncations()) {
+			progress.DiscardProgress()
 		}
 		if done && tookMs == 0 {
 			break // the range was idle, so there is no need to rest
@@ -208,10 +214,12 @@ func (c *collector) walk(
 	return nil
 }
 
-// truncate runs the stream truncations that Executor.Collect has planned, and reports whether all of them succeeded. A
-// truncation first raises the stream's floor (its first readable sequence number), and then deletes the records below
-// the floor, which may lie in other ranges. If raising the floor fails, truncate skips the tenant's other streams until
-// the next round. If deleting records fails, it skips only that stream.
+// truncate runs the stream truncations that Executor.Collect has planned, and reports whether all of them succeeded.
+//
+// A truncation deletes the garbage of one stream. Its first command goes to the range that holds the end of the stream.
+// The later commands delete the records below the stream's floor (its first readable sequence number), which may lie in
+// other ranges. If the first command fails, truncate skips the remaining plans of that tenant. If a later command
+// fails, it skips only the rest of that plan.
 func (c *collector) truncate(
 	ctx context.Context, id proto.RangeID, plans []*mvcc.TruncatePlan,
 ) (finished bool) {
@@ -224,7 +232,8 @@ func (c *collector) truncate(
 		}
 		if err := c.runTruncation(ctx, plan); err != nil {
 			c.warn(ctx, "the garbage of a stream was not removed", id, err)
-			if finished = false; !plan.FloorMoved() {
+			finished = false
+			if !plan.FloorMoved() { // the first command failed
 				failedTenant = first.Request.Tenant
 			}
 		}
@@ -263,9 +272,9 @@ func (p *nextCommand) Next() (mvcc.Step, bool) {
 
 // rest returns how long the collector rests after a batch of work that took this many milliseconds.
 func (c *collector) rest(tookMs int64) time.Duration {
-	factor := int64(restNormal)
+	factor := int64(restFactorNormal)
 	if c.diskIsLow() {
-		factor = restLowDisk
+		factor = restFactorLowDisk
 	}
 	return time.Duration(max(1, tookMs)*factor) * time.Millisecond
 }

@@ -1,10 +1,10 @@
 // Package member makes a store a member of a cluster. It wires together the packages raftstore, txn, placement and
-// gateway, which do not import each other. It also connects them to the other members. A node (kv/node) and the
-// simulator (chaos/sim) both run a Member.
+// gateway, which do not import each other. It also connects these packages to their counterparts on the other nodes. A
+// node (kv/node) and the simulator (chaos/sim) both run a Member.
 //
-// Package node adds the process around it: ports, files, certificates and HTTP. The caller of Open provides the
-// connections, the engine, the clocks and the tenants' keys. A Member starts goroutines only through Config.Wait, so
-// that the simulator can schedule them.
+// Package node adds everything that a real process needs: ports, files, certificates and HTTP. The caller of Open
+// provides the connections, the engine, the clocks and the tenants' keys. A Member starts goroutines only through
+// Config.Wait, so that the simulator can schedule them.
 //
 // Terms:
 //   - The system range holds the cluster's metadata. Its leader runs two services: the placement driver ("the driver"),
@@ -12,17 +12,18 @@
 //   - A scheduling step, or step, is one change to a range: a split, a leadership transfer, or a change of its
 //     replicas.
 //   - A peer address is the address at which a node accepts other nodes. The address book (Peers) lists them.
-//   - A tenant's safe point is the oldest timestamp that it can still read at. A tenant can set a barrier to keep its
-//     safe point from advancing.
+//   - A tenant's safe point is the oldest timestamp at which the tenant can still read. Versions that no such read can
+//     see are garbage. A barrier is a timestamp that the tenant sets, and that its safe point does not pass.
 //   - The cluster's time is the oracle's clock. Every node keeps an estimate of it (clusterTime).
-//   - A plain key is a key of the key-value API, as opposed to a key of a stream.
+//   - A plain key is a key of the key-value API, as opposed to a key of a stream, which is an append-only sequence of
+//     records. The system tenant owns the keys of the system range.
 //
 // The life of a command from the gateway:
 //
 //  1. The router finds the range's leader by asking the placement driver (placementClient.lookup).
-//  2. rangeClient.Execute runs the command here, or sends it to the leader's rangesServer. If that node does not answer
-//     pings, conn.Invoke sends it through a third node.
-//  3. txn.Executor gets a timestamp from this node's oracle if it is the active one. Otherwise a tso.Batcher asks the
+//  2. rangeClient.Execute runs the command on this node if it is the leader, and otherwise sends the command to the
+//     leader's rangesServer. If the leader does not answer pings, conn.Invoke relays the call through a third node.
+//  3. txn.Executor gets a timestamp from this node's oracle if that oracle is active. Otherwise a tso.Batcher asks the
 //     placementServer of the node that leads the system range.
 //  4. The executor evaluates the command and proposes the result to the raftstore, through the replication adapter.
 //
@@ -41,14 +42,15 @@
 //	    possible, the addresses of the other nodes are kept in the local store (Peers).
 //	I5. A call to another node is relayed at most once, by a third node, and only while the direct connection is lost.
 //	    Raft messages and range snapshots are never relayed, so leadership does not depend on relays.
-//	I6. Request ids made by a member carry the cluster's time (ClusterMs). Until the placement driver's first answer,
-//	    they carry the time of the local wall clock.
-//	I7. After this node becomes leader of the system range, Config.OnElected succeeds before a timestamp is returned.
+//	I6. A request id contains the time of its creation. For the ids that a member creates, that is the cluster's time
+//	    (ClusterMs), or the time of the local wall clock until the placement driver has first answered.
+//	I7. After this node becomes leader of the system range, its oracle returns no timestamp until Config.OnElected has
+//	    succeeded.
 //
 // Goroutines: the caller runs the functions that Member.Loops returns. They end with their context. Each step runs in
 // its own goroutine with a timeout, and reporter.run waits for them. Locks: Peers.saveMu is held while the address book
 // is written. No other lock is held across a call or I/O.
 //
 // How to test it: `go test ./kv/member`; `go test ./chaos/sim` runs whole clusters of members. ADR 0008 (timestamps),
-// 0012 (the cluster's time) and 0013 (relays) have the decisions.
+// 0012 (the cluster's time) and 0013 (relays) record the decisions.
 package member

@@ -15,7 +15,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// stepsMax bounds the scheduling steps that a node carries out at a time. The driver resends steps that were dropped
+// stepsMax bounds the scheduling steps that a node carries out concurrently. The driver resends steps that were dropped
 // because of this limit.
 const stepsMax = 16
 
@@ -39,9 +39,11 @@ type reporter struct {
 
 	retiring  atomic.Bool   // this node is stopping
 	wake      chan struct{} // capacity 1: requests a heartbeat at once
-	announced chan struct{} // capacity 1: the driver was told that this node is stopping
+	announced chan struct{} // capacity 1: signals that the driver knows that this node is stopping
 	slow      slowDisk      // owned by run
-	reported  bool          // the driver has the previous report, so send only changes; owned by run
+	// changesOnly is true if the driver has the previous report, so that the next heartbeat need only report changes.
+	// Owned by run.
+	changesOnly bool
 
 	mu sync.Mutex
 	// running is the set of ranges with a step in progress. It also contains the special key allRanges while
@@ -55,7 +57,7 @@ type reporter struct {
 
 // run sends heartbeats until ctx ends, then waits for the steps that it started.
 func (r *reporter) run(ctx context.Context) error {
-	defer r.drain()
+	defer r.awaitSteps()
 	r.store.NotifySlowDisk(r.wake)
 	for sequence := uint64(1); ; sequence++ {
 		err := r.beat(ctx, sequence)
@@ -83,8 +85,8 @@ func (r *reporter) run(ctx context.Context) error {
 // retireTimeout bounds how long a stopping node waits for the driver to acknowledge that the node is stopping.
 const retireTimeout = 300 * time.Millisecond
 
-// retire tells the driver that this node is stopping, before the node transfers its leaders. Otherwise the driver
-// would see a live store without leaders, and move leaders back to it.
+// retire notifies the driver that this node is stopping. The node must do so before it transfers the leadership of its
+// ranges. Otherwise the driver would see a live store without leaders, and move leaders back to it.
 func (r *reporter) retire(ctx context.Context) {
 	r.retiring.Store(true)
 	wait.Signal(r.wake)
@@ -97,8 +99,8 @@ func (r *reporter) retire(ctx context.Context) {
 func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	beatCtx, cancel := r.wait.WithTimeout(ctx, 4*r.interval+time.Second)
 	defer cancel()
-	req, err := r.store.Report(beatCtx, r.orphanTicks, r.reported)
-	r.reported = false
+	req, err := r.store.Report(beatCtx, r.orphanTicks, r.changesOnly)
+	r.changesOnly = false // until the driver has acknowledged this report
 	if err != nil {
 		return err
 	}
@@ -116,7 +118,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
 		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt
 		req.ClockMs, req.ClusterMs = clocks.WallMs, clocks.ClusterMs
-		if driver == nil {
+		if driver == nil { // try this node's own driver
 			resp, err = r.client.self.Heartbeat(ctx, req)
 		} else {
 			resp, err = driver.Heartbeat(ctx, req)
@@ -130,7 +132,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	if resp.WantsAll { // the driver lacks the previous report, so send a full one
 		return r.beat(ctx, sequence)
 	}
-	r.reported = true
+	r.changesOnly = true
 	if req.Draining {
 		wait.Signal(r.announced)
 	}
@@ -154,7 +156,7 @@ func (r *reporter) checkSlowDisk() bool {
 	}
 	if before {
 		r.log.Info("the disk is no longer slower than on other nodes")
-		r.store.NotifySlowDisk(r.wake)
+		r.store.NotifySlowDisk(r.wake) // a notification fires only once, so request the next one
 	} else {
 		r.log.Warn("the disk is slower than on other nodes: this node leads no ranges for now")
 	}
@@ -167,7 +169,7 @@ const slowDiskFor = 30 * time.Second
 
 // slowDisk remembers when the disk was last found to be slow.
 type slowDisk struct {
-	count     uint64 // slow ticks, as of the last call of recentlySlow
+	count     uint64 // the count that was passed to the last call of recentlySlow
 	changedMs int64  // when count last changed, in milliseconds of the monotonic clock
 	isSlow    bool   // the result of the last call of recentlySlow
 }
@@ -210,12 +212,13 @@ func (r *reporter) beginLocked(id proto.RangeID, f func()) {
 	})
 }
 
-// allRanges is the key in reporter.running for a step that concerns all ranges of this store.
+// allRanges is the key in reporter.running for shedLeaders, which concerns all ranges of this store.
 const allRanges proto.RangeID = 0
 
-// shedLeaders transfers the leadership of all ranges in the background, because the disk is slow. Otherwise the store
-// would give up an idle range only after a write to that range has been delayed, or when the driver moves the leader.
-// This matters most for the system range: it is often idle, but its leader issues the timestamps for all writes.
+// shedLeaders transfers the leadership of all ranges in the background, because the disk is slow. Without this, the
+// store would keep leading an idle range until a write to that range has been delayed, or until the driver moves the
+// leader. This matters most for the system range: it is often idle, but its leader issues the timestamps for all
+// writes.
 func (r *reporter) shedLeaders(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -224,8 +227,8 @@ func (r *reporter) shedLeaders(ctx context.Context) {
 	}
 }
 
-// drain waits until no step is in progress.
-func (r *reporter) drain() {
+// awaitSteps waits until no step is in progress.
+func (r *reporter) awaitSteps() {
 	for {
 		r.mu.Lock()
 		n := len(r.running)

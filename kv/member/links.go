@@ -18,16 +18,17 @@ import (
 
 // pingEvery is the interval at which each other node is pinged, and pingTimeout is how long to wait for the answer. A
 // broken link is detected within their sum. Calls that are already in flight on that link are not cancelled; they time
-// out. Both values can be short, because a false alarm only costs an extra hop through a third node.
+// out. Both values can be short, because a link that is wrongly considered broken only causes calls to be relayed
+// through a third node.
 const (
 	pingEvery   = 300 * time.Millisecond
 	pingTimeout = 600 * time.Millisecond
 )
 
 // links records which other nodes this node reaches, and finds a third node that can relay calls to unreachable nodes.
-// It uses only pings to decide this: a request may be slow for many reasons, but a slow ping means that the connection
-// or the whole node has a problem. Each node uses only its own pings, so two nodes may disagree about the link between
-// them.
+// Reachability is judged by pings alone: an ordinary request may be slow for many reasons, but a slow ping means that
+// the connection or the whole node has a problem. Each node uses only its own pings, so two nodes may disagree about
+// the link between them.
 type links struct {
 	peers *Peers
 	// dial returns the direct connection to another node.
@@ -49,7 +50,9 @@ type link struct {
 	// reaches lists the nodes that the other node can reach, as reported in its last ping response. The ids are in
 	// ascending order.
 	reaches []uint64
-	// unreached is true after two pings in a row without an answer, until the next answer. Each change is logged.
+	// unreached becomes true after two pings in a row without an answer, and false at the next answer. It is reported
+	// to the driver, and each change is logged. Relaying depends on state instead, and so begins after one unanswered
+	// ping.
 	unreached bool
 }
 
@@ -70,7 +73,7 @@ func (l *links) run(ctx context.Context) error {
 			pings = append(pings, func() { l.ping(ctx, k) })
 		}
 		wait.All(l.wait, pings...)
-		_ = l.wait.Sleep(round, pingEvery) // until the round is over
+		_ = l.wait.Sleep(round, pingEvery) // ends pingEvery after the round began
 		end()
 	}
 	return nil
@@ -78,21 +81,21 @@ func (l *links) run(ctx context.Context) error {
 
 // refresh updates the links from the address book and returns them. A node with a new address gets a new link.
 func (l *links) refresh() []*link {
-	at := map[string]*link{}
+	byAddr := map[string]*link{}
 	for _, n := range l.peers.known() {
 		if n.PeerAddress != l.self && n.PeerAddress != "" {
 			// If two nodes have the same address, the one with the higher id has taken it over.
-			at[n.PeerAddress] = &link{Target: Target{n.PeerAddress, proto.NodeID(n.NodeId)}}
+			byAddr[n.PeerAddress] = &link{Target: Target{n.PeerAddress, proto.NodeID(n.NodeId)}}
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.nodes {
-		if n := at[k.Addr]; n != nil && n.Target == k.Target {
-			at[k.Addr] = k
+		if n := byAddr[k.Addr]; n != nil && n.Target == k.Target {
+			byAddr[k.Addr] = k
 		}
 	}
-	l.nodes = slices.SortedFunc(maps.Values(at), func(a, b *link) int {
+	l.nodes = slices.SortedFunc(maps.Values(byAddr), func(a, b *link) int {
 		return cmp.Compare(a.Node, b.Node)
 	})
 	return l.nodes
@@ -110,8 +113,8 @@ func (l *links) sendPing(ctx context.Context, to Target) (*internalpb.PingRespon
 }
 
 // ping pings another node and updates the state of its link.
-func (l *links) ping(ctx context.Context, k *link) {
-	resp, err := l.sendPing(ctx, k.Target)
+func (l *links) ping(ctx context.Context, other *link) {
+	resp, err := l.sendPing(ctx, other.Target)
 	if ctx.Err() != nil {
 		return // this node is stopping
 	}
@@ -120,18 +123,18 @@ func (l *links) ping(ctx context.Context, k *link) {
 		state = linkLost
 	}
 	l.mu.Lock()
-	before := k.unreached
+	wasUnreached := other.unreached
 	// A single late ping, as on a busy machine, is not logged.
-	k.unreached = state == linkLost && (before || k.state == linkLost)
-	changed := k.unreached != before
-	k.state, k.reaches = state, resp.GetReaches()
+	other.unreached = state == linkLost && (wasUnreached || other.state == linkLost)
+	changed := other.unreached != wasUnreached
+	other.state, other.reaches = state, resp.GetReaches()
 	l.mu.Unlock()
 	switch {
-	case changed && before:
-		l.log.Info("a node answers again", "node", uint64(k.Node))
+	case changed && wasUnreached:
+		l.log.Info("a node answers again", "node", uint64(other.Node))
 	case changed:
-		l.log.Warn("a node does not answer; calls to it go through a third node, if one reaches it",
-			"node", uint64(k.Node), "error", err)
+		l.log.Warn("a node does not answer; calls to it are relayed if a third node can reach it",
+			"node", uint64(other.Node), "error", err)
 	}
 }
 
@@ -170,7 +173,7 @@ func (l *links) answersPing(ctx context.Context, id proto.NodeID) bool {
 }
 
 // findRelay returns a third node that can relay calls to the target, and the target's node id. relay is nil if the
-// direct connection works, or if no third node reaches the target.
+// direct connection is not known to be broken, or if no third node reaches the target.
 func (l *links) findRelay(to Target) (relay *link, target proto.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

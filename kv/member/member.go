@@ -28,7 +28,7 @@ import (
 
 // Config is the configuration of a Member.
 type Config struct {
-	// Engine stores the address book.
+	// Engine is the node's storage engine. The member keeps the address book in it.
 	Engine engine.Engine
 	// Address is this node's peer address. Seeds are peer addresses of a cluster to join.
 	Address string
@@ -43,7 +43,7 @@ type Config struct {
 	NowMs, MonotonicMs func() int64
 	// AttemptTimeout bounds one attempt of the router. 0: the router's default.
 	AttemptTimeout time.Duration
-	// Jitter randomises the router's pauses.
+	// Jitter randomises the pauses of the router and the transaction coordinator between retries.
 	Jitter func(d time.Duration) time.Duration
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
@@ -66,10 +66,10 @@ type Config struct {
 	OrphanTicks       int
 	Logger            *slog.Logger
 	// OnElected, if set, is called when this node becomes leader of the system range. The oracle returns no timestamps,
-	// and so no write can proceed, until OnElected has succeeded. get reads a plain key of the system tenant, or
-	// returns nil if the key does not exist.
+	// and so no write can proceed, until OnElected has succeeded. OnElected can read plain keys of the system tenant
+	// with get, which returns nil for a key that does not exist.
 	OnElected func(ctx context.Context, get func(context.Context, string) ([]byte, error)) error
-	// SignServer signs the certificate that another node shows to its clients. The certificate's lifetime starts at the
+	// SignServer signs the certificate that a node presents to its clients. The certificate's lifetime starts at the
 	// given time. SignServer reads the certificate authority with get, which works as described for OnElected. In a
 	// simulation SignServer is nil, since no node asks for a certificate.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
@@ -108,7 +108,8 @@ type StoreInfo struct {
 	BootCount uint64
 	// CertificateNumber is the sequence number of the node's member certificate (see authority.Member).
 	CertificateNumber uint64
-	// Process describes the running process. If it is nil, heartbeats carry neither a boot id nor a generation.
+	// Process describes the running process. Heartbeats carry its boot id (a random id of the process) and the
+	// generation of its data directory (a counter that reveals old copies). If Process is nil, they carry neither.
 	Process func() peering.Process
 }
 
@@ -122,8 +123,8 @@ func (s StoreInfo) report() *internalpb.StoreInfo {
 	return r
 }
 
-// Open returns a member without a store. Until Assemble is called, the member can only call the placement driver, for
-// example to join a cluster or to allocate range ids.
+// Open returns a member that has no raftstore yet. Until Assemble is called, the member can only call the placement
+// driver, for example to join a cluster or to allocate range ids.
 func Open(cfg Config) (*Member, error) {
 	p, err := OpenPeers(cfg.Engine)
 	if err != nil {
@@ -156,8 +157,8 @@ func (m *Member) AllocateRange(ctx context.Context) (proto.RangeID, error) {
 	return proto.RangeID(resp.GetFirst()), err
 }
 
-// ServerCertificate asks the placement driver to sign the certificate that this node shows to its clients. It returns
-// the certificate chain, starting with the node's own certificate.
+// ServerCertificate asks the placement driver to sign the certificate that this node presents to its clients. It
+// returns the certificate chain, starting with the node's own certificate.
 func (m *Member) ServerCertificate(
 	ctx context.Context, publicKey []byte, names []string,
 ) (chain [][]byte, err error) {
@@ -173,53 +174,55 @@ func (m *Member) Assemble(
 	calls *raftstore.Calls, store StoreInfo, self *internalpb.NodeInfo,
 ) (err error) {
 	id := store.Identity
-	bc := tso.DefaultBatcherConfig()
-	bc.Wait = m.cfg.Wait
-	if m.stamps.batcher, err = tso.NewBatcher(bc); err != nil {
+	batcherCfg := tso.DefaultBatcherConfig()
+	batcherCfg.Wait = m.cfg.Wait
+	if m.stamps.batcher, err = tso.NewBatcher(batcherCfg); err != nil {
 		return err
 	}
-	ec := txn.DefaultConfig()
-	ec.Engine, ec.Oracle = replication{calls}, &m.stamps
-	ec.SealerFor, ec.Draw, ec.Wait = m.cfg.SealerFor, m.cfg.Draw, m.cfg.Wait
-	ec.Send, ec.Clock = m.send, calls.Clock
+	execCfg := txn.DefaultConfig()
+	execCfg.Engine, execCfg.Oracle = replication{calls}, &m.stamps
+	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.Draw, m.cfg.Wait
+	execCfg.Send, execCfg.Clock = m.send, calls.Clock
 	if m.cfg.History > 0 {
-		ec.History = m.cfg.History
+		execCfg.History = m.cfg.History
 	}
 	if m.cfg.EvaluationsMax > 0 {
-		ec.EvaluationsMax = m.cfg.EvaluationsMax
+		execCfg.EvaluationsMax = m.cfg.EvaluationsMax
 	}
 	if m.cfg.NewestBytes > 0 {
-		ec.NewestBytes = m.cfg.NewestBytes
+		execCfg.NewestBytes = m.cfg.NewestBytes
 	}
-	ec.Recover = func(ctx context.Context, t proto.TenantID, met *mvcc.LockedError) {
-		m.commits.Recover(ctx, t, met)
+	execCfg.Recover = func(ctx context.Context, t proto.TenantID, locked *mvcc.LockedError) {
+		m.commits.Recover(ctx, t, locked)
 	}
-	ec.Push = func(
-		ctx context.Context, t proto.TenantID, met *mvcc.LockedError, at proto.Timestamp,
+	execCfg.Push = func(
+		ctx context.Context, t proto.TenantID, locked *mvcc.LockedError, at proto.Timestamp,
 	) bool {
-		return m.commits.Push(ctx, t, met, at)
+		return m.commits.Push(ctx, t, locked, at)
 	}
-	m.executor = txn.NewExecutor(ec)
+	m.executor = txn.NewExecutor(execCfg)
 	m.ranges = &rangesServer{store: calls, executor: m.executor}
 	if err := m.openPlacement(calls, id); err != nil {
 		return err
 	}
-	rc := route.DefaultConfig()
+	routerCfg := route.DefaultConfig()
 	m.rangeClient = &rangeClient{self: id.StoreID, executor: m.executor, ranges: m.ranges,
 		links: m.links, placement: m.client}
-	rc.Ranges, rc.Self = m.rangeClient, id.StoreID
-	rc.Wait, rc.Jitter, rc.MonotonicMs = m.cfg.Wait, m.cfg.Jitter, m.cfg.MonotonicMs
+	routerCfg.Ranges, routerCfg.Self = m.rangeClient, id.StoreID
+	routerCfg.Wait, routerCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
+	routerCfg.MonotonicMs = m.cfg.MonotonicMs
 	if m.cfg.AttemptTimeout > 0 {
-		rc.AttemptTimeout = m.cfg.AttemptTimeout
+		routerCfg.AttemptTimeout = m.cfg.AttemptTimeout
 	}
-	m.router = route.New(rc)
-	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine, oracle: ec.Oracle,
-		ranges: m.ranges, system: m.SystemKV(),
-		history: ec.History, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
+	m.router = route.New(routerCfg)
+	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine,
+		oracle: execCfg.Oracle, ranges: m.ranges, system: m.SystemKV(), history: execCfg.History,
+		wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
 	calls.OnLeader(m.leaderChanged)
-	cc := coordinator.DefaultConfig()
-	cc.Ranges, cc.Oracle, cc.Wait, cc.Jitter = m.router, ec.Oracle, m.cfg.Wait, m.cfg.Jitter
-	m.commits = coordinator.New(cc)
+	commitCfg := coordinator.DefaultConfig()
+	commitCfg.Ranges, commitCfg.Oracle = m.router, execCfg.Oracle
+	commitCfg.Wait, commitCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
+	m.commits = coordinator.New(commitCfg)
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
 		peers: m.peers, links: m.links, self: self,
 		interval: m.cfg.HeartbeatInterval, orphanTicks: m.cfg.OrphanTicks,
@@ -240,28 +243,30 @@ func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	m.router.LeaderChanged(d, leader)
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
 		m.client.leaderChanged(m.peers.nodeOf(leader).GetPeerAddress())
-		m.server.pauses.CancelIf(func(struct{}) bool { return true })
+		m.server.pauses.CancelIf(func(struct{}) bool { return true }) // wake all leader tasks
 	}
 }
 
+// openPlacement creates this node's oracle, its placement driver and the server for both.
 func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err error) {
 	system := systemRange{executor: m.executor, store: calls}
 	m.server = &placementServer{cfg: &m.cfg, store: calls, system: system, peers: m.peers,
 		links: m.links}
-	oc := m.cfg.Oracle
-	oc.MonotonicMs, oc.Logger, oc.Wait = m.cfg.MonotonicMs, m.cfg.Logger, m.cfg.Wait
-	oc.Confirm = calls.Confirm
-	oc.Self = func() tso.Reading { return m.time.reading(id.NodeID) }
-	oc.Members = func() []proto.NodeID { return m.server.driver.Members() }
-	oc.ReadingTTL = max(oc.ReadingTTL, 3*m.cfg.HeartbeatInterval)
-	if m.server.oracle, err = tso.New(oc, oracleState{system}); err != nil {
+	oracleCfg := m.cfg.Oracle
+	oracleCfg.Logger, oracleCfg.Wait = m.cfg.Logger, m.cfg.Wait
+	oracleCfg.MonotonicMs, oracleCfg.Confirm = m.cfg.MonotonicMs, calls.Confirm
+	oracleCfg.Self = func() tso.Reading { return m.time.reading(id.NodeID) }
+	oracleCfg.Members = func() []proto.NodeID { return m.server.driver.Members() }
+	oracleCfg.ReadingTTL = max(oracleCfg.ReadingTTL, 3*m.cfg.HeartbeatInterval)
+	if m.server.oracle, err = tso.New(oracleCfg, oracleState{system}); err != nil {
 		return err
 	}
 	m.stamps.local = m.cfg.WrapFetch(m.server.oracle.Timestamps)
-	pc := m.cfg.Placement
-	pc.NodeID, pc.ClusterID, pc.Logger, pc.Wait = id.NodeID, id.ClusterID[:], m.cfg.Logger, m.cfg.Wait
-	pc.NowMs, pc.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
-	if m.server.driver, err = placement.New(pc, driverState{system}); err != nil {
+	driverCfg := m.cfg.Placement
+	driverCfg.NodeID, driverCfg.ClusterID = id.NodeID, id.ClusterID[:]
+	driverCfg.Logger, driverCfg.Wait = m.cfg.Logger, m.cfg.Wait
+	driverCfg.NowMs, driverCfg.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
+	if m.server.driver, err = placement.New(driverCfg, driverState{system}); err != nil {
 		return err
 	}
 	m.client.self = m.server
@@ -284,7 +289,7 @@ func (m *Member) Register(s grpc.ServiceRegistrar) {
 }
 
 // Dial returns the connection to the node that has the given store. While that node does not answer pings, unary calls
-// are relayed through a third node. Streams are never relayed.
+// are relayed through a third node. gRPC streams are never relayed.
 func (m *Member) Dial(store proto.StoreID) (grpc.ClientConnInterface, error) {
 	return m.links.connectStore(store)
 }
@@ -319,7 +324,7 @@ func (m *Member) Driver() *placement.Driver { return m.server.driver }
 // Oracle returns this node's timestamp oracle, active or not.
 func (m *Member) Oracle() *tso.Oracle { return m.server.oracle }
 
-// Retire tells the placement driver that this node is stopping, so that the driver moves no leaders here. It returns
+// Retire notifies the placement driver that this node is stopping, so that the driver moves no leaders here. It returns
 // when the driver has answered, or after retireTimeout.
 func (m *Member) Retire(ctx context.Context) { m.reporter.retire(ctx) }
 
@@ -334,7 +339,8 @@ func (m *Member) Close() {
 // errHeartbeatPending is the reason that Ready gives if the latest heartbeat has neither failed nor been answered.
 var errHeartbeatPending = errors.New("a heartbeat is in flight")
 
-// Ready returns nil if the node is not stopping and the placement driver has answered recently.
+// Ready returns nil if the node is not stopping and the placement driver has answered recently: within four heartbeat
+// intervals plus two seconds.
 func (m *Member) Ready() error {
 	if m.reporter.retiring.Load() {
 		return wait.ErrStopping

@@ -18,7 +18,7 @@ func newGauge[T any](name, help string, read func(T) float64) gauge[T] {
 	return gauge[T]{prometheus.NewDesc("vipkv_"+name, help, nil, nil), read}
 }
 
-// gauges are the metrics that are computed from one T. It implements prometheus.Collector.
+// gauges is a set of metrics that are all computed from the same T. It implements prometheus.Collector.
 type gauges[T any] struct {
 	// get returns false while no T is known. Collect then leaves the metrics out.
 	get func() (T, bool)
@@ -112,6 +112,6 @@ func (m *Member) registerFollowers(r prometheus.Registerer) {
 	}, func() float64 { n, _ := m.executor.FollowerReads(); return float64(n) }))
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_follower_reads_forwarded_total",
-		Help: "Follower reads that went to the leader, as this node's replica could not answer.",
+		Help: "Follower reads sent to the leader because this node's replica could not answer.",
 	}, func() float64 { _, n := m.executor.FollowerReads(); return float64(n) }))
 }

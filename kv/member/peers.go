@@ -27,8 +27,8 @@ type Peers struct {
 	saveMu sync.Mutex // serialises writes of the book; taken before mu
 
 	mu    sync.Mutex
-	book  *internalpb.AddressBook
-	nodes map[uint64]*internalpb.NodeInfo
+	book  *internalpb.AddressBook         // never changed in place; the maps below index it
+	nodes map[uint64]*internalpb.NodeInfo // by node id
 	// stores maps each store id to the id of its node.
 	stores map[proto.StoreID]uint64
 	states map[uint64]*internalpb.MemberState // by node id
@@ -85,22 +85,22 @@ type nodeList interface {
 }
 
 // Update merges an answer of the placement driver into the address book. An answer without nodes changes nothing. A new
-// driver may still have a node's old addresses. So Update keeps the book's entry for a node if that entry comes from a
-// later start of the node (a higher BootEpoch).
-func (p *Peers) Update(t nodeList) error {
-	if len(t.GetNodes()) == 0 {
+// driver may still have a node's old addresses. So Update keeps the book's entry for a node if that entry is newer than
+// the driver's. The newer entry has the higher BootEpoch, which counts the node's starts.
+func (p *Peers) Update(answer nodeList) error {
+	if len(answer.GetNodes()) == 0 {
 		return nil
 	}
-	book := &internalpb.AddressBook{NodeOfStore: t.GetNodeOfStore()}
+	book := &internalpb.AddressBook{NodeOfStore: answer.GetNodeOfStore()}
 	p.mu.Lock()
-	for _, n := range t.GetNodes() {
+	for _, n := range answer.GetNodes() {
 		if known := p.nodes[n.NodeId]; known.GetBootEpoch() > n.BootEpoch {
 			n = known
 		}
 		book.Nodes = append(book.Nodes, n)
 	}
 	book.Members = p.book.GetMembers()
-	if h, ok := t.(*internalpb.HeartbeatResponse); ok {
+	if h, ok := answer.(*internalpb.HeartbeatResponse); ok {
 		book.Members = p.mergeStatesLocked(h.Members)
 	}
 	same := p.book != nil && gproto.Equal(p.book, book)
@@ -169,8 +169,8 @@ func (p *Peers) Learn(id proto.NodeID, n *internalpb.NodeInfo) error {
 	return p.save()
 }
 
-// mergeStatesLocked merges the driver's member states with the known ones. A member's certificate number and generation
-// never decrease, and a removed member stays removed.
+// mergeStatesLocked merges the driver's member states with the known ones. A member's certificate number (Issue) and
+// generation never decrease, and a removed member stays removed.
 func (p *Peers) mergeStatesLocked(
 	members []*internalpb.MemberState,
 ) (out []*internalpb.MemberState) {
@@ -193,6 +193,7 @@ func (p *Peers) State(node proto.NodeID) *internalpb.MemberState {
 	return p.states[uint64(node)]
 }
 
+// nodeOf returns the node that has the given store, or nil if the store is unknown.
 func (p *Peers) nodeOf(store proto.StoreID) *internalpb.NodeInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()

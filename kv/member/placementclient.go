@@ -19,8 +19,12 @@ import (
 // placementAttemptTimeout bounds one attempt to reach the placement driver.
 const placementAttemptTimeout = time.Second
 
-// placementClient calls the placement driver on the node that runs it. It tries the node that answered last, follows
-// hints to the leader, and otherwise tries one node after the other.
+// hintsMax bounds how many hints in a row placementClient follows before it tries the next node.
+const hintsMax = 3
+
+// placementClient calls the placement driver on the node that runs it. It first tries the node that answered last, and
+// then the other nodes one by one. If a node's answer names the leader of the system range (a hint), that leader is
+// tried next.
 type placementClient struct {
 	peers *Peers
 	links *links
@@ -38,13 +42,13 @@ type placementClient struct {
 func (c *placementClient) call(
 	ctx context.Context, f func(context.Context, internalpb.PlacementClient) error,
 ) error {
-	var last error
+	var lastErr error
 	pause := 10 * time.Millisecond
 	for {
-		starting := "" // the node that leads the system range, but is not ready yet
+		starting := "" // address of a node that leads the system range but is not ready yet
 		for addr := range c.candidates {
 			hint, err := c.try(ctx, addr, f)
-			for hops := 0; hint != "" && hops < 3; hops++ {
+			for hops := 0; hint != "" && hops < hintsMax; hops++ {
 				addr = hint
 				hint, err = c.try(ctx, addr, f)
 			}
@@ -53,21 +57,22 @@ func (c *placementClient) call(
 				return nil
 			}
 			if ctx.Err() != nil {
-				return fmt.Errorf("reach the placement driver: %w", errors.Join(ctx.Err(), last))
+				return fmt.Errorf("reach the placement driver: %w", errors.Join(ctx.Err(), lastErr))
 			}
 			if rpcerr.RetryOf(err) == rpcerr.Final {
 				return err
 			}
-			last = err
+			lastErr = err
 			if rpcerr.RetryOf(err) == rpcerr.Later {
-				// Stop here: any other node would redirect to addr, or might not answer at all.
+				// The driver at addr is still starting, or is busy. Wait and try it again: any other node would only
+				// redirect to addr, or might not answer at all.
 				starting = addr
 				break
 			}
 		}
 		c.last.Store(starting)
 		if err := c.wait.Sleep(ctx, pause); err != nil {
-			return fmt.Errorf("reach the placement driver: %w", errors.Join(err, last))
+			return fmt.Errorf("reach the placement driver: %w", errors.Join(err, lastErr))
 		}
 		pause = min(pause*2, 200*time.Millisecond)
 	}
@@ -92,22 +97,23 @@ func (c *placementClient) try(ctx context.Context, addr string,
 		return "", nil
 	}
 	err = rpcerr.Decode(err)
-	var nl *rpcerr.NotLeaderError
-	if errors.As(err, &nl) && nl.LeaderStore != 0 {
+	var notLeader *rpcerr.NotLeaderError
+	if errors.As(err, &notLeader) && notLeader.LeaderStore != 0 {
 		// LeaderEndpoint is a peer address here. It is used if the address book does not have the leader.
-		hint = nl.LeaderEndpoint
-		if n := c.peers.nodeOf(proto.StoreID(nl.LeaderStore)); n != nil {
+		hint = notLeader.LeaderEndpoint
+		if n := c.peers.nodeOf(proto.StoreID(notLeader.LeaderStore)); n != nil {
 			hint = n.PeerAddress
 		}
 	}
-	if hint == addr || hint == c.addr && c.self == nil { // this node's driver does not run yet
+	// Ignore a hint to the node that was just tried, and a hint to this node while it has no driver yet.
+	if hint == addr || hint == c.addr && c.self == nil {
 		hint = ""
 	}
 	return hint, err
 }
 
 // leaderChanged records that the placement driver now runs at the peer address addr. It cancels the calls in flight to
-// all other nodes, which may be stopped or cut off.
+// all other nodes. Those nodes may be stopped or cut off, and the calls would then wait until they time out.
 func (c *placementClient) leaderChanged(addr string) {
 	if addr == "" {
 		return

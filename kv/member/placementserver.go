@@ -47,8 +47,8 @@ type placementServer struct {
 	pauses wait.Attempts[struct{}]
 }
 
-// leaderTerm returns the term in which this node leads the system range, or 0. It returns the term only after the node
-// has applied an entry of that term.
+// leaderTerm returns the term in which this node leads the system range, or 0. It also returns 0 until the node has
+// applied an entry of that term.
 func (s *placementServer) leaderTerm() uint64 {
 	led, err := s.store.Begin(proto.SystemRange)
 	if err != nil {
@@ -95,39 +95,40 @@ func (s *placementServer) runDriver(ctx context.Context) error {
 }
 
 // runWhileLeading starts a task in each term in which it should be active, and stops it afterwards.
-func (s *placementServer) runWhileLeading(ctx context.Context, t *leaderTask) error {
-	active, retry := uint64(0), s.cfg.MonotonicMs()
-	for s.pause(ctx, active) == nil {
-		term := t.term()
-		if term == active || s.cfg.MonotonicMs() < retry {
+func (s *placementServer) runWhileLeading(ctx context.Context, task *leaderTask) error {
+	activeTerm, retryAtMs := uint64(0), s.cfg.MonotonicMs()
+	for s.pause(ctx, activeTerm) == nil {
+		term := task.term()
+		if term == activeTerm || s.cfg.MonotonicMs() < retryAtMs {
 			continue
 		}
-		if active != 0 {
-			t.stop(active)
-			active = 0
+		if activeTerm != 0 {
+			task.stop(activeTerm)
+			activeTerm = 0
 		}
 		if term == 0 {
 			continue
 		}
 		startCtx, cancel := s.cfg.Wait.WithTimeout(ctx, activationTimeout)
-		err := t.start(startCtx, term)
+		err := task.start(startCtx, term)
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn(t.name+" not started", "term", term, "error", err)
+			s.cfg.Logger.Warn(task.name+" not started", "term", term, "error", err)
 		}
 		if err != nil {
-			retry = s.cfg.MonotonicMs() + activationRetry.Milliseconds()
-			t.stop(term)
+			retryAtMs = s.cfg.MonotonicMs() + activationRetry.Milliseconds()
+			task.stop(term)
 			continue
 		}
-		active = term
-		s.cfg.Logger.Info(t.name+" started", "term", term)
+		activeTerm = term
+		s.cfg.Logger.Info(task.name+" started", "term", term)
 	}
 	return nil
 }
 
-// pause waits until the next check of a task. active is the term in which the task runs, or 0.
-func (s *placementServer) pause(ctx context.Context, active uint64) error {
+// pause waits until the next check of a task. activeTerm is the term in which the task runs, or 0. The wait is short if
+// the task has to start or stop. Otherwise it is long, but a change of leader ends it early.
+func (s *placementServer) pause(ctx context.Context, activeTerm uint64) error {
 	pause, end := s.cfg.Wait.WithTimeout(ctx, leaderPollSlow)
 	defer end()
 	defer s.pauses.Begin(struct{}{}, end)()
@@ -135,7 +136,7 @@ func (s *placementServer) pause(ctx context.Context, active uint64) error {
 	if st, ok := s.store.Status(proto.SystemRange); ok && st.Leads {
 		term = st.Term
 	}
-	if term != active {
+	if term != activeTerm {
 		return s.cfg.Wait.Sleep(ctx, leaderPollFast)
 	}
 	_ = s.cfg.Wait.Await(pause, nil) // returns when pause ends
@@ -146,8 +147,8 @@ func (s *placementServer) pause(ctx context.Context, active uint64) error {
 const startingPause = 10 * time.Millisecond
 
 // redirect returns the error for a call that this node's driver or oracle cannot serve. Normally that is a
-// NotLeaderError, with the leader's store and peer address if they are known. If this node leads the system range, its
-// driver and oracle are still starting, and the error is a ThrottledError that tells the caller to retry.
+// NotLeaderError, with the leader's store and peer address if they are known. If this node is itself the leader, then
+// its driver or oracle is still starting. The error is then a ThrottledError, so that the caller retries.
 func (s *placementServer) redirect() error {
 	nl := &vipkvpb.NotLeader{RangeId: uint64(proto.SystemRange)}
 	st, ok := s.store.Status(proto.SystemRange)
@@ -190,7 +191,7 @@ func (s *placementServer) Join(
 	return resp, nil
 }
 
-// certify signs the certificate of an admitted node.
+// certify signs the member certificate of a node that has joined. root is the certificate of the cluster's authority.
 func (s *placementServer) certify(
 	ctx context.Context, publicKey []byte, r *internalpb.JoinResponse,
 ) (certificate, root []byte, err error) {
@@ -208,18 +209,20 @@ func (s *placementServer) certify(
 // verifySender prevents one node from impersonating another. It refuses a heartbeat that names a node other than the
 // caller.
 //
-// A heartbeat also reports the node's certificate number, process and addresses. A forged report could lock the real
-// node out, because members accept only the newest reported certificate and process. So on a direct connection,
-// verifySender replaces the certificate number and the boot id with those from the handshake. In a relayed heartbeat,
-// it clears all these fields.
+// A heartbeat also reports the node's certificate number, process (boot id and generation) and addresses. Members
+// accept only a node's newest reported certificate and process, so a forged report could lock the real node out. For a
+// heartbeat that arrives directly, verifySender therefore overwrites the certificate number and the boot id with the
+// values from the connection's handshake. A relayed heartbeat cannot be verified that way, so verifySender clears its
+// certificate number, process and addresses.
 func verifySender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
 		return nil // from this node itself, or in a simulation
 	}
 	node, store := proto.NodeID(req.GetStore().GetNodeId()), req.GetStore()
-	if by := callerOf(ctx); by != node {
-		return status.Errorf(codes.PermissionDenied, "node %d reports for node %d", by, node)
+	if caller := callerOf(ctx); caller != node {
+		return status.Errorf(codes.PermissionDenied, "node %d may not send a heartbeat for node %d",
+			caller, node)
 	}
 	if from.Member.Node == node {
 		store.Issue, store.Boot = from.Member.CertificateNumber, from.Process.Boot[:]
@@ -302,8 +305,8 @@ func (s *placementServer) RemoveNode(
 ) (*vipkvpb.RemoveNodeResponse, error) {
 	id := proto.NodeID(req.NodeId)
 	if _, active := s.driver.Active(); active && s.links.answersPing(ctx, id) {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %d %v: it answers. Stop it first", id,
-			placement.ErrNotRemovable)
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"node %d %v: it answers pings. Stop it first", id, placement.ErrNotRemovable)
 	}
 	info, err := s.driver.Remove(ctx, id)
 	if errors.Is(err, placement.ErrNotRemovable) {
@@ -320,7 +323,7 @@ func (s *placementServer) RemoveNode(
 	return &vipkvpb.RemoveNodeResponse{PeerAddress: info.GetPeerAddress()}, nil
 }
 
-// ServerCertificate implements internalpb.PlacementServer. Only nodes of the cluster reach it.
+// ServerCertificate implements internalpb.PlacementServer. Only members of the cluster can call it.
 func (s *placementServer) ServerCertificate(
 	ctx context.Context, req *internalpb.ServerCertificateRequest,
 ) (*internalpb.ServerCertificateResponse, error) {

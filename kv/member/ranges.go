@@ -19,7 +19,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// rangesServer executes commands from gateways on other nodes.
+// rangesServer executes the commands and scheduling steps that other nodes send to this store. This node's own
+// scheduling steps also go through it (see step).
 type rangesServer struct {
 	internalpb.UnimplementedRangesServer
 	store    *raftstore.Calls

@@ -18,11 +18,12 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// onBehalfHeader names the node for which a relaying node makes a call.
+// onBehalfHeader is the gRPC header in which a relaying node names the original caller.
 const onBehalfHeader = "vipkv-on-behalf-of"
 
-// conn is the connection to another node. Calls go directly or, while the node does not answer pings, through a third
-// node. Streams carry raft messages and range snapshots, and always go directly.
+// conn is the connection to another node. Unary calls normally use the direct connection. While the node does not
+// answer pings, they are relayed through a third node. gRPC streams, which carry raft messages and range snapshots,
+// always use the direct connection.
 type conn struct {
 	grpc.ClientConnInterface // the direct connection
 	to                       Target
@@ -48,7 +49,7 @@ func (l *links) connectStore(store proto.StoreID) (grpc.ClientConnInterface, err
 }
 
 // Invoke implements grpc.ClientConnInterface. It makes one attempt, directly or through a relay. An error code from a
-// relayed call means the same as from a direct call; in particular, the call may still have been executed.
+// relayed call means the same as from a direct call; in particular, the call may have been executed despite the error.
 func (c *conn) Invoke(
 	ctx context.Context, method string, args, reply any, opts ...grpc.CallOption,
 ) error {
@@ -119,6 +120,7 @@ func (s *relayServer) Forward(
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	ctx = metadata.AppendToOutgoingContext(ctx, onBehalfHeader, strconv.FormatUint(uint64(caller), 10))
+	// Raw has no fields, so a message's bytes pass through it unchanged, as unknown fields.
 	request, response := &internalpb.Raw{}, &internalpb.Raw{}
 	request.ProtoReflect().SetUnknown(req.Request)
 	if err := direct.Invoke(ctx, req.Method, request, response); err != nil {

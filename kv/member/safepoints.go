@@ -15,7 +15,7 @@ import (
 
 // safePoints are the safe points of all tenants at one timestamp.
 type safePoints struct {
-	usual proto.Timestamp // the safe point of all tenants without a heldTenant entry
+	usual proto.Timestamp // the safe point of all tenants that are not in held
 	held  []heldTenant    // in the order of the tenants' ids
 }
 
@@ -47,8 +47,8 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePo
 }
 
 // forRange returns the safe point for a range, which is the lowest safe point of the tenants in its span. One tenant's
-// barrier therefore also keeps the garbage of the other tenants in the range. If that happens, splitKey is a boundary
-// between tenants at which the caller should split the range. Otherwise splitKey is nil.
+// barrier therefore also delays garbage collection for the other tenants in the range. In that case the caller should
+// split the range at splitKey, which is the start or end of a held tenant's keys. Otherwise splitKey is nil.
 func (s safePoints) forRange(d *internalpb.Descriptor) (safe proto.Timestamp, splitKey []byte) {
 	safe = s.usual
 	var borders [][]byte

@@ -120,7 +120,7 @@ func (s SystemKV) Get(
 // Scan implements tenant.SystemKV.
 func (s SystemKV) Scan(ctx context.Context, prefix string) (items []tenant.Item, err error) {
 	start, end := []byte(prefix), []byte(prefix)
-	end = append(end[:len(end)-1:len(end)-1], end[len(end)-1]+1) // prefixes end with a slash
+	end[len(end)-1]++ // cannot overflow, because prefixes are ASCII
 	req := &vipkvpb.ScanRequest{Start: start, End: end}
 	for {
 		page, err := s.page(ctx, req)

@@ -41,8 +41,8 @@ func encodeCommand(cmd *mvcc.Command) (*internalpb.ExecuteRequest, error) {
 	}, nil
 }
 
-// decodeCommand decodes and validates a command from another node. A node with a newer version may send a command that
-// this one does not know.
+// decodeCommand decodes and validates a command from another node. It fails with Unimplemented if this node cannot
+// decode the command, as happens when the sender runs a newer version.
 func decodeCommand(req *internalpb.ExecuteRequest) (*mvcc.Command, error) {
 	message, err := decodeMessage(req.Type, req.Message)
 	if err != nil {
@@ -78,5 +78,5 @@ func decodeResponse(resp *internalpb.ExecuteResponse) (*mvcc.Response, error) {
 // lostResponseError is the error of a command whose response cannot be encoded or decoded. As after a lost connection,
 // the router does not know whether a write took effect.
 func lostResponseError(err error) error {
-	return status.Errorf(codes.Unavailable, "the response to a command is lost: %v", err)
+	return status.Errorf(codes.Unavailable, "cannot encode or decode a command's response: %v", err)
 }
