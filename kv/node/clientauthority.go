@@ -23,16 +23,18 @@ import (
 // clientAuthorityKey is the key of the ClientAuthorityRecord.
 const clientAuthorityKey = "client-authority"
 
-// authoritySwitchDelay is how long new credentials still name the old authority after a replacement. The delay gives
-// all nodes time to get a certificate from the new authority.
+// authoritySwitchDelay is how long after Replace new credentials still get the fingerprint of the old authority. A
+// client trusts the authority whose fingerprint is in its credential, so all nodes first need time to get a certificate
+// from the new authority.
 const authoritySwitchDelay = 2 * time.Minute
 
 // clientAuthority manages the certificate authority for the client port: it signs the certificates that nodes present
 // to clients. It implements gateway.Authorities.
 //
-// Initially this is the cluster's own authority, which also signs the member certificates that nodes present to each
-// other. Replace affects only the certificates for clients. Member certificates keep the original authority. That is
-// safe even if its key has leaked, because a node must also prove that it has a root key.
+// Initially the authority for clients is the cluster's own authority, which also signs the member certificates that
+// nodes present to each other. Replace affects only the certificates for clients. Member certificates keep the original
+// authority. That is safe even if the original authority's key has leaked, because a node must also prove that it has a
+// root key.
 type clientAuthority struct {
 	kv       tenant.SystemKV
 	registry *tenant.Registry
@@ -51,19 +53,19 @@ type activeCA struct {
 }
 
 // chain returns the certificates that a node sends after its own.
-func (s activeCA) chain() [][]byte { return append([][]byte{s.Certificate()}, s.crossChain...) }
+func (ca activeCA) chain() [][]byte { return append([][]byte{ca.Certificate()}, ca.crossChain...) }
 
 // fingerprints returns the fingerprints of the authority and of the previous one. old is "" if there is no previous
 // authority, or End has retired it.
-func (s activeCA) fingerprints() (fingerprint, old string, err error) {
-	current, err := x509.ParseCertificate(s.Certificate())
+func (ca activeCA) fingerprints() (fingerprint, old string, err error) {
+	current, err := x509.ParseCertificate(ca.Certificate())
 	if err != nil {
 		return "", "", err
 	}
-	if len(s.crossChain) == 0 {
+	if len(ca.crossChain) == 0 {
 		return credential.Fingerprint(current), "", nil
 	}
-	before, err := x509.ParseCertificate(s.crossChain[len(s.crossChain)-1])
+	before, err := x509.ParseCertificate(ca.crossChain[len(ca.crossChain)-1])
 	if err != nil {
 		return "", "", err
 	}
@@ -74,25 +76,25 @@ func (s activeCA) fingerprints() (fingerprint, old string, err error) {
 // tenant, or nil if the key does not exist.
 func loadActiveCA(
 	ctx context.Context, get func(context.Context, string) ([]byte, uint64, error),
-) (s activeCA, err error) {
+) (ca activeCA, err error) {
 	v, version, err := get(ctx, clientAuthorityKey)
 	if err != nil {
-		return s, err
+		return ca, err
 	}
 	if v == nil {
 		if v, _, err = get(ctx, placement.AuthorityKey); err != nil {
-			return s, err
+			return ca, err
 		}
-		s.Authority, err = member.OpenAuthority(v)
-		return s, err
+		ca.Authority, err = member.OpenAuthority(v)
+		return ca, err
 	}
 	rec := &internalpb.ClientAuthorityRecord{}
 	if err := gproto.Unmarshal(v, rec); err != nil {
-		return s, fmt.Errorf("decode the authority for clients: %w", err)
+		return ca, fmt.Errorf("decode the authority for clients: %w", err)
 	}
-	s = activeCA{crossChain: rec.Before, created: time.UnixMilli(rec.CreatedMs), version: version}
-	s.Authority, err = authority.Open(rec.Certificate, rec.Key)
-	return s, err
+	ca = activeCA{crossChain: rec.Before, created: time.UnixMilli(rec.CreatedMs), version: version}
+	ca.Authority, err = authority.Open(rec.Certificate, rec.Key)
+	return ca, err
 }
 
 // signServer signs a certificate for the client port of a node. It implements member.Config.SignServer.
@@ -119,14 +121,14 @@ func (a *clientAuthority) load(ctx context.Context) (activeCA, error) {
 	})
 }
 
-// fingerprint returns the authority's fingerprint for new credentials.
+// fingerprint returns the fingerprint to put into new credentials (see authoritySwitchDelay).
 func (a *clientAuthority) fingerprint(ctx context.Context) (string, error) {
-	s, err := a.load(ctx)
+	ca, err := a.load(ctx)
 	if err != nil {
 		return "", err
 	}
-	current, old, err := s.fingerprints()
-	if err == nil && old != "" && a.now().Sub(s.created) < authoritySwitchDelay {
+	current, old, err := ca.fingerprints()
+	if err == nil && old != "" && a.now().Sub(ca.created) < authoritySwitchDelay {
 		return old, nil
 	}
 	return current, err
@@ -134,34 +136,34 @@ func (a *clientAuthority) fingerprint(ctx context.Context) (string, error) {
 
 // signers returns the certificates that follow a node's own certificate in its chain (see serverCertificate.signers).
 func (a *clientAuthority) signers(ctx context.Context) ([][]byte, error) {
-	s, err := a.load(ctx)
+	ca, err := a.load(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s.chain(), nil
+	return ca.chain(), nil
 }
 
 // save writes the authority for clients. It fails if another call has replaced the record since it was read.
-func (a *clientAuthority) save(ctx context.Context, s activeCA) error {
-	key, err := s.Key()
+func (a *clientAuthority) save(ctx context.Context, ca activeCA) error {
+	key, err := ca.Key()
 	if err != nil {
 		return err
 	}
 	v, err := gproto.Marshal(&internalpb.ClientAuthorityRecord{
-		Certificate: s.Certificate(), Key: key, Before: s.crossChain,
-		CreatedMs: s.created.UnixMilli()})
+		Certificate: ca.Certificate(), Key: key, Before: ca.crossChain,
+		CreatedMs: ca.created.UnixMilli()})
 	if err != nil {
 		return fmt.Errorf("encode the authority for clients: %w", err)
 	}
-	return a.kv.Commit(ctx, []tenant.Condition{{Key: clientAuthorityKey, Version: s.version}},
+	return a.kv.Commit(ctx, []tenant.Condition{{Key: clientAuthorityKey, Version: ca.version}},
 		[]tenant.Mutation{{Key: clientAuthorityKey, Value: v}})
 }
 
 // describe returns the authority's description for administrators.
-func (a *clientAuthority) describe(ctx context.Context, s activeCA) (*vipkvpb.Authority, error) {
+func (a *clientAuthority) describe(ctx context.Context, ca activeCA) (*vipkvpb.Authority, error) {
 	out := &vipkvpb.Authority{}
 	var err error
-	out.Fingerprint, out.OldFingerprint, err = s.fingerprints()
+	out.Fingerprint, out.OldFingerprint, err = ca.fingerprints()
 	if err != nil || out.OldFingerprint == "" {
 		return out, err
 	}
@@ -172,11 +174,11 @@ func (a *clientAuthority) describe(ctx context.Context, s activeCA) (*vipkvpb.Au
 
 // Get implements gateway.Authorities.
 func (a *clientAuthority) Get(ctx context.Context) (*vipkvpb.Authority, error) {
-	s, err := a.load(ctx)
+	ca, err := a.load(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return a.describe(ctx, s)
+	return a.describe(ctx, ca)
 }
 
 // Replace implements gateway.Authorities.
@@ -204,17 +206,17 @@ func (a *clientAuthority) Replace(ctx context.Context) (*vipkvpb.Authority, erro
 	return a.describe(ctx, next)
 }
 
-// End implements gateway.Authorities.
+// End implements gateway.Authorities. It retires the previous authority, which completes a replacement.
 func (a *clientAuthority) End(ctx context.Context) (*vipkvpb.Authority, error) {
-	s, err := a.load(ctx)
+	ca, err := a.load(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if len(s.crossChain) > 0 {
-		s.crossChain = nil
-		if err := a.save(ctx, s); err != nil {
-			return nil, fmt.Errorf("end the old authority: %w", err)
+	if len(ca.crossChain) > 0 {
+		ca.crossChain = nil
+		if err := a.save(ctx, ca); err != nil {
+			return nil, fmt.Errorf("retire the old authority: %w", err)
 		}
 	}
-	return a.describe(ctx, s)
+	return a.describe(ctx, ca)
 }

@@ -15,7 +15,8 @@ import (
 
 // Config configures a node.
 type Config struct {
-	// DataDir is the store's directory. Keyfile must be outside of it.
+	// DataDir is the store's directory. Keyfile is the path of the file with the root keys, and must be outside
+	// DataDir.
 	DataDir string
 	Keyfile string
 	// Listen is the address for clients, ListenPeer for other nodes, ListenHTTP for metrics and health. Port 0 takes
@@ -27,9 +28,9 @@ type Config struct {
 	// Identity is the directory of the node's private key, outside of DataDir. Default: DataDir with the suffix
 	// ".identity".
 	Identity string
-	// Init makes a new cluster if the node belongs to none. Join and JoinToken let it join one: Join has peer
-	// addresses of some members, JoinToken is printed by `vipkv node join-token create`. Without any of these, a node
-	// that belongs to no cluster waits for an operator's instruction.
+	// Init, Join and JoinToken apply to a node that belongs to no cluster yet. Init makes it create a new cluster. Join
+	// and JoinToken make it join an existing one: Join lists peer addresses of some members, and JoinToken is the
+	// output of `vipkv node join-token create`. If none of them is set, the node waits for an operator's instruction.
 	Init      bool
 	Join      []string
 	JoinToken string
@@ -59,7 +60,7 @@ type Config struct {
 	Tunables
 }
 
-// Network connects a node to others. Tests use one in memory that they can partition.
+// Network connects a node to others. Tests use an in-memory network that they can partition.
 type Network interface {
 	// Listen listens on an address. Port 0 takes a free port.
 	Listen(addr string) (net.Listener, error)
@@ -76,7 +77,8 @@ type Tunables struct {
 	// SplitBytes is the size above which a range splits. Default 128 MiB.
 	SplitBytes uint64
 	// CacheBytes is the size of the engine's block cache. Default (0): an eighth of the memory that the process may
-	// use, at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it so that they share the memory.
+	// use, at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it explicitly, because each node's
+	// default assumes that it has all the memory.
 	CacheBytes int64
 	// DiskReserveBytes is the free disk space below which the store refuses new data. Default (0): see
 	// raftstore.DiskReserve.
@@ -89,8 +91,8 @@ type Tunables struct {
 	// 100 ms.
 	TickInterval time.Duration
 	// History is how long past versions stay readable, and so how long deleted data still takes space. It must be the
-	// same on all nodes. History also limits how long a write can be retried with its request id: for 2/3 of History,
-	// but at most 10 minutes. Default: 15 minutes.
+	// same on all nodes. History also limits how long a write can be retried with its request id. That limit is 2/3 of
+	// History, but at most 10 minutes. Default: 15 minutes.
 	History time.Duration
 	// RequestsMax bounds the client requests in progress on a node. More are refused. Default: 4,096.
 	RequestsMax int
@@ -110,21 +112,23 @@ type setting struct {
 }
 
 func settings() map[string]setting {
-	size := func(field func(*Tunables) *uint64, low uint64) func(*Tunables, string) error {
+	size := func(field func(*Tunables) *uint64, minimum uint64) func(*Tunables, string) error {
 		return func(t *Tunables, v string) error {
 			n, err := strconv.ParseUint(v, 10, 63)
-			if err != nil || n < low {
-				return fmt.Errorf("want a number of bytes, at least %d, have %q", low, v)
+			if err != nil || n < minimum {
+				return fmt.Errorf("want a number of bytes, at least %d, have %q", minimum, v)
 			}
 			*field(t) = n
 			return nil
 		}
 	}
-	span := func(field func(*Tunables) *time.Duration, low time.Duration) func(*Tunables, string) error {
+	duration := func(
+		field func(*Tunables) *time.Duration, minimum time.Duration,
+	) func(*Tunables, string) error {
 		return func(t *Tunables, v string) error {
 			d, err := time.ParseDuration(v)
-			if err != nil || d < low {
-				return fmt.Errorf("want a duration such as 500ms, at least %s, have %q", low, v)
+			if err != nil || d < minimum {
+				return fmt.Errorf("want a duration such as 500ms, at least %s, have %q", minimum, v)
 			}
 			*field(t) = d
 			return nil
@@ -135,23 +139,25 @@ func settings() map[string]setting {
 			size(func(t *Tunables) *uint64 { return &t.SplitBytes }, 64<<10)},
 		"disk-reserve-bytes": {"free disk space below which the node takes no new data",
 			size(func(t *Tunables) *uint64 { return &t.DiskReserveBytes }, 1)},
-		"cache-bytes": {"the engine's block cache", func(t *Tunables, v string) error {
+		"cache-bytes": {"size of the engine's block cache", func(t *Tunables, v string) error {
 			var n Tunables // scratch space: size needs a uint64 field, and CacheBytes is an int64
 			err := size(func(t *Tunables) *uint64 { return &t.SplitBytes }, 1<<20)(&n, v)
 			t.CacheBytes = int64(n.SplitBytes)
 			return err
 		}},
 		"lost-after": {"silence after which a store's replicas are replaced",
-			span(func(t *Tunables) *time.Duration { return &t.LostAfter }, time.Second)},
+			duration(func(t *Tunables) *time.Duration { return &t.LostAfter }, time.Second)},
 		"heartbeat-interval": {"how often a node reports to the placement driver",
-			span(func(t *Tunables) *time.Duration { return &t.HeartbeatInterval }, 50*time.Millisecond)},
+			duration(func(t *Tunables) *time.Duration { return &t.HeartbeatInterval },
+				50*time.Millisecond)},
 		"tick-interval": {"raft's tick; an election starts after 10 to 20 ticks without a leader",
-			span(func(t *Tunables) *time.Duration { return &t.TickInterval }, 10*time.Millisecond)},
-		"history": {"how long past versions stay; the same on all nodes",
-			span(func(t *Tunables) *time.Duration { return &t.History }, time.Second)},
+			duration(func(t *Tunables) *time.Duration { return &t.TickInterval },
+				10*time.Millisecond)},
+		"history": {"how long past versions stay readable; must be the same on all nodes",
+			duration(func(t *Tunables) *time.Duration { return &t.History }, time.Second)},
 		"requests-max": {"client requests a node works on at a time", func(t *Tunables, v string) error {
 			n, err := strconv.Atoi(v)
-			if err != nil || n < 2 { // a tenant gets at most half
+			if err != nil || n < 2 { // one tenant may use only half, which must be at least 1
 				return fmt.Errorf("want a number, at least 2, have %q", v)
 			}
 			t.RequestsMax = n
@@ -181,11 +187,11 @@ func SettingNames() (names []string) {
 	return names
 }
 
-// unreachableAfter returns how long a node may be silent before it counts as unreachable. It starts from the placement
-// driver's default, usual. It raises that to at least three heartbeat intervals, so that the normal gap between
-// heartbeats does not make a node unreachable. The result is at most LostAfter.
-func (t *Tunables) unreachableAfter(usual time.Duration) time.Duration {
-	return min(max(usual, 3*t.HeartbeatInterval), t.LostAfter)
+// unreachableAfter returns how long a node may be silent before it counts as unreachable. That is normally
+// driverDefault, the placement driver's default. It is raised to three heartbeat intervals if those are longer, so that
+// the normal gap between heartbeats does not make a node unreachable. The result is at most LostAfter.
+func (t *Tunables) unreachableAfter(driverDefault time.Duration) time.Duration {
+	return min(max(driverDefault, 3*t.HeartbeatInterval), t.LostAfter)
 }
 
 // Validate checks the config.

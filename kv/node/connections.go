@@ -50,7 +50,7 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	if conn := c.open[to]; conn != nil {
 		return conn, nil
 	}
-	if c.closed { // a handler may outlive its server, and would leak a connection
+	if c.closed { // a gRPC handler may still dial after close; its connection would never be closed
 		return nil, errClosed
 	}
 	options := []grpc.DialOption{
@@ -97,8 +97,8 @@ func (c *connections) close() {
 	clear(c.open)
 }
 
-// handshake connects to a node, performs only the handshake (see gate.probe and gate.checkIn), and closes the
-// connection.
+// handshake connects to a node, performs the handshake of package peering, and closes the connection without making a
+// call. It returns the identity of the other side. gate.probe and gate.checkIn use it.
 func (c *connections) handshake(
 	ctx context.Context, to member.Target, purpose internalpb.Purpose,
 ) (peering.Peer, error) {

@@ -7,10 +7,13 @@
 // Terms:
 //   - The data directory holds the store. The store's identity is its record of the cluster, node and store ids.
 //   - The identity directory holds the node's identity: its private key and member certificate (package identity).
-//   - An instruction (identity.Instruction) is an operator's request that the node create or join a cluster.
+//   - An operator is the person that runs the cluster. An instruction (identity.Instruction) is an operator's request
+//     to a node to create or join a cluster.
 //   - The keyfile holds the root keys, on which all encryption depends. To seal a value is to encrypt it.
-//   - A process is one run of a node. The gate decides which processes of other nodes this node talks to.
-//   - The system range holds the cluster's metadata. The authority is the cluster's certificate authority.
+//   - A process is one run of a node, identified by a random boot id. The gate decides which processes of other nodes
+//     this node talks to.
+//   - The system range holds the cluster's metadata, as keys of the system tenant. Its leader runs the placement driver
+//     and the timestamp oracle. The authority is the cluster's certificate authority.
 //
 // The life of a node (Run):
 //
@@ -30,14 +33,15 @@
 //	I2. Creating or joining a cluster ends with two writes: first the store's identity, then the node's identity. After
 //	    a crash before the first write, the node starts over. After a crash between the two, it only has to make the
 //	    second write.
-//	I3. The client port may be without TLS only on a loopback address. The private key of its certificate is stored
-//	    sealed.
-//	I4. A new cluster is made only on an operator's instruction, and only if the machine has no sign of an earlier
-//	    membership (situation.next).
+//	I3. The client port uses TLS, unless Config.Plaintext is set and the port is on a loopback address. The private key
+//	    of the port's certificate is stored sealed.
+//	I4. A new cluster is made only on an operator's instruction, and only if no file on the machine shows that the node
+//	    has belonged to a cluster before (situation.next).
 //	I5. For each store, the node exchanges messages only with the process that the gate has admitted.
 //	I6. When this node becomes leader of the system range, it switches to the active root key (onElected) before its
-//	    oracle returns any timestamp. Every write needs a timestamp, so a record that tenant.Resealer has rewritten is
-//	    never again sealed with an old root key.
+//	    oracle returns any timestamp. Every write needs a timestamp, so the new leader seals no write with an old root
+//	    key. Otherwise it could undo the work of tenant.Resealer, which re-encrypts the system tenant's records with the
+//	    active key.
 //
 // Goroutines: serve runs the components in an errgroup and waits for them. The listeners (see portListener) and the
 // HTTP server start before the group, and end when Run returns. No lock is held across a call or I/O.

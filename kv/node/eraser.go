@@ -6,9 +6,9 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 )
 
-// eraseAfter is how long a tenant's data stays after its deletion has begun. The delay must outlast the
-// tenant's last possible write. A node that is cut off from the system range accepts the tenant's calls for up
-// to tenant.DefaultGrace, and a call lasts at most requestTimeMax.
+// eraseAfter is how long a tenant's data stays after its deletion has begun. The delay must outlast the tenant's last
+// possible write. A node that is cut off from the system range does not learn of the deletion, and accepts the tenant's
+// calls for up to tenant.DefaultGrace. Each of these calls lasts at most requestTimeMax.
 const eraseAfter = tenant.DefaultGrace + requestTimeMax + eraseMargin
 
 // eraseMargin allows for calls that are slow to end after their deadline.

@@ -17,14 +17,15 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// probeTimeout is how long the gate waits for a store's previous process to answer before it admits a new process. A
-// process that takes longer counts as gone, and calls on its open connections are refused.
+// probeTimeout is how long the gate waits for a store's previous process to answer before it admits a new process. If
+// the previous process does not answer in time, it counts as stopped, and further calls on its open connections are
+// refused.
 const probeTimeout = time.Second
 
 // checkInTimeout bounds how long a starting node waits for the other members to admit or refuse it. The node must be
-// able to start without their answers, because all may be down after a power cut. This is safe: a member that would
-// have refused the node still refuses its connections later. The only cost is that the operator gets no clear message
-// at startup.
+// able to start without their answers, because all may be down after a power cut. Starting without an answer is safe: a
+// member that would have refused the node still refuses its connections later. The only cost is that the operator gets
+// no clear message at startup.
 const checkInTimeout = 500 * time.Millisecond
 
 // gate decides which processes this node talks to. For each store it admits one process. The process must belong to a
@@ -58,16 +59,17 @@ func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Pro
 		return err
 	}
 	g.mu.Lock()
-	known, met := g.mu.bootIDs[member.Store]
-	if !met {
+	admitted, seenBefore := g.mu.bootIDs[member.Store]
+	if !seenBefore {
 		g.mu.bootIDs[member.Store] = p.Boot
 	}
 	g.mu.Unlock()
-	if !met || known == p.Boot {
+	if !seenBefore || admitted == p.Boot {
 		return g.peers.Learn(member.Node, p.Node)
 	}
-	// A new process claims the store. Admit it only if the previous process no longer answers.
-	if found, err := g.probe(ctx, member); err == nil && found.Boot == known {
+	// Another process was admitted for this store before. Admit the new one only if the previous process no longer
+	// answers.
+	if found, err := g.probe(ctx, member); err == nil && found.Boot == admitted {
 		return peering.Refuse("another process with the identity of node %d still answers: two "+
 			"processes must not run with copies of one directory", member.Node)
 	}
@@ -90,8 +92,8 @@ func (g *gate) checkMember(member authority.Member, p peering.Process) error {
 			member.Node)
 	}
 	// state holds the boot id and generation that the member last reported in a heartbeat. A process writes both to its
-	// data directory before it reports them. So if p's directory has no record of that boot id, or has a lower
-	// generation for it, the directory is an old copy.
+	// data directory before it reports them. So the newest data directory contains both. If the directory of p lacks
+	// that boot id, or has a lower generation for it, the directory is an old copy (see generationEvery).
 	if len(state.GetBoot()) > 0 && !p.DescendsFrom(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
 			"another process has already reached generation %d", member.Node, p.Generation, state.Generation)
@@ -113,21 +115,21 @@ func (g *gate) probe(ctx context.Context, member authority.Member) (peering.Proc
 
 // checkIn asks the other members whether they admit this process. Both sides also learn each other's current addresses.
 // seeds are additional addresses of possible members. checkIn returns an error only if a member refuses. Members that
-// do not answer are ignored, since all nodes may be starting at the same time. A refusal is also ignored if it comes
-// from a removed member or carries an outdated certificate.
+// do not answer are ignored, since all nodes may be starting at the same time. A refusal is also ignored if the
+// refusing member was removed or has an outdated certificate.
 func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 	ctx, cancel := context.WithTimeout(ctx, checkInTimeout)
 	defer cancel()
-	places := g.peers.Others(g.self.Node)
+	targets := g.peers.Others(g.self.Node)
 	for _, addr := range seeds {
-		places = append(places, member.Target{Addr: addr})
+		targets = append(targets, member.Target{Addr: addr})
 	}
 	type answer struct {
 		by  authority.Member
 		err error
 	}
-	answers := make(chan answer, len(places))
-	for _, to := range places {
+	answers := make(chan answer, len(targets))
+	for _, to := range targets {
 		go func() { // ends with ctx
 			other, err := g.conns.handshake(ctx, to, internalpb.Purpose_CHECK_IN)
 			if err == nil {
@@ -137,7 +139,7 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 		}()
 	}
 	var refusal error
-	for range places {
+	for range targets {
 		var refused *peering.RefusedError
 		a := <-answers
 		state := g.peers.State(a.by.Node)
@@ -168,6 +170,7 @@ func (g *gate) checkCaller(ctx context.Context) error {
 	return nil
 }
 
+// unary is the gRPC interceptor that applies checkCaller to unary calls.
 func (g *gate) unary(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
 ) (any, error) {
@@ -177,6 +180,7 @@ func (g *gate) unary(
 	return h(ctx, req)
 }
 
+// stream is the gRPC interceptor that applies checkCaller to each message of a stream.
 func (g *gate) stream(
 	srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler,
 ) error {

@@ -19,16 +19,16 @@ import (
 // than this interval, the two counters differ, which reveals the replacement.
 const generationEvery = 10 * time.Second
 
-// Names of the store's local records that hold the generation and the processes that have run on the data directory
-// (see peering.Process).
+// Names of the store's local records that reveal an old copy of the data directory (see peering.Process).
 const (
-	generationRecord = "generation"
-	historyRecord    = "history"
-	reportedRecord   = "reported" // boot id of the newest process that may have sent a heartbeat
+	generationRecord = "generation" // the current generation
+	historyRecord    = "history"    // the processes that have run on the data directory
+	reportedRecord   = "reported"   // boot id of the newest process that may have sent a heartbeat
 )
 
-// ErrOldCopy means that the data directory is an old copy: this node has run on a newer one. The copy lacks log entries
-// that the node has acknowledged since, and Raft is unsafe if a node loses acknowledged entries.
+// ErrOldCopy means that the data directory is an old copy: this node has already run on a newer state of the directory.
+// The copy lacks log entries that the node has acknowledged since, and Raft is unsafe if a node loses acknowledged
+// entries.
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // beginGeneration adds this process to the history of the data directory and raises the generation, before the
@@ -44,10 +44,11 @@ func (n *Node) beginGeneration() error {
 	if err := n.engine.Commit(&b, true); err != nil {
 		return fmt.Errorf("write the store's history: %w", err)
 	}
-	return n.nextGeneration()
+	return n.raiseGeneration()
 }
 
-// nextProcess describes the process that starts on a store now, as other nodes will see it.
+// nextProcess returns the description that other nodes would get of a process with the given boot id, if that process
+// started on the store now. It writes nothing.
 func nextProcess(e engine.Engine, boot [16]byte) (p peering.Process, err error) {
 	history, err := e.Get(keys.Store(historyRecord))
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
@@ -66,8 +67,8 @@ func nextProcess(e engine.Engine, boot [16]byte) (p peering.Process, err error) 
 	return p, nil
 }
 
-// beginReports records durably that this process is about to send heartbeats. Other nodes may then remember it, so it
-// must stay in the data directory's history (see peering.AddToHistory).
+// beginReports records durably that this process is about to send heartbeats. Other nodes may then remember the
+// process, so it must stay in the data directory's history (see peering.AddToHistory).
 func (n *Node) beginReports() error {
 	var b storage.Batch
 	b.Set(keys.Store(reportedRecord), n.bootID[:])
@@ -77,33 +78,34 @@ func (n *Node) beginReports() error {
 	return nil
 }
 
-// nextGeneration raises the generation, first in the data directory and then in the identity directory. So the identity
-// directory's number is greater only if the data directory was replaced by an older copy.
-func (n *Node) nextGeneration() error {
-	here, err := readNumber(n.engine, generationRecord)
+// raiseGeneration raises the generation, first in the data directory and then in the identity directory. With this
+// order, even a crash cannot leave the identity directory with the higher generation. If its generation is higher, the
+// data directory was replaced by an older copy, and raiseGeneration returns ErrOldCopy.
+func (n *Node) raiseGeneration() error {
+	inData, err := readNumber(n.engine, generationRecord)
 	if err != nil {
 		return err
 	}
-	newest, err := n.identityDir.Generation()
+	inIdentity, err := n.identityDir.Generation()
 	if err != nil {
 		return err
 	}
-	if here < newest {
+	if inData < inIdentity {
 		return fmt.Errorf("%w: its generation is %d, this node has run on generation %d: use the newer "+
 			"directory, or empty this one and the identity directory %s and let the node join anew",
-			ErrOldCopy, here, newest, n.identityDir)
+			ErrOldCopy, inData, inIdentity, n.identityDir)
 	}
-	if err := writeNumber(n.engine, generationRecord, here+1); err != nil {
+	if err := writeNumber(n.engine, generationRecord, inData+1); err != nil {
 		return err
 	}
-	n.generation.Store(here + 1)
-	return n.identityDir.SetGeneration(here + 1)
+	n.generation.Store(inData + 1)
+	return n.identityDir.SetGeneration(inData + 1)
 }
 
-// raiseGenerations raises the generation regularly while the node runs.
-func (n *Node) raiseGenerations(ctx context.Context) error {
+// raiseGenerationLoop calls raiseGeneration periodically until ctx ends.
+func (n *Node) raiseGenerationLoop(ctx context.Context) error {
 	for w := (wait.Real{}); w.Sleep(ctx, generationEvery) == nil; {
-		err := n.nextGeneration()
+		err := n.raiseGeneration()
 		switch {
 		case errors.Is(err, ErrOldCopy):
 			return err // another process has run with this node's key

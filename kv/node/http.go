@@ -38,16 +38,16 @@ func writeHealth(w http.ResponseWriter, err error) {
 	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
 }
 
-// httpConnectionsMax bounds the connections to the HTTP port: each takes a file descriptor, and the store needs
-// descriptors too. HTTP connections never authenticate, so at the limit a new connection always evicts an old one (see
-// portListener.admit).
+// httpConnectionsMax bounds the connections to the HTTP port: each takes a file descriptor, and enough descriptors must
+// remain for the store. A portListener evicts only unauthenticated connections. HTTP connections never authenticate, so
+// at the limit a new one always evicts an old one (see portListener.admit).
 const httpConnectionsMax = 128
 
 // startHTTP serves metrics and health even before the node is a member, so that operators can see why the node is
 // waiting. The returned function stops the server.
 func (n *Node) startHTTP() (stop func()) {
 	s := httpServer(n.reg, n.ready)
-	l := newPortListener(n.httpL, httpConnectionsMax)
+	l := newPortListener(n.httpListener, httpConnectionsMax)
 	l.open()
 	ended := make(chan struct{})
 	go func() { // ends when stop closes the server

@@ -22,11 +22,11 @@ func checkKeyfile(e engine.Engine, k *encryption.Keyfile) error {
 	if err != nil {
 		return fmt.Errorf("read the root key's fingerprint: %w", err)
 	}
-	return needRootKey(k, string(got))
+	return requireRootKey(k, string(got))
 }
 
-// needRootKey returns ErrWrongKeyfile if the keyfile lacks the root key with this fingerprint.
-func needRootKey(k *encryption.Keyfile, fingerprint string) error {
+// requireRootKey returns ErrWrongKeyfile if the keyfile lacks the root key with this fingerprint.
+func requireRootKey(k *encryption.Keyfile, fingerprint string) error {
 	if k.Has(fingerprint) {
 		return nil
 	}
@@ -38,8 +38,8 @@ func needRootKey(k *encryption.Keyfile, fingerprint string) error {
 		ErrWrongKeyfile, fingerprint, strings.Join(has, ", "))
 }
 
-// writeRootKey stores the fingerprint of the active root key.
-func writeRootKey(e engine.Engine, fingerprint string) error {
+// writeRootKeyFingerprint stores the fingerprint of the active root key.
+func writeRootKeyFingerprint(e engine.Engine, fingerprint string) error {
 	var b storage.Batch
 	b.Set(keys.Store("keyfile"), []byte(fingerprint))
 	if err := e.Commit(&b, true); err != nil {
@@ -50,7 +50,7 @@ func writeRootKey(e engine.Engine, fingerprint string) error {
 
 // writeIdentity writes the member's ids to the store, together with the fingerprint of the active root key.
 func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member) error {
-	if err := writeRootKey(e, k.Active().Fingerprint); err != nil {
+	if err := writeRootKeyFingerprint(e, k.Active().Fingerprint); err != nil {
 		return err
 	}
 	return engine.WriteIdentity(e,
@@ -60,8 +60,8 @@ func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member) e
 // bootRecord names the local record that counts how often the store has been started.
 const bootRecord = "boot"
 
-// nextBoot durably increments the store's count of starts, and returns the new count.
-func nextBoot(e engine.Engine) (uint64, error) {
+// incrementBootCount durably increments the store's count of starts, and returns the new count.
+func incrementBootCount(e engine.Engine) (uint64, error) {
 	boot, err := readNumber(e, bootRecord)
 	if err != nil {
 		return 0, err

@@ -28,13 +28,14 @@ type portListener struct {
 	mu struct {
 		sync.Mutex
 		count     int                    // open connections, including anonymous ones
-		anonymous map[string][]*portConn // unauthenticated, by remote address, oldest first
+		anonymous map[string][]*portConn // anonymous connections by remote address, oldest first
 	}
 
 	once   sync.Once
-	closed chan struct{}
+	closed chan struct{} // closed by Close
 }
 
+// accepted is the result of one call of the wrapped listener's Accept.
 type accepted struct {
 	conn net.Conn
 	err  error
@@ -51,12 +52,14 @@ func newPortListener(l net.Listener, limit int) *portListener {
 	return p
 }
 
-// setGreeter sets the function that gets all connections until open is called. It must not block for long.
+// setGreeter sets the function that gets all connections until open is called. That function must not block for long.
 func (p *portListener) setGreeter(greet func(net.Conn)) { p.greet.Store(&greet) }
 
 // open passes connections to the server from now on.
 func (p *portListener) open() { p.greet.Store(nil) }
 
+// run accepts connections and passes each to the greeter or to Accept. It ends when the listener is closed or fails
+// permanently.
 func (p *portListener) run() {
 	for {
 		c, err := p.Listener.Accept()
@@ -89,7 +92,7 @@ func (p *portListener) run() {
 // does not lock out callers from other addresses. If no connection is anonymous, admit closes the new connection and
 // returns nil.
 func (p *portListener) admit(c net.Conn) net.Conn {
-	n := &portConn{Conn: c, listener: p, address: admission.AddressOf(c.RemoteAddr())}
+	conn := &portConn{Conn: c, listener: p, address: admission.AddressOf(c.RemoteAddr())}
 	p.mu.Lock()
 	var victim *portConn
 	if p.mu.count >= p.limit {
@@ -100,15 +103,15 @@ func (p *portListener) admit(c net.Conn) net.Conn {
 		}
 	}
 	p.mu.count++
-	p.mu.anonymous[n.address] = append(p.mu.anonymous[n.address], n)
+	p.mu.anonymous[conn.address] = append(p.mu.anonymous[conn.address], conn)
 	p.mu.Unlock()
 	if victim != nil {
 		_ = victim.Close() // best effort
 	}
-	return n
+	return conn
 }
 
-// evictionVictimLocked returns the unauthenticated connection that admit should evict, or nil if there is none.
+// evictionVictimLocked returns the anonymous connection that admit should evict, or nil if there is none.
 func (p *portListener) evictionVictimLocked() *portConn {
 	var most []*portConn
 	for _, conns := range p.mu.anonymous {
@@ -161,7 +164,7 @@ func (c *portConn) Close() error {
 func connectionsMax() int {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
-		return 256
+		return 256 // a quarter of the common limit of 1024
 	}
 	return int(min(files.Cur/4, 1<<20))
 }

@@ -37,9 +37,9 @@ type situation struct {
 	member      *peering.Identity // the node's identity; nil if it is not a member
 	pending     *peering.Identity // the identity of a node that is joining; nil: none
 	instruction identity.Instruction
-	// credentialFile is the path of the admin credential's file, or "" if the file does not exist. If the file exists,
-	// this machine has made a cluster before. The field is set only if the identity directory holds no instruction, so
-	// it blocks only Config.Init.
+	// credentialFile is Config.AdminCredentialOut if that file exists, and otherwise "". The file shows that this
+	// machine has created a cluster before, so Config.Init is then refused. An explicit instruction in the identity
+	// directory is still obeyed: if there is one, this field is left empty.
 	credentialFile string
 }
 
@@ -51,7 +51,7 @@ const (
 	ready               // nothing to do: the node is a member
 	confirm             // call identity.Dir.Confirm to complete an interrupted create or join
 	create              // make a new cluster
-	join                // ask a cluster for an identity
+	join                // ask a cluster to admit this node as a new member
 	renew               // the node has its data but lost its key: ask for a new certificate
 )
 
@@ -72,8 +72,7 @@ func (s situation) next() (next step, reason string) {
 		return join, ""
 	case s.store == nil:
 		return idle, "the data directory is empty: make a new cluster with `vipkv cluster init`, or " +
-			"join one with " +
-			"`vipkv node join`"
+			"join one with `vipkv node join`"
 	case s.member != nil && belongs(s.store, s.member):
 		if t, err := peering.ParseToken(s.instruction.Token); err == nil &&
 			t.Fingerprint != credential.Fingerprint(s.member.Authority) {
@@ -106,11 +105,11 @@ func belongs(store *engine.Identity, id *peering.Identity) bool {
 // readSituation returns the current situation. It opens the store if there is one, and changes nothing.
 func (n *Node) readSituation() (s situation, err error) {
 	if n.engine == nil {
-		there, err := engine.IsStore(n.cfg.FS, n.cfg.DataDir)
+		exists, err := engine.IsStore(n.cfg.FS, n.cfg.DataDir)
 		if err != nil {
 			return s, err
 		}
-		if there {
+		if exists {
 			if err := n.openEngine(); err != nil {
 				return s, err
 			}
@@ -149,13 +148,13 @@ func (n *Node) readSituation() (s situation, err error) {
 // becomeMember returns when the node is a member of a cluster. It makes or joins a cluster if necessary, and waits for
 // an operator as long as it takes.
 func (n *Node) becomeMember(ctx context.Context) error {
-	pause := retryMin
+	backoff := retryMin
 	for {
 		s, err := n.readSituation()
 		if err != nil {
 			return err
 		}
-		next, why := s.next()
+		next, waitReason := s.next()
 		switch next {
 		case ready:
 			n.id = s.member
@@ -171,21 +170,21 @@ func (n *Node) becomeMember(ctx context.Context) error {
 			err = n.join(ctx, s)
 			var refused *peering.RefusedError
 			if errors.As(err, &refused) || errors.Is(err, errNoAnswer) {
-				why, err = err.Error(), nil
+				waitReason, err = err.Error(), nil
 			}
 		}
 		if err != nil {
 			return err
 		}
-		if why == "" {
+		if waitReason == "" {
 			continue
 		}
-		n.setWaitReason(why)
-		d := idlePollInterval
+		n.setWaitReason(waitReason)
+		sleep := idlePollInterval
 		if next != idle {
-			d, pause = pause, min(2*pause, retryMax)
+			sleep, backoff = backoff, min(2*backoff, retryMax)
 		}
-		if err := (wait.Real{}).Sleep(ctx, d); err != nil {
+		if err := (wait.Real{}).Sleep(ctx, sleep); err != nil {
 			return err
 		}
 	}
@@ -263,7 +262,7 @@ func (n *Node) join(ctx context.Context, s situation) error {
 	return n.saveMembership(s, resp)
 }
 
-// joinAny sends the request to one address after the other until a node accepts it.
+// joinAny connects to one address after the other and calls join on the connection, until a call succeeds.
 func (n *Node) joinAny(
 	ctx context.Context, addrs []string,
 	join func(context.Context, net.Conn) (*internalpb.JoinResponse, error),
@@ -283,7 +282,7 @@ func (n *Node) joinAny(
 			return resp, nil
 		}
 		failed = append(failed, fmt.Sprintf("%s: %v", addr, err))
-		errors.As(err, &refused)
+		errors.As(err, &refused) // remember the latest refusal, if any
 	}
 	if refused != nil {
 		return nil, fmt.Errorf("the cluster does not let this node in: %w", refused)
@@ -306,7 +305,7 @@ func (n *Node) saveMembership(s situation, resp *internalpb.JoinResponse) error 
 		return err
 	}
 	if s.store == nil {
-		if err := member.ClearRanges(n.engine); err != nil { // left by an interrupted createCluster
+		if err := member.ClearRanges(n.engine); err != nil { // createCluster may have left ranges
 			return err
 		}
 	}
@@ -324,15 +323,16 @@ func (n *Node) saveMembership(s situation, resp *internalpb.JoinResponse) error 
 	return n.identityDir.Confirm()
 }
 
-// JoinToken makes a join token from a member's identity directory and the keyfile, without contacting any node.
-func JoinToken(keyfile string, home identity.Dir, t peering.Token) (string, error) {
+// JoinToken signs t and returns it as a join token. It needs only the keyfile and a member's identity directory, and
+// contacts no node.
+func JoinToken(keyfile string, identityDir identity.Dir, t peering.Token) (string, error) {
 	k, err := encryption.LoadKeyfile(keyfile)
 	if err != nil {
 		return "", err
 	}
-	id, err := home.Member()
+	id, err := identityDir.Member()
 	if err == nil && id == nil {
-		err = fmt.Errorf("%s does not hold the identity of a cluster member", home)
+		err = fmt.Errorf("%s does not hold the identity of a cluster member", identityDir)
 	}
 	if err != nil {
 		return "", err
@@ -341,9 +341,13 @@ func JoinToken(keyfile string, home identity.Dir, t peering.Token) (string, erro
 	return t.Sign(tokenSecrets(k, id.Member.Cluster)[0]), nil
 }
 
-func (n *Node) joinToken(of proto.NodeID, valid time.Duration) (token string, expires time.Time) {
-	t := peering.Token{Fingerprint: credential.Fingerprint(n.id.Authority), Node: of,
-		Expires: n.clusterTime().Add(valid)}
+// joinToken returns a join token that expires after lifetime. forNode is the member that may use the token to replace
+// its lost key, or 0 if the token is for a new node.
+func (n *Node) joinToken(
+	forNode proto.NodeID, lifetime time.Duration,
+) (token string, expires time.Time) {
+	t := peering.Token{Fingerprint: credential.Fingerprint(n.id.Authority), Node: forNode,
+		Expires: n.clusterTime().Add(lifetime)}
 	return t.Sign(tokenSecrets(n.keyfile, n.id.Member.Cluster)[0]), t.Expires
 }
 
@@ -371,9 +375,8 @@ func (n *Node) handleJoin(
 		return nil, err
 	}
 	if t.Node != proto.NodeID(req.GetNode().GetNodeId()) {
-		return nil, fmt.Errorf("the join token is for %s, the node that wants to join is %s",
-			describeNode(t.Node),
-			describeNode(proto.NodeID(req.GetNode().GetNodeId())))
+		return nil, fmt.Errorf("the join token is for %s, but the request to join is from %s",
+			describeNode(t.Node), describeNode(proto.NodeID(req.GetNode().GetNodeId())))
 	}
 	if len(req.PublicKey) == 0 {
 		return nil, errors.New("a public key is needed to join")

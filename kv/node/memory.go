@@ -23,7 +23,7 @@ func defaultCacheBytes(memory uint64) int64 {
 }
 
 // memoryBytes returns the memory that this process may use: the machine's, or its control group's limit if that is
-// lower. It returns 0 if the system does not report it.
+// lower. It returns 0 if the system reports neither. read reads a file, as os.ReadFile does.
 func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 	memory := uint64(0)
 	if text, err := read("/proc/meminfo"); err == nil {

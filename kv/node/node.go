@@ -37,8 +37,8 @@ import (
 )
 
 const (
-	// peerStreamsMax bounds the calls in progress from one other node. They include the commands of that node's
-	// clients for ranges that this node leads.
+	// peerStreamsMax bounds the calls in progress from one other node. These calls include the client commands that the
+	// other node forwards to the ranges that this node leads.
 	peerStreamsMax   = 8192
 	handshakeTimeout = 10 * time.Second
 	// handOverTimeout bounds how long a stopping node spends transferring the leadership of its ranges. drainTimeout
@@ -57,20 +57,21 @@ type Node struct {
 	log *slog.Logger
 	reg *prometheus.Registry
 
-	clientL, peerL, httpL net.Listener
-	clientPort, peerPort  *portListener
-	keyfile               *encryption.Keyfile
-	system                *encryption.Domain // seals the system tenant's records
-	engine                engine.Engine      // see openEngine
-	fatal                 chan error         // capacity 1: the first error that ends the node
+	clientListener, peerListener, httpListener net.Listener
 
-	identityDir identity.Dir // the identity directory
-	serving     atomic.Bool
+	clientPort, peerPort *portListener // wrap clientListener and peerListener
+	keyfile              *encryption.Keyfile
+	system               *encryption.Domain // seals the system tenant's records
+	engine               engine.Engine      // see openEngine
+	fatal                chan error         // capacity 1: the first error that ends the node
+
+	identityDir identity.Dir
+	serving     atomic.Bool            // true once serve has started the servers
 	waitReason  atomic.Pointer[string] // why the node is waiting, or nil
 	id          *peering.Identity      // set by becomeMember
 	bootID      [16]byte               // random id of this process
 	bootCount   uint64                 // number of the store's starts, including this one
-	generation  atomic.Uint64          // of the data directory
+	generation  atomic.Uint64          // the data directory's generation; see generationEvery
 	history     string                 // see peering.Process.History
 	gate        *gate
 
@@ -138,12 +139,13 @@ func (n *Node) open() (err error) {
 		}
 		return l
 	}
-	n.clientL, n.peerL, n.httpL = listen(n.cfg.Listen), listen(n.cfg.ListenPeer), listen(n.cfg.ListenHTTP)
+	n.clientListener, n.peerListener = listen(n.cfg.Listen), listen(n.cfg.ListenPeer)
+	n.httpListener = listen(n.cfg.ListenHTTP)
 	if err != nil {
 		return err
 	}
-	n.clientPort = newPortListener(n.clientL, connectionsMax())
-	n.peerPort = newPortListener(n.peerL, connectionsMax())
+	n.clientPort = newPortListener(n.clientListener, connectionsMax())
+	n.peerPort = newPortListener(n.peerListener, connectionsMax())
 	if err := encryption.CheckSecretPlace("keyfile", n.cfg.Keyfile, n.cfg.DataDir); err != nil {
 		return err
 	}
@@ -190,7 +192,8 @@ func (n *Node) awaitFatal(ctx context.Context) error {
 	}
 }
 
-// unlessFatal runs step. A fatal error cancels the step, and is returned in place of its result.
+// unlessFatal runs step and returns its error. If fail is called meanwhile, unlessFatal cancels the step and returns
+// the error that was passed to fail.
 func (n *Node) unlessFatal(ctx context.Context, step func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher errgroup.Group
@@ -205,9 +208,9 @@ func (n *Node) unlessFatal(ctx context.Context, step func(context.Context) error
 
 // self describes this node for other nodes.
 func (n *Node) self() *internalpb.NodeInfo {
-	info := &internalpb.NodeInfo{ClientAddress: advertised(n.cfg.Advertise, n.clientL),
-		PeerAddress: advertised(n.cfg.AdvertisePeer, n.peerL),
-		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.httpL),
+	info := &internalpb.NodeInfo{ClientAddress: advertised(n.cfg.Advertise, n.clientListener),
+		PeerAddress: advertised(n.cfg.AdvertisePeer, n.peerListener),
+		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.httpListener),
 		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.bootCount}
 	if n.id != nil {
 		info.NodeId = uint64(n.id.Member.Node)
@@ -244,7 +247,7 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	if err := n.beginGeneration(); err != nil {
 		return err
 	}
-	if n.bootCount, err = nextBoot(n.engine); err != nil {
+	if n.bootCount, err = incrementBootCount(n.engine); err != nil {
 		return err
 	}
 	n.conns = newConnections(n.cfg.Net)
@@ -276,7 +279,7 @@ func (n *Node) checkIn(ctx context.Context) error {
 	}
 }
 
-// assemble creates the parts and connects them. It starts nothing.
+// assemble creates the components and connects them. It starts nothing.
 func (n *Node) assemble() (err error) {
 	tc := transport.DefaultConfig()
 	tc.Dial = n.member.Dial
@@ -367,10 +370,10 @@ func (n *Node) checkTenant(ctx context.Context, t proto.TenantID) error {
 // serve runs all components until stopCtx is cancelled or one of them fails. After a cancellation, they keep
 // running while the node transfers the leadership of its ranges and completes its requests.
 func (n *Node) serve(stopCtx context.Context) error {
-	clientS, peerS, healthS := n.servers()
-	live, end := context.WithCancel(context.WithoutCancel(stopCtx))
-	defer end()
-	g, ctx := errgroup.WithContext(live)
+	clientServer, peerServer, healthServer := n.servers()
+	runCtx, stopComponents := context.WithCancel(context.WithoutCancel(stopCtx))
+	defer stopComponents()
+	g, ctx := errgroup.WithContext(runCtx)
 	run := func(f func(context.Context) error) {
 		g.Go(func() error {
 			if err := f(ctx); err != nil && ctx.Err() == nil {
@@ -389,42 +392,45 @@ func (n *Node) serve(stopCtx context.Context) error {
 		run(loop)
 	}
 	run(n.writeAdminCredential)
-	run(n.raiseGenerations)
+	run(n.raiseGenerationLoop)
 	run(n.enforceRetention)
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
-	g.Go(func() error { return clientS.Serve(n.admission.Listen(n.clientPort)) })
-	g.Go(func() error { return peerS.Serve(n.peerPort) })
+	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
+	g.Go(func() error { return peerServer.Serve(n.peerPort) })
 	n.clientPort.open()
 	n.peerPort.open()
 	n.serving.Store(true)
 	g.Go(func() error { return n.awaitFatal(ctx) })
-	g.Go(func() error {
+	g.Go(func() error { // shuts the node down
 		defer n.peerPipes.Drain()
-		defer peerS.Stop()
-		defer end()
+		defer peerServer.Stop()
+		defer stopComponents()
 		select {
 		case <-stopCtx.Done():
 		case <-ctx.Done():
 		}
-		healthS.Shutdown()
+		healthServer.Shutdown()
 		n.retire(ctx)
 		n.services.Drain()
-		stopServer(clientS)
+		stopServer(clientServer)
 		n.handOver(ctx) // this node may have become a leader again meanwhile
 		return nil
 	})
-	n.log.Info("node serves", "node", uint64(n.id.Member.Node), "client", n.clientL.Addr().String(),
-		"peer", n.peerL.Addr().String(), "http", n.httpL.Addr().String())
+	addrs := Addresses{n.clientListener.Addr().String(), n.peerListener.Addr().String(),
+		n.httpListener.Addr().String()}
+	n.log.Info("node serves", "node", uint64(n.id.Member.Node), "client", addrs.Client,
+		"peer", addrs.Peer, "http", addrs.HTTP)
 	if n.cfg.Ready != nil {
-		n.cfg.Ready(Addresses{n.clientL.Addr().String(), n.peerL.Addr().String(), n.httpL.Addr().String()})
+		n.cfg.Ready(addrs)
 	}
 	return g.Wait()
 }
 
 // writeAdminCredential makes an admin credential if its file does not exist: in a new cluster, or after the file was
-// lost. This grants no new access: starting a node requires the keyfile, which already decrypts all data.
+// lost. Creating a credential this way grants no new access: starting a node requires the keyfile, which already
+// decrypts all data.
 func (n *Node) writeAdminCredential(ctx context.Context) error {
 	path := n.cfg.AdminCredentialOut
 	instruction, err := n.identityDir.Instruction()
@@ -459,14 +465,14 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 
 // close frees the node's resources. It closes the listeners first, and the engine after everything that uses it.
 func (n *Node) close() {
-	for _, l := range []net.Listener{n.clientL, n.peerL, n.httpL} {
+	for _, l := range []net.Listener{n.clientListener, n.peerListener, n.httpListener} {
 		if l != nil {
 			_ = l.Close() // fails if its server has closed it
 		}
 	}
-	for _, d := range []*portListener{n.clientPort, n.peerPort} {
-		if d != nil {
-			_ = d.Close()
+	for _, port := range []*portListener{n.clientPort, n.peerPort} {
+		if port != nil {
+			_ = port.Close()
 		}
 	}
 	if n.member != nil {
@@ -480,7 +486,7 @@ func (n *Node) close() {
 	}
 	if n.engine != nil {
 		if err := n.engine.Close(); err != nil {
-			n.log.Error("close the store", "error", err)
+			n.log.Error("cannot close the store", "error", err)
 		}
 	}
 	if n.system != nil {

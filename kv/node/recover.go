@@ -13,9 +13,9 @@ import (
 )
 
 // recoverCommands recovers from a panic in a command that another node sent. It logs the stack and returns an internal
-// error. Package admission does the same for commands that come directly from clients. All other calls between nodes
-// change the state of Raft or of the placement driver. A panic in one of these ends the process, since the state can no
-// longer be trusted.
+// error. Package admission does the same for commands that come directly from clients. A panic in any other call
+// between nodes ends the process. Such calls may change the state of Raft or of the placement driver, and that state
+// cannot be trusted after a panic.
 func recoverCommands(log *slog.Logger) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler,

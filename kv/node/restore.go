@@ -58,8 +58,8 @@ const restoringRecord = "restoring"
 // authority, the credentials and the tenants' data are kept. Each node gets a new identity directory beside its data
 // directory.
 //
-// Before it changes anything, Restore checks the copies. It fails if they lack a quorum of some range, or if their
-// address books show that a node kept running after its copy was made. Another call with the same copies completes an
+// Before it changes anything, Restore checks the copies. It fails if they lack a quorum of some range, or if a node
+// kept running after its copy was made (see checkNoStaleCopy). Another call with the same copies completes an
 // interrupted restoration.
 func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 	k, err := encryption.LoadKeyfile(keyfile)
@@ -115,8 +115,8 @@ func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 
 func openCopy(c Copy, k *encryption.Keyfile) (*openedCopy, error) {
 	fs := engine.DefaultFS()
-	there, err := engine.IsStore(fs, c.DataDir)
-	if err == nil && !there {
+	exists, err := engine.IsStore(fs, c.DataDir)
+	if err == nil && !exists {
 		err = errors.New("this is not the data directory of a node")
 	}
 	if err == nil {
@@ -174,9 +174,9 @@ func checkNotRestoring(e engine.Engine) error {
 		"restore the same copies again")
 }
 
-// alreadyRestored returns the nodes of the new cluster if a restoration was interrupted in its last step,
-// unmarkRestoring. Otherwise it returns nil. In the first case only unmarkRestoring may be repeated, because nodes may
-// already have run on the stores that are no longer marked.
+// alreadyRestored detects a restoration that was interrupted in its last step, unmarkRestoring. It returns the nodes of
+// the new cluster if it detects such a restoration, and otherwise nil. After such an interruption only unmarkRestoring
+// may be repeated, because nodes may already have run on the stores whose restoringRecord has been deleted.
 func alreadyRestored(stores []*openedCopy) (out []Restored, err error) {
 	var cluster [16]byte
 	marked := 0
@@ -193,34 +193,36 @@ func alreadyRestored(stores []*openedCopy) (out []Restored, err error) {
 		if err != nil || store.ClusterID != cluster {
 			return nil, err
 		}
-		home := identity.DirFor(o.DataDir)
-		id, err := home.Member()
+		identityDir := identity.DirFor(o.DataDir)
+		id, err := identityDir.Member()
 		if err != nil || id == nil || !belongs(&store, id) {
 			return nil, err
 		}
-		out = append(out, Restored{Copy: o.Copy, Identity: home, Member: id.Member})
+		out = append(out, Restored{Copy: o.Copy, Identity: identityDir, Member: id.Member})
 	}
 	return out, nil
 }
 
 // checkNoIdentity fails if the identity directory beside a copy already holds a member identity, because Restore would
-// overwrite that identity. It skips the copies that an interrupted restoration has marked.
+// overwrite that identity. It skips copies with a restoringRecord, since an interrupted restoration may have written
+// their identities.
 func checkNoIdentity(stores []*openedCopy) error {
 	for _, o := range stores {
 		if o.newClusterID != [16]byte{} {
 			continue
 		}
-		home := identity.DirFor(o.DataDir)
-		if id, err := home.Member(); err != nil || id != nil {
+		identityDir := identity.DirFor(o.DataDir)
+		if id, err := identityDir.Member(); err != nil || id != nil {
 			return errors.Join(err, fmt.Errorf("%s holds the identity of a node: restore a copy of the "+
-				"data directory alone, or remove the identity directory first", home))
+				"data directory alone, or remove the identity directory first", identityDir))
 		}
 	}
 	return nil
 }
 
 // checkNoStaleCopy checks that no node kept running after its data directory was copied. Such a copy would lack entries
-// that the node has acknowledged. The check compares each copy with the address books in the other copies.
+// that the node has acknowledged. The address book in each copy records the newest known process and generation of
+// every node. A copy is stale if it is older than such a record in another copy.
 func checkNoStaleCopy(stores []*openedCopy) error {
 	for _, o := range stores {
 		known, err := member.OpenPeers(o.store)
@@ -238,8 +240,8 @@ func checkNoStaleCopy(stores []*openedCopy) error {
 			}
 			if !p.DescendsFrom(state.Boot, state.Generation) {
 				return fmt.Errorf("%s is older than %s: node %d kept running after it was copied. "+
-					"Copies must be "+
-					"made while all nodes are stopped", other.DataDir, o.DataDir, other.id.NodeID)
+					"Copies must be made while all nodes are stopped",
+					other.DataDir, o.DataDir, other.id.NodeID)
 			}
 		}
 	}
@@ -286,14 +288,14 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
 			}
-			h := out[id]
-			if h == nil {
-				h = &foundRange{holders: map[proto.StoreID]bool{}}
-				out[id] = h
+			found := out[id]
+			if found == nil {
+				found = &foundRange{holders: map[proto.StoreID]bool{}}
+				out[id] = found
 			}
-			h.holders[o.id.StoreID] = true
-			if h.newest == nil || state.AppliedIndex > h.newest.AppliedIndex {
-				h.newest, h.newestCopy = state, o
+			found.holders[o.id.StoreID] = true
+			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
+				found.newest, found.newestCopy = state, o
 			}
 		}
 	}
@@ -303,46 +305,46 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 // checkComplete checks that the ranges cover all keys and that each range has a quorum.
 func (r ranges) checkComplete() error {
 	all := make([]*internalpb.Descriptor, 0, len(r))
-	for _, h := range r {
-		all = append(all, h.newest.Desc)
-		if !hasQuorum(h.newest.Desc, h.holders) {
+	for _, found := range r {
+		all = append(all, found.newest.Desc)
+		if !hasQuorum(found.newest.Desc, found.holders) {
 			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
 				"the copies that hold it are of stores %s",
-				h.newest.Desc.RangeId, storesOf(h.newest.Desc), formatIDs(h.holders))
+				found.newest.Desc.RangeId, storesOf(found.newest.Desc), formatIDs(found.holders))
 		}
 	}
 	slices.SortFunc(all, func(a, b *internalpb.Descriptor) int {
-		return bytes.Compare(a.Start,
-			b.Start)
+		return bytes.Compare(a.Start, b.Start)
 	})
-	var reached []byte // all keys below it are covered
+	var coveredUpTo []byte // all keys below it are covered
 	for i, d := range all {
-		if bytes.Compare(d.Start, reached) > 0 || i == 0 && len(d.Start) > 0 {
+		if bytes.Compare(d.Start, coveredUpTo) > 0 || i == 0 && len(d.Start) > 0 {
 			return fmt.Errorf("no copy holds the keys from %x to %x: copies of more nodes are needed",
-				reached, d.Start)
+				coveredUpTo, d.Start)
 		}
 		if len(d.End) == 0 {
 			return nil
 		}
-		if bytes.Compare(d.End, reached) > 0 {
-			reached = d.End
+		if bytes.Compare(d.End, coveredUpTo) > 0 {
+			coveredUpTo = d.End
 		}
 	}
-	return fmt.Errorf("no copy holds the keys from %x on: copies of more nodes are needed", reached)
+	return fmt.Errorf("no copy holds the keys from %x on: copies of more nodes are needed",
+		coveredUpTo)
 }
 
 // hasQuorum reports whether the given stores hold a majority of the range's voters. In a joint configuration, they must
 // hold a majority of both the old and the new voters.
-func hasQuorum(d *internalpb.Descriptor, there map[proto.StoreID]bool) bool {
+func hasQuorum(d *internalpb.Descriptor, stores map[proto.StoreID]bool) bool {
 	var voters, present [2]int // index 0: the old configuration; index 1: the new one
 	for _, rep := range d.Replicas {
-		for half, absent := range [2]internalpb.ReplicaRole{
+		for half, otherHalfOnly := range [2]internalpb.ReplicaRole{
 			internalpb.ReplicaRole_VOTER_INCOMING, internalpb.ReplicaRole_VOTER_OUTGOING} {
-			if rep.Role == internalpb.ReplicaRole_LEARNER || rep.Role == absent {
+			if rep.Role == internalpb.ReplicaRole_LEARNER || rep.Role == otherHalfOnly {
 				continue
 			}
 			voters[half]++
-			if there[proto.StoreID(rep.StoreId)] {
+			if stores[proto.StoreID(rep.StoreId)] {
 				present[half]++
 			}
 		}
@@ -371,13 +373,14 @@ func formatIDs(ids map[proto.StoreID]bool) string {
 func (r ranges) readRecords(
 	system *encryption.Domain, stores []*openedCopy,
 ) (*authority.Authority, error) {
-	h := r[proto.SystemRange]
+	found := r[proto.SystemRange]
 	get := func(key string, into gproto.Message) error {
-		res, err := member.EvaluateOffline(h.newestCopy.store, system, h.newest.Desc,
+		res, err := member.EvaluateOffline(found.newestCopy.store, system, found.newest.Desc,
 			&vipkvpb.GetRequest{Key: []byte(key)})
 		if err == nil {
 			answer := mvcc.AnswerOf[*vipkvpb.GetResponse](res.Response)
-			if err = errors.New("the record does not exist"); answer.Found {
+			err = errors.New("the record does not exist")
+			if answer.Found {
 				err = gproto.Unmarshal(answer.Value, into)
 			}
 		}
@@ -411,8 +414,8 @@ func formNewCluster(
 	}
 	book := &internalpb.AddressBook{}
 	for _, o := range stores {
-		// The system range still has the old addresses. An address with a higher boot epoch takes precedence (see
-		// member.Peers.Update).
+		// The system range still has the old addresses. Raise BootEpoch, the count of the node's starts, so that the
+		// new address takes precedence (see member.Peers.Update).
 		book.Nodes = append(book.Nodes, &internalpb.NodeInfo{
 			NodeId: uint64(o.id.NodeID), PeerAddress: o.PeerAddress, BootEpoch: o.bootCount + 1})
 		book.NodeOfStore = append(book.NodeOfStore, uint64(o.id.StoreID), uint64(o.id.NodeID))

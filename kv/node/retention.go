@@ -12,8 +12,8 @@ import (
 // retentionEvery is the time between two searches for expired records of streams.
 const retentionEvery = 30 * time.Minute
 
-// enforceRetention truncates streams that limit the age of their records. Only the node that leads the system range
-// does it.
+// enforceRetention periodically deletes the expired records of all streams that have a retention time, until ctx ends.
+// It does so only while this node leads the system range.
 func (n *Node) enforceRetention(ctx context.Context) error {
 	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs}
 	for (wait.Real{}).Sleep(ctx, retentionEvery) == nil {
@@ -28,10 +28,11 @@ func (n *Node) enforceRetention(ctx context.Context) error {
 		for _, t := range tenants {
 			truncated, err := r.Sweep(ctx, proto.TenantID(t.Id))
 			if err != nil && ctx.Err() == nil {
-				n.log.Warn("expired records were not truncated in all streams", "tenant", t.Id, "error", err)
+				n.log.Warn("some streams still have expired records", "tenant", t.Id, "error", err)
 			}
 			if truncated > 0 {
-				n.log.Info("streams truncated for their retention time", "tenant", t.Id, "streams", truncated)
+				n.log.Info("expired stream records were truncated",
+					"tenant", t.Id, "streams", truncated)
 			}
 		}
 	}

@@ -20,8 +20,8 @@ const (
 	// rootKeyEvery is the time between two checks of the active root key.
 	rootKeyEvery = 5 * time.Second
 	// resealAfter is the time between the activation of a root key and the start of re-encrypting older records. By
-	// then, writes sealed with the old key have been applied or have failed, and the timestamp oracle has rewritten
-	// its record, which the Resealer skips.
+	// then, all writes sealed with the old key have been applied or have failed. The timestamp oracle has also
+	// rewritten its own record with the new key by then, which matters because the Resealer skips that record.
 	resealAfter = 30 * time.Second
 )
 
@@ -32,9 +32,9 @@ func (n *Node) onElected(
 	ctx context.Context, get func(context.Context, string) ([]byte, error),
 ) error {
 	v, err := get(ctx, tenant.RootKeyRecordKey)
-	var sealed *encryption.IntegrityError
-	if errors.As(err, &sealed) && sealed.UnknownDEK {
-		err = fmt.Errorf("%w: k%d", ErrWrongKeyfile, sealed.DEK)
+	var integrityErr *encryption.IntegrityError
+	if errors.As(err, &integrityErr) && integrityErr.UnknownDEK {
+		err = fmt.Errorf("%w: k%d", ErrWrongKeyfile, integrityErr.DEK)
 		n.fail(err)
 	}
 	if err != nil || v == nil {
@@ -47,21 +47,22 @@ func (n *Node) onElected(
 	return encryption.UseRootKey(n.system, record.Id)
 }
 
-// watchRootKey stores the fingerprint of the active root key, so that a later start with a keyfile that lacks the key
-// is refused. If this node's keyfile lacks the key now, watchRootKey fails, which stops the node.
+// watchRootKey periodically looks up the cluster's active root key, and writes its fingerprint to the store. At its
+// next start, the node uses the fingerprint to refuse a keyfile that lacks the key (checkKeyfile). If this node's
+// keyfile lacks the key now, watchRootKey fails, which stops the node.
 func (n *Node) watchRootKey(ctx context.Context) error {
 	for pause := time.Duration(0); (wait.Real{}).Sleep(ctx, pause) == nil; pause = rootKeyEvery {
 		record, err := n.registry.RootKey(ctx)
 		if err != nil {
 			continue // the system range is unreachable now
 		}
-		if err := needRootKey(n.keyfile, record.Fingerprint); err != nil {
+		if err := requireRootKey(n.keyfile, record.Fingerprint); err != nil {
 			return err
 		}
 		known, err := n.engine.Get(keys.Store("keyfile"))
 		if err == nil && string(known) != record.Fingerprint {
-			err = writeRootKey(n.engine, record.Fingerprint)
-			n.log.Info("the cluster uses another root key", "key", record.Id)
+			err = writeRootKeyFingerprint(n.engine, record.Fingerprint)
+			n.log.Info("the cluster has switched to another root key", "key", record.Id)
 		}
 		if err != nil {
 			return err

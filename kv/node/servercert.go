@@ -46,9 +46,10 @@ const (
 type serverCertificate struct {
 	// Immutable after openCertificate.
 	engine engine.Engine
-	system *encryption.Domain       // seals the private key in the store
-	names  func() ([]string, error) // sorted; on an error, the names that were found
-	sign   func(ctx context.Context, publicKey []byte, names []string) (chain [][]byte, err error)
+	system *encryption.Domain // seals the private key in the store
+	// names returns the sorted names that the certificate should cover. On an error it still returns those it found.
+	names func() ([]string, error)
+	sign  func(ctx context.Context, publicKey []byte, names []string) (chain [][]byte, err error)
 	// signers returns the certificates that follow the node's own in the chain. They change when the authority is
 	// replaced and when the old authority is retired.
 	signers func(ctx context.Context) ([][]byte, error)
@@ -56,7 +57,7 @@ type serverCertificate struct {
 	log     *slog.Logger
 	ready   chan struct{} // closed when mu.current is first set
 
-	signedCount int // certificates signed since the start; owned by run
+	signedCount int // certificates obtained since the process started; owned by run
 
 	mu struct {
 		sync.Mutex
@@ -66,7 +67,7 @@ type serverCertificate struct {
 
 // openCertificate reads the node's certificate and prepares its renewal.
 func (n *Node) openCertificate() error {
-	addresses := []string{n.cfg.Listen, n.clientL.Addr().String(), n.self().ClientAddress}
+	addresses := []string{n.cfg.Listen, n.clientListener.Addr().String(), n.self().ClientAddress}
 	n.certificate = &serverCertificate{engine: n.engine, system: n.system,
 		sign: n.member.ServerCertificate, signers: n.authority.signers,
 		now: n.clusterTime, log: n.log,
@@ -99,8 +100,8 @@ func (c *serverCertificate) open() error {
 		return fmt.Errorf("decode the node's certificate: %w", err)
 	}
 	key, err := c.system.Open(nil, serverCertificateMeta(), rec.Key)
-	var sealed *encryption.IntegrityError
-	if errors.As(err, &sealed) && sealed.UnknownDEK {
+	var integrityErr *encryption.IntegrityError
+	if errors.As(err, &integrityErr) && integrityErr.UnknownDEK {
 		return nil // sealed with a replaced root key: run gets a new certificate
 	}
 	if err != nil {
@@ -164,7 +165,8 @@ func (c *serverCertificate) run(ctx context.Context) error {
 		pause = certificateCheckEvery
 		if err := c.renew(ctx); err != nil && ctx.Err() == nil {
 			pause = certificateRetry
-			c.log.Warn("no new certificate for clients", "error", err, "has_one", c.current() != nil)
+			c.log.Warn("cannot get a new certificate for clients", "error", err,
+				"has_certificate", c.current() != nil)
 		}
 	}
 	return nil
@@ -180,12 +182,13 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
 	defer cancel()
 	old := c.current()
-	same := old != nil && slices.Equal(namesIn(old.Leaf), names) && !c.signersChanged(ctx, old)
-	// Just after a start, this node's time may be wrong, so the node cannot tell whether its certificate expires soon.
-	// The first two checks therefore always request a new certificate and compare the two expiry dates. The second
-	// check is needed because the timestamp oracle, whose time dates the certificate, may not know the other nodes'
-	// clocks at the first.
-	if same && c.signedCount >= 2 {
+	sameNamesAndSigners := old != nil && slices.Equal(namesIn(old.Leaf), names) &&
+		!c.signersChanged(ctx, old)
+	// Just after a start, this node's time may be wrong, so the node cannot know whether its certificate expires soon.
+	// The first two calls of renew therefore always request a new certificate and compare the two expiry dates. One
+	// request is not enough: a certificate is dated by the timestamp oracle, and at the first request the oracle may
+	// not know the other nodes' clocks yet.
+	if sameNamesAndSigners && c.signedCount >= 2 {
 		// Either the cluster's time or the machine's clock may be wrong, so renew if either says that renewal is due.
 		due := old.Leaf.NotAfter.Add(-renewBeforeExpiry)
 		if c.now().Before(due) && time.Now().Before(due) {
@@ -213,7 +216,7 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if same && cert.Leaf.NotAfter.Sub(old.Leaf.NotAfter) < renewalGainMin {
+	if sameNamesAndSigners && cert.Leaf.NotAfter.Sub(old.Leaf.NotAfter) < renewalGainMin {
 		return nil // the new certificate lasts hardly longer, so keep the old one
 	}
 	if err := c.save(chain, key); err != nil {
@@ -273,37 +276,37 @@ func (c *serverCertificate) await(ctx context.Context) (*tls.Certificate, error)
 	}
 }
 
-// serverNames returns the hosts and IP addresses by which clients reach the node, sorted: the hosts of the given
-// addresses, extraNames, and the machine's name. If the node listens on loopback, it adds the loopback names. If the
-// node listens on all interfaces, it adds the loopback names and the interfaces' addresses. If it cannot find some of
-// the names, it returns the others and an error.
+// serverNames returns the host names and IP addresses by which clients reach the node, sorted. They always include the
+// hosts of the given addresses, extraNames, and the machine's name. If the node listens on loopback, it adds the
+// loopback names. If the node listens on all interfaces, it adds the loopback names and the interfaces' addresses. If
+// it cannot find some of the names, it returns the others and an error.
 func serverNames(addresses, extraNames []string) (names []string, err error) {
 	all := slices.Clone(extraNames)
-	everywhere, loopback := false, false
+	allInterfaces, loopback := false, false
 	for _, addr := range addresses {
-		host, _, bad := net.SplitHostPort(addr)
-		if bad != nil {
-			err = errors.Join(err, bad)
+		host, _, stepErr := net.SplitHostPort(addr)
+		if stepErr != nil {
+			err = errors.Join(err, stepErr)
 			continue
 		}
 		all = append(all, host)
-		everywhere = everywhere || host == "" || net.ParseIP(host).IsUnspecified()
+		allInterfaces = allInterfaces || host == "" || net.ParseIP(host).IsUnspecified()
 		loopback = loopback || Loopback(addr)
 	}
-	if everywhere || loopback {
+	if allInterfaces || loopback {
 		all = append(all, "localhost", "127.0.0.1", "::1")
 	}
-	if everywhere {
-		own, bad := net.InterfaceAddrs()
-		err = errors.Join(err, bad)
+	if allInterfaces {
+		own, stepErr := net.InterfaceAddrs()
+		err = errors.Join(err, stepErr)
 		for _, a := range own {
 			if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
 				all = append(all, n.IP.String())
 			}
 		}
 	}
-	machine, bad := os.Hostname()
-	err = errors.Join(err, bad)
+	machine, stepErr := os.Hostname()
+	err = errors.Join(err, stepErr)
 	if ValidName(machine) {
 		all = append(all, machine)
 	}

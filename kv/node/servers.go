@@ -54,35 +54,38 @@ func serverOptions(more ...grpc.ServerOption) []grpc.ServerOption {
 	}, more...)
 }
 
-func (n *Node) servers() (clientS, peerS *grpc.Server, healthS *health.Server) {
+// servers creates the gRPC servers of the client port and the peer port, and registers their services. healthServer is
+// the gRPC health service of the client port.
+func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *health.Server) {
 	options := serverOptions(gateway.ServerOptions()...)
 	if !n.cfg.Plaintext {
 		options = append(options, grpc.Creds(credentials.NewTLS(n.certificate.tlsConfig())))
 	}
-	clientS = grpc.NewServer(options...)
-	n.services = gateway.NewRegistrar(n.admission, clientS)
+	clientServer = grpc.NewServer(options...)
+	n.services = gateway.NewRegistrar(n.admission, clientServer)
 	n.gateway.Register(n.services)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
-	healthS = health.NewServer()
+	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Admin_ServiceDesc.ServiceName} {
-		healthS.SetServingStatus(service, healthpb.HealthCheckResponse_SERVING)
+		healthServer.SetServingStatus(service, healthpb.HealthCheckResponse_SERVING)
 	}
-	healthpb.RegisterHealthServer(n.services, healthS)
+	healthpb.RegisterHealthServer(n.services, healthServer)
 	reflection.Register(struct {
 		grpc.ServiceRegistrar
 		reflection.ServiceInfoProvider
-	}{n.services, clientS})
-	peerS = grpc.NewServer(serverOptions(
+	}{n.services, clientServer})
+	peerServer = grpc.NewServer(serverOptions(
 		grpc.MaxRecvMsgSize(peerMessageBytesMax), grpc.MaxSendMsgSize(peerMessageBytesMax),
 		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.handshaker.Server()),
 		grpc.ChainUnaryInterceptor(n.gate.unary, recoverCommands(n.log)),
 		grpc.StreamInterceptor(n.gate.stream))...)
-	internalpb.RegisterRaftServer(peerS, &raftServer{store: n.store})
-	n.member.Register(peerS)
+	internalpb.RegisterRaftServer(peerServer, &raftServer{store: n.store})
+	n.member.Register(peerServer)
 	methods := new(pipe.Methods)
 	n.member.Register(methods)
 	n.peerPipes = pipe.NewPeerServer(methods.Handler(recoverCommands(n.log)))
-	vipkvpb.RegisterPipeServer(peerS, n.peerPipes) // gate.stream checks the sender of each message
-	return clientS, peerS, healthS
+	// gate.stream checks the sender of each message on a pipe.
+	vipkvpb.RegisterPipeServer(peerServer, n.peerPipes)
+	return clientServer, peerServer, healthServer
 }
