@@ -17,8 +17,9 @@ func InJoint(d *internalpb.Descriptor) bool {
 	})
 }
 
+// replicaByID returns the member with this replica id, or nil. d is nil for a replica that is not initialised.
 func replicaByID(d *internalpb.Descriptor, id uint64) *internalpb.Replica {
-	for _, p := range d.Replicas {
+	for _, p := range d.GetReplicas() {
 		if p.ReplicaId == id {
 			return p
 		}

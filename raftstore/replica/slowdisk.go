@@ -44,6 +44,9 @@ func (r *replica) endLogWrite() {
 // voters have stored. A leadership transfer can help even then, because the new leader may be able to reach the silent
 // voter.
 func (r *replica) storedElsewhere(commit uint64) uint64 {
+	if !r.leads() {
+		return commit
+	}
 	var matches []uint64 // of the answering voters
 	silent := false
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
@@ -55,7 +58,7 @@ func (r *replica) storedElsewhere(commit uint64) uint64 {
 			matches = append(matches, pr.Match)
 		}
 	})
-	if !r.leads() || !silent || len(matches) == 0 {
+	if !silent || len(matches) == 0 {
 		return commit
 	}
 	return max(commit, slices.Min(matches))
