@@ -94,18 +94,28 @@ type group struct {
 // nextGroup forms the next group from the ready writes and any writes that are blocked only by members of the group. A
 // write that needs its own log entry forms a group by itself. nextGroup returns nil if no write is ready, all ready
 // writes wait for a wave, another group is being evaluated, or the lane is at its limit of groups in flight.
-func (l *lane) nextGroup() *group {
+//
+// joinWave is true if the caller must add the lane to the next wave: all its ready writes wait for a wave, and it has
+// not joined one yet. nextGroup then sets joinedWave, so that only one caller gets true.
+func (l *lane) nextGroup() (g *group, joinWave bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.allAwaitWaveLocked() || l.evaluating.Load() ||
-		l.groups >= groupsMax || l.bytes >= groupBytesMax {
-		return nil
+	if len(l.ready) == 0 {
+		return nil, false
+	}
+	if !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.awaitsWave }) {
+		joinWave, l.joinedWave = !l.joinedWave, true
+		return nil, joinWave
+	}
+	if l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
+		return nil, false
 	}
 	if w := l.ready[0]; w.ownEntry {
 		l.ready = slices.Delete(l.ready, 0, 1)
-		return &group{writes: []*write{w}, guards: []*Guard{w.guard}, users: 1, ownEntry: true}
+		g = &group{writes: []*write{w}, guards: []*Guard{w.guard}, users: 1, ownEntry: true}
+		return g, false
 	}
-	g := &group{}
+	g = &group{}
 	add := func(w *write) bool {
 		if g.users > 0 && (g.users == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
 			return false
@@ -131,7 +141,7 @@ func (l *lane) nextGroup() *group {
 	l.groups++
 	l.bytes += g.bytes
 	l.evaluating.Store(true)
-	return g
+	return g, false
 }
 
 // checkLatches asserts that no write outside the group holds a latch on any of the group's one-key spans (I1).

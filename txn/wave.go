@@ -2,7 +2,6 @@ package txn
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -104,24 +103,6 @@ func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 	for _, w := range started {
 		_ = e.cfg.Wait.Await(ctx, w.done)
 	}
-}
-
-// allAwaitWaveLocked reports whether all ready writes wait for a wave. It is also true if no write is ready.
-func (l *lane) allAwaitWaveLocked() bool {
-	return !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.awaitsWave })
-}
-
-// claimWave reports whether the caller must call joinWave for the lane. That is the case if the lane has ready writes,
-// all of them wait for a wave, and the lane has not joined a wave yet. claimWave then sets joinedWave, so that only one
-// caller gets true.
-func (l *lane) claimWave() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.joinedWave || len(l.ready) == 0 || !l.allAwaitWaveLocked() {
-		return false
-	}
-	l.joinedWave = true
-	return true
 }
 
 // endWaveWait allows all ready writes to start, and returns the first of them. It returns nil if they have

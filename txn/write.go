@@ -76,15 +76,19 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 // startGroups starts as many groups as the lane's ready writes and limits allow. If the remaining writes all wait for a
 // wave, it adds the lane to the next wave.
 func (e *Executor) startGroups(ctx context.Context, l *lane) {
-	for g := l.nextGroup(); g != nil; g = l.nextGroup() {
+	for {
+		g, joinWave := l.nextGroup()
+		if joinWave {
+			e.joinWave(ctx, l)
+		}
+		if g == nil {
+			return
+		}
 		e.runners.Add(1)
 		e.cfg.Wait.Go(func() {
 			defer e.runners.Done()
 			e.runGroup(ctx, l, g)
 		})
-	}
-	if l.claimWave() {
-		e.joinWave(ctx, l)
 	}
 }
 
