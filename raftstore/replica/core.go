@@ -67,7 +67,7 @@ type Core struct {
 
 	// logAcks maps the token of each LogStep in flight to the replicas' parts of that step. Done deletes the token.
 	logAcks map[uint64][]logAck
-	// applyAcks lists the replicas' parts of the ApplyStep that is being filled. closeApply moves them to
+	// applyAcks lists the replicas' parts of the ApplyStep that is being filled. Ready moves them to
 	// applyAcksByToken.
 	applyAcks []applyAck
 	// applyAcksByToken maps the token of each ApplyStep in flight to the replicas' parts of that step. Done deletes the
@@ -365,7 +365,11 @@ func (c *Core) Ready() *Effects {
 			}
 		}
 		c.pendingPrepares = slices.DeleteFunc(c.pendingPrepares, c.tryAnswerPrepare)
-		c.closeApply()
+		if c.eff.Apply.Batch.SizeBytes() > 0 || len(c.applyAcks) > 0 { // an empty step gets no token
+			c.token++
+			c.eff.Apply.Token = c.token
+			c.applyAcksByToken[c.token], c.applyAcks = c.applyAcks, nil
+		}
 	})
 	if c.fatal != nil {
 		eff := &Effects{Fatal: c.fatal}
@@ -384,17 +388,6 @@ func (c *Core) Ready() *Effects {
 
 // errStopped is in Core.fatal after Ready has returned the fatal error.
 var errStopped = fmt.Errorf("the core has stopped")
-
-// closeApply gives the ApplyStep of this Ready its token, unless the step is empty.
-func (c *Core) closeApply() {
-	if c.eff.Apply.Batch.SizeBytes() == 0 && len(c.applyAcks) == 0 {
-		return
-	}
-	c.token++
-	c.eff.Apply.Token = c.token
-	c.applyAcksByToken[c.token] = c.applyAcks
-	c.applyAcks = nil
-}
 
 // fail stops the core permanently. Only the first error is kept.
 func (c *Core) fail(err error) {
