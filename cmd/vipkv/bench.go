@@ -15,14 +15,14 @@ import (
 
 // benchOptions are the flags of vipkv bench.
 type benchOptions struct {
-	callers   []int
+	callers   []int // the number of concurrent callers (see benchCaller) for each measurement
 	duration  time.Duration
 	valueSize int
 	keys      int
 	streams   int
 	accounts  int
-	method    string  // the flag --by: add, read or lock
-	rate      float64 // operations started per second; 0: each caller waits for its previous operation
+	method    string  // how increment and transfer change a number (--by): add, read or lock
+	rate      float64 // operations to start per second; 0: no fixed rate, use callers instead
 	failedMax float64 // percentage of the operations that may fail
 }
 
@@ -70,11 +70,12 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 	c := &cobra.Command{
 		Use: name, Short: short, Args: argsBetween(0, 0),
 		Long: short + ".\n\n" +
-			"Each caller repeats the operation for the given time, and waits for the answer before its next\n" +
-			"operation. With --rate, operations start at a fixed rate instead, even if earlier ones have no\n" +
-			"answer yet, and the latency counts from the planned start. The first tenth of the time is a\n" +
-			"warm-up and is not measured. SLOWEST is the time per operation of the slowest caller,\n" +
-			"as a multiple of that of the median caller.\n\n" +
+			"Several concurrent callers repeat the operation for the given time. Each caller waits for\n" +
+			"an answer before it starts its next operation. With --rate, operations start at a fixed\n" +
+			"rate instead, and latency is measured from the planned start. The first tenth of the time\n" +
+			"is a warm-up, which does not count towards the rate or the latencies.\n\n" +
+			"SLOWEST is the slowest caller's time per operation, divided by the median caller's.\n" +
+			"REFUSED counts the operations that the cluster refused in order to slow its clients down.\n\n" +
 			"Values are random bytes. All keys and streams have the prefix \"bench/\", and are not deleted\n" +
 			"afterwards. If operations fail, the exit code is 1, unless --failed-max allows them.",
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -141,7 +142,7 @@ func (a *app) printBench(name string, o benchOptions, runs []benchResult) error 
 	if a.json {
 		return a.printJSON(object{"op": name, "value_size": o.valueSize, "runs": runs})
 	}
-	ms := func(n int64) string { return fmt.Sprintf("%.2f ms", float64(n)/1000) }
+	ms := func(micros int64) string { return fmt.Sprintf("%.2f ms", float64(micros)/1000) }
 	rows := [][]string{
 		{"CALLERS", "RATE", "P50", "P99", "P99.9", "MAX", "SLOWEST", "REFUSED", "ERRORS"}}
 	for _, r := range runs {
@@ -157,12 +158,12 @@ func (a *app) printBench(name string, o benchOptions, runs []benchResult) error 
 	return a.table(rows)
 }
 
-// checkFailureRate returns an error for the first measurement in which the percentage of failed operations exceeds the
-// limit.
-func checkFailureRate(runs []benchResult, limit float64) error {
+// checkFailureRate returns an error for the first measurement in which more than percentMax percent of the operations
+// failed or were refused.
+func checkFailureRate(runs []benchResult, percentMax float64) error {
 	for _, r := range runs {
 		failed := r.Refused + r.Errors
-		if percent := 100 * float64(failed) / float64(r.Begun); failed > 0 && percent > limit {
+		if percent := 100 * float64(failed) / float64(r.Begun); failed > 0 && percent > percentMax {
 			return failf(exitOther, "--failed-max sets the percentage that may fail",
 				"%d of %d operations (%.1f %%) failed or were refused; the first error: %s",
 				failed, r.Begun, percent, r.FirstError)
@@ -187,7 +188,7 @@ func benchGet(ctx context.Context, cl *client.Client, o benchOptions) (benchOp, 
 	return func(ctx context.Context, c *benchCaller) error {
 		_, err := cl.Get(ctx, benchKey(c.rand.IntN(o.keys)))
 		if errors.Is(err, client.ErrNotFound) {
-			return errors.New("a key that was written is not found")
+			return errors.New("a key that the benchmark has written was not found")
 		}
 		return err
 	}, nil

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	benchRateMax = 1_000_000
+	benchRateMax = 1_000_000 // maximum of --rate, in operations per second
 	// benchInFlightMax bounds the operations in progress with --rate. An operation that is due while this many are in
 	// progress fails with errBenchBehind.
 	benchInFlightMax = 10_000
@@ -18,14 +18,15 @@ const (
 
 var errBenchBehind = errors.New("the cluster is too slow for this rate: 10,000 operations are waiting")
 
-// measureRate starts op at the given rate per second for d. A latency counts from the time at which the operation was
-// due, so it includes any delay of its start.
+// measureRate starts op at the given rate per second, for the duration d. The first tenth of d is a warm-up. Latency is
+// measured from the time at which an operation was due, so it includes any delay in starting the operation.
 func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration) (benchResult, error) {
-	var mu sync.Mutex // guards sum
-	sum := newBenchCaller()
-	workers := make(chan *benchCaller, benchInFlightMax) // idle callers; nil: not created yet
+	var mu sync.Mutex       // guards sum
+	sum := newBenchCaller() // runs no operations; collects the results of all callers
+	// idle has one element for each further operation that may start. A nil element becomes a caller on first use.
+	idle := make(chan *benchCaller, benchInFlightMax)
 	for range benchInFlightMax {
-		workers <- nil
+		idle <- nil
 	}
 	start := time.Now()
 	var running sync.WaitGroup
@@ -38,12 +39,12 @@ func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration)
 		running.Go(func() {
 			err := errBenchBehind
 			select {
-			case w := <-workers:
-				if w == nil {
-					w = newUntimedCaller()
+			case caller := <-idle:
+				if caller == nil {
+					caller = newUntimedCaller()
 				}
-				err = op(ctx, w)
-				workers <- w
+				err = op(ctx, caller)
+				idle <- caller
 			default:
 			}
 			mu.Lock()

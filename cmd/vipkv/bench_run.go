@@ -18,8 +18,8 @@ import (
 
 const (
 	benchFailuresMax = 100 // a caller that has never succeeded stops after this many errors
-	benchLoaders     = 32  // concurrent commits of benchLoad
-	benchLoadKeys    = 200 // maximum number of keys in one of those commits
+	benchLoaders     = 32  // number of batches that benchLoad commits concurrently
+	benchLoadKeys    = 200 // maximum number of keys in a batch of benchLoad
 )
 
 // benchOp is the operation that a measurement repeats.
@@ -32,8 +32,8 @@ type benchCaller struct {
 	source   *rand.ChaCha8           // the source behind rand; also generates values
 	latency  *hdrhistogram.Histogram // microseconds
 	begun    int64                   // operations started
-	refused  int64                   // failed with ThrottledError or TailFullError
-	errors   int64                   // all other errors
+	refused  int64                   // operations that failed with ThrottledError or TailFullError
+	errors   int64                   // operations that failed with any other error
 	busy     time.Duration           // total time spent in operations
 	firstErr error                   // the first error or refusal
 }
@@ -61,34 +61,34 @@ func (c *benchCaller) value(n int) []byte {
 
 // benchResult is one measurement. Latencies are in microseconds.
 type benchResult struct {
-	Callers    int     `json:"callers"` // 0: at a fixed rate
+	Callers    int     `json:"callers"` // 0 if the measurement used --rate
 	Seconds    float64 `json:"seconds"`
-	Operations int64   `json:"operations"` // successful ones, after the warm-up
+	Operations int64   `json:"operations"` // successful operations after the warm-up
 	Rate       float64 `json:"rate"`       // Operations per second
 	P50        int64   `json:"p50_us"`
 	P99        int64   `json:"p99_us"`
 	P999       int64   `json:"p999_us"`
 	Max        int64   `json:"max_us"`
 	Slowest    float64 `json:"slowest_caller,omitempty"` // see slowestCallerRatio
-	Begun      int64   `json:"begun"`                    // including the warm-up and failed operations
+	Begun      int64   `json:"begun"`                    // all operations, including the warm-up
 	Refused    int64   `json:"refused"`
 	Errors     int64   `json:"errors"`
 	FirstError string  `json:"first_error,omitempty"`
 }
 
-// measure repeats op with the given number of callers for d. The first tenth of d is a warm-up.
+// measure repeats op with the given number of callers, for the duration d. The first tenth of d is a warm-up.
 func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (benchResult, error) {
 	all := make([]*benchCaller, callers)
 	start := time.Now()
-	from, until := start.Add(d/10), start.Add(d)
+	warmUpEnd, deadline := start.Add(d/10), start.Add(d)
 	var running sync.WaitGroup
 	for i := range all {
 		c := newBenchCaller()
 		all[i] = c
-		running.Go(func() { c.loop(ctx, op, from, until) })
+		running.Go(func() { c.loop(ctx, op, warmUpEnd, deadline) })
 	}
 	running.Wait()
-	seconds := time.Since(from).Seconds()
+	seconds := time.Since(warmUpEnd).Seconds()
 	if err := ctx.Err(); err != nil {
 		return benchResult{}, errors.New("interrupted")
 	}
@@ -98,7 +98,8 @@ func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (ben
 	return r, err
 }
 
-// summarize adds up the results of all callers, accumulating them in all[0].
+// summarize adds up the results of all callers, accumulating them in all[0]. The parameter seconds is the duration of
+// the measurement without the warm-up.
 func summarize(all []*benchCaller, seconds float64) (benchResult, error) {
 	sum := all[0]
 	for _, c := range all[1:] {
@@ -139,14 +140,14 @@ func (c *benchCaller) recordFailure(err error) {
 	}
 }
 
-// loop repeats op up to the time `until`. It records the latency of successful operations that begin at or after the
-// time `from`.
-func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Time) {
+// loop repeats op until the deadline. It records the latency of each successful operation that begins after the
+// warm-up.
+func (c *benchCaller) loop(ctx context.Context, op benchOp, warmUpEnd, deadline time.Time) {
 	failures := 0
 	succeeded := false
 	for ctx.Err() == nil {
 		begin := time.Now()
-		if !begin.Before(until) {
+		if !begin.Before(deadline) {
 			return
 		}
 		err := op(ctx, c)
@@ -162,7 +163,7 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Tim
 			}
 		default:
 			succeeded = true
-			if !begin.Before(from) {
+			if !begin.Before(warmUpEnd) {
 				// This fails only for a latency above one hour, and the client times out long before.
 				_ = c.latency.RecordValue(max(1, end.Sub(begin).Microseconds()))
 			}
@@ -174,9 +175,10 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, from, until time.Tim
 func benchLoad(ctx context.Context, cl *client.Client, o benchOptions) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(benchLoaders)
-	step := min(benchLoadKeys, max(1, (2<<20)/(o.valueSize+64)))
-	for from := 0; from < o.keys && ctx.Err() == nil; from += step {
-		to := min(from+step, o.keys)
+	// Keep a batch within about 2 MiB, allowing 64 bytes for each key and its overhead.
+	batchKeys := min(benchLoadKeys, max(1, (2<<20)/(o.valueSize+64)))
+	for from := 0; from < o.keys && ctx.Err() == nil; from += batchKeys {
+		to := min(from+batchKeys, o.keys)
 		g.Go(func() error { return benchLoadBatch(ctx, cl, from, to, o.valueSize) })
 	}
 	return g.Wait()

@@ -30,7 +30,7 @@ func benchTransfer(_ context.Context, cl *client.Client, o benchOptions) (benchO
 	}, nil
 }
 
-// benchChange changes numbers in one transaction, in the way that the flag --by names.
+// benchChange changes numbers in one transaction, with the method that the flag --by selects.
 func benchChange(
 	ctx context.Context, cl *client.Client, o benchOptions, changes ...client.NumberChange,
 ) error {
@@ -53,9 +53,8 @@ func benchChange(
 	return err
 }
 
-// slowestCallerRatio returns the time that the slowest caller took per successful operation, divided by that of the
-// median caller. The warm-up is included, because a starved caller may start only one operation, and do so during the
-// warm-up.
+// slowestCallerRatio computes each caller's time per successful operation, and returns the maximum divided by the
+// median. It includes the warm-up, because a starved caller may start its only operation during the warm-up.
 func slowestCallerRatio(all []*benchCaller) float64 {
 	timePerOp := make([]float64, len(all))
 	for i, c := range all {

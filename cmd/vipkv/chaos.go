@@ -1,16 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/nemesis"
@@ -30,8 +27,9 @@ func newChaosHeal(a *app) *cobra.Command {
 	var journal string
 	c := &cobra.Command{
 		Use: "heal", Short: "Undo the faults that an interrupted run left active",
-		Long: "Undoes all faults that the journal of a run lists as active. The command can be\n" +
-			"repeated. It reports the faults that cannot be undone, and keeps them in the journal.",
+		Long: "Undoes all faults that the journal of a run lists as active. If a fault cannot be\n" +
+			"undone, the command reports it and keeps it in the journal. It is safe to run the command\n" +
+			"again.",
 		Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			err := live.Heal(c.Context(), journal, a.out)
@@ -64,7 +62,7 @@ func newChaosGuard(a *app) *cobra.Command {
 	return c
 }
 
-// lazyFile creates its file at the first write. The guard logs to such a file and not to standard error. Its standard
+// lazyFile is a writer that creates its file at the first write. The guard logs to a lazyFile because its standard
 // error is a pipe to the run's process, which may have died.
 type lazyFile struct {
 	path string
@@ -90,11 +88,13 @@ func (l *lazyFile) close() error {
 func newChaosFaults(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "faults", Short: "List the faults and the drivers that inject them", Args: argsBetween(0, 0),
-		Long: "Lists the faults for the plans of vipkv chaos run. DRIVER is the driver that can inject\n" +
-			"the fault without further configuration. The drivers exec and ssh can inject every fault\n" +
-			"for which the plan has commands. A fault aimed at nodes takes a target: one,\n" +
-			"minority, leader, leader:KEY, placement, all, node:ID. QUORUM shows whether the fault\n" +
-			"can make a range lose its quorum.",
+		Long: "Lists the faults that a plan of vipkv chaos run can use.\n\n" +
+			"A driver is a way to inject faults into nodes. DRIVER shows the driver that supports the\n" +
+			"fault without further configuration. The drivers exec and ssh support any fault for which\n" +
+			"the plan has commands.\n\n" +
+			"If AIMED AT shows \"nodes\", the plan selects the nodes with a target: one, minority,\n" +
+			"leader, leader:KEY, placement, all or node:ID. QUORUM shows whether the fault can make a\n" +
+			"range lose its quorum.",
 		RunE: func(*cobra.Command, []string) error {
 			rows := [][]string{{"FAULT", "DRIVER", "AIMED AT", "QUORUM", "WHAT HAPPENS"}}
 			var out []object
@@ -118,7 +118,7 @@ func newChaosFaults(a *app) *cobra.Command {
 	}
 }
 
-// formatTargets formats a fault's targets for the table. A list of more than two targets, which most faults have, is
+// formatTargets formats a fault's targets for the table. Most faults accept more than two targets. Such a list is
 // abbreviated to "nodes".
 func formatTargets(targets []string) string {
 	if len(targets) > 2 {
@@ -155,7 +155,7 @@ func newChaosPlan(a *app) *cobra.Command {
 	return newGroup("plan", "Create plans for vipkv chaos run", initialize)
 }
 
-// loadChaosPlan reads a plan. An unknown key is an error that names its line.
+// loadChaosPlan reads a plan from a YAML file. If the file has an unknown key, the error gives its line number.
 func loadChaosPlan(file string) (live.Plan, error) {
 	var p live.Plan
 	b, err := os.ReadFile(file)
@@ -168,14 +168,10 @@ func loadChaosPlan(file string) (live.Plan, error) {
 	return p, nil
 }
 
+// decodePlan decodes a plan from YAML into p, and validates it.
 func decodePlan(b []byte, p *live.Plan) error {
-	d := yaml.NewDecoder(bytes.NewReader(b))
-	d.KnownFields(true)
-	if err := d.Decode(p); err != nil && !errors.Is(err, io.EOF) { // EOF: an empty file
+	if err := strictYAML(b, p); err != nil {
 		return err
-	}
-	if err := d.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
-		return errors.New("the file has more than one YAML document")
 	}
 	_, err := p.Complete()
 	return err

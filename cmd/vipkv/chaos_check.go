@@ -16,13 +16,14 @@ import (
 )
 
 const chaosCheckHelp = `Runs the checkers on the recorded operations of a run. It needs no
-cluster. HISTORY is a file history.ndjson from vipkv chaos run --report, or - for standard
-input.
+cluster. HISTORY is the file history.ndjson that vipkv chaos run --report writes, or - for
+standard input.
 
 The command chooses the checkers that fit the operations, and prints one line for each. If a
 checker finds violations, they are listed below it with the operations involved. The result
-"void" means that the history has too few operations, and "undecided" that the search took too
-long.
+"void" means that the history proves nothing, for example because it has too few operations.
+The result "undecided" means that the checker could not finish, usually because it ran out of
+time.
 
 The exit code is 0 if all checkers pass, and 11 otherwise.`
 
@@ -34,7 +35,7 @@ type chaosCheck struct {
 	html   string        // directory for HTML reports
 	level  string        // required isolation level
 	minOK  int           // minimum number of acknowledged operations
-	limit  time.Duration // maximum time to check one register
+	limit  time.Duration // maximum time for the linearizability check of one key
 }
 
 func newChaosCheck(a *app) *cobra.Command {
@@ -46,7 +47,7 @@ func newChaosCheck(a *app) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&k.faults, "faults", "",
-		"file with the injected faults, one on each line; each must have had an effect")
+		"file with the injected faults, one per line, to check that each fault had an effect")
 	f.StringVar(&k.dump, "dump", "",
 		"file with the final state of the store, to find lost writes and resolve unknown outcomes")
 	f.StringVar(&k.html, "html", "", "directory for HTML reports on non-linearizable keys")
@@ -71,18 +72,18 @@ func (k *chaosCheck) run(file string) error {
 	if k.limit <= 0 {
 		return usagef("20s is the default", "--register-limit must be positive")
 	}
-	ops, err := fromFile(k.a, file, history.ReadAll)
+	ops, err := parseFile(k.a, file, history.ReadAll)
 	if err != nil {
 		return err
 	}
 	var faults []history.Fault
 	if k.faults != "" {
-		if faults, err = fromFile(k.a, k.faults, history.ReadFaults); err != nil {
+		if faults, err = parseFile(k.a, k.faults, history.ReadFaults); err != nil {
 			return err
 		}
 	}
 	if k.dump != "" {
-		if o.Dump, err = fromFile(k.a, k.dump, readDump); err != nil {
+		if o.Dump, err = parseFile(k.a, k.dump, readDump); err != nil {
 			return err
 		}
 	}
@@ -101,17 +102,18 @@ func (k *chaosCheck) run(file string) error {
 	if err != nil || judge.Passed(verdicts) {
 		return err
 	}
-	n := 0
+	notPassed := 0
 	for _, v := range verdicts {
 		if v.Outcome != check.Pass {
-			n++
+			notPassed++
 		}
 	}
-	return failf(exitVerdict, "", "%d of %d checkers did not pass", n, len(verdicts))
+	return failf(exitVerdict, "", "%d of %d checkers did not pass", notPassed, len(verdicts))
 }
 
-// fromFile reads a file, or standard input for "-". An error in its contents is a usage error.
-func fromFile[T any](a *app, file string, read func(io.Reader) (T, error)) (result T, err error) {
+// parseFile opens a file, or standard input for "-", and passes it to the function read. An error from read is returned
+// as a usage error.
+func parseFile[T any](a *app, file string, read func(io.Reader) (T, error)) (result T, err error) {
 	in := a.in
 	if file != "-" {
 		f, err := os.Open(file)
@@ -139,16 +141,16 @@ func readDump(r io.Reader) (*check.Dump, error) {
 	return &d, nil
 }
 
-// verdictText returns one line for each verdict, followed by its anomalies.
+// verdictText formats the checkers' results: one line for each verdict, followed by the violations (anomalies) found.
 func verdictText(verdicts []check.Verdict) string {
 	var b strings.Builder
 	for i := range verdicts {
 		v := &verdicts[i]
-		of := "the whole history"
+		scope := "the whole history"
 		if v.Workload != "" {
-			of = v.Workload
+			scope = v.Workload
 		}
-		fmt.Fprintf(&b, "%-9s  %s of %s, %d operations", v.Outcome, v.Checker, of, v.Ops)
+		fmt.Fprintf(&b, "%-9s  %s of %s, %d operations", v.Outcome, v.Checker, scope, v.Ops)
 		if v.Reason != "" {
 			fmt.Fprintf(&b, ": %s", v.Reason)
 		}
@@ -165,7 +167,7 @@ func anomalyText(a *check.Anomaly) string {
 	var b strings.Builder
 	text := a.Text
 	if len(a.Ops) > 0 {
-		// If the text goes on to list the operations, cut it there. They are printed below.
+		// If the description ends with a list of the operations, remove that list. The loop below prints the operations.
 		if summary, _, ok := strings.Cut(text, ". "+a.Ops[0].String()); ok {
 			text = summary + ":"
 		}

@@ -1,11 +1,14 @@
 package main
 
-// examplePlan is the output of vipkv chaos plan init. It is a complete plan: a test reads it.
+// examplePlan is the output of vipkv chaos plan init. A test checks that it is a valid plan.
 const examplePlan = `# A plan of vipkv chaos run. Only the driver is required.
 # Durations are written like 1m30s, and percentages like 1%.
 
-# The suite sets the defaults for all other keys: smoke (2 minutes), failover (each fault three
-# times at a leader), soak (an hour), all (all workloads, each fault at each of its targets).
+# The suite sets the defaults for all other keys. It is one of:
+#   smoke     runs for 2 minutes
+#   failover  injects each fault three times at a leader
+#   soak      runs for an hour
+#   all       runs all workloads, and injects each fault at each of its targets
 suite: smoke
 
 # Drivers inject faults into nodes. Each fault uses the first driver that supports it. Some faults
@@ -19,8 +22,8 @@ driver:
   #   start: {default: "systemctl start vipkv@{{.ID}}"}
 
   # Your own commands, run by the local shell. "undo" must be harmless if there is nothing to
-  # undo. If this machine may be cut off from the nodes, "undo" might not reach them. Then "do"
-  # should also schedule the end of the fault: (sleep {{.Seconds}}; ...) &
+  # undo. If a fault can cut this machine off from the nodes, "undo" might not reach them. For
+  # such a fault, "do" should also schedule the fault's end: (sleep {{.Seconds}}; ...) &
   # exec:
   #   faults:
   #     kill:
@@ -57,7 +60,8 @@ seed: 0
 warm-up: 5s
 duration: 100s
 faults:
-  # Random faults. "every" is the mean pause between two faults, "hold" their mean duration.
+  # "swarm" injects random faults.
+  # "every" is the mean pause between two faults, "hold" their mean duration.
   swarm:
     every: 12s
     hold: 4s
@@ -71,13 +75,13 @@ faults:
 # and no read is stale.
 budgets:
   gap.max: 10s            # longest time without an acknowledged write, on the worst range
-  # gap.kill.max: 3s      # the same, during or soon after a kill
+  # gap.kill.max: 3s      # like gap.max, but only during or soon after a kill
   errors.max: 5%          # share of the probes' writes that may fail
-  recovery.max: 60s       # from an undo until the cluster says that it is healthy
+  recovery.max: 60s       # time from undoing a fault until the cluster reports that it is healthy
 
-# Stop early when this share of the probes' writes was not acknowledged for this long.
+# Stop early if, for the time "for", the share "errors" of the probes' writes is not acknowledged.
 stop-if: {errors: 90%, for: 30s}
 
-# Faults that would cost any range its quorum are skipped, unless this is true.
+# Set this to true to allow faults that make a range lose its quorum. Otherwise they are skipped.
 allow-quorum-loss: false
 `

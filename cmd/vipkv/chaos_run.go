@@ -19,10 +19,10 @@ meanwhile. The clients work in a tenant that the run creates. The command needs 
 credential.
 
 A run starts only if the cluster is healthy and no fault of an earlier run is active. It skips
-faults after which a range would have no quorum. Before each fault, it writes to a journal how
-to undo the fault. All faults are undone when the run ends, also after Ctrl-C or an error. If
-the run is killed, a separate guard process undoes them. You can also undo them with vipkv chaos
-heal.
+faults that would leave a range without a quorum. Before it injects a fault, it records in a
+journal file how to undo the fault. All faults are undone when the run ends, even after Ctrl-C
+or an error. If the run is killed, a separate guard process undoes the faults. You can also undo
+them with vipkv chaos heal.
 
   vipkv chaos plan init plan.yaml
   vipkv chaos run --plan plan.yaml --dry-run
@@ -84,7 +84,7 @@ func (r *chaosRun) run(c *cobra.Command) error {
 	if !r.noGuard {
 		exe, err := os.Executable()
 		if err != nil {
-			return fmt.Errorf("find this program: %w", err)
+			return fmt.Errorf("find the path of the vipkv executable: %w", err)
 		}
 		r.options.Guard = []string{exe, "chaos", "guard", "--journal", r.options.Journal}
 	}

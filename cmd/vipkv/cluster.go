@@ -36,7 +36,7 @@ func newClusterInit(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.runOrder(c.Context(), dir, identity.Instruction{Init: true}, wait); err != nil {
+			if err := a.instructNode(c.Context(), dir, identity.Instruction{Init: true}, wait); err != nil {
 				return err
 			}
 			credential := cfg.AdminCredentialOut
@@ -53,7 +53,8 @@ func newClusterInit(a *app) *cobra.Command {
 }
 
 // nodeLocator finds the identity directory of the node on this machine. That directory holds the node's private key and
-// its record of cluster membership. The fields are flags, with the same meaning as for vipkv start.
+// its record of cluster membership. The fields hold the flags --config, --data and --identity, which have the same
+// meaning as for vipkv start.
 type nodeLocator struct{ config, data, identity string }
 
 func (p *nodeLocator) register(c *cobra.Command) {
@@ -63,6 +64,7 @@ func (p *nodeLocator) register(c *cobra.Command) {
 	f.StringVar(&p.identity, "identity", "", "the node's identity directory (default: DATA.identity)")
 }
 
+// find returns the node's configuration and its identity directory. The flags override the configuration file.
 func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 	cfg := defaultNodeConfig()
 	if p.config != "" {
@@ -86,10 +88,10 @@ func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 		"cannot find the node's identity directory")
 }
 
-// runOrder writes an order, that is, an instruction to create or join a cluster, into a node's identity directory. Then
-// it waits until the node has carried out the order and removed it.
-func (a *app) runOrder(
-	ctx context.Context, dir identity.Dir, o identity.Instruction, wait time.Duration,
+// instructNode instructs the node on this machine to create or join a cluster. It writes the instruction into the
+// node's identity directory. Then it waits until the node has carried out the instruction and removed it.
+func (a *app) instructNode(
+	ctx context.Context, dir identity.Dir, instruction identity.Instruction, timeout time.Duration,
 ) error {
 	member, err := dir.Member()
 	if err != nil {
@@ -99,10 +101,10 @@ func (a *app) runOrder(
 		return failf(exitConflict, "vipkv status shows its cluster",
 			"this node already belongs to a cluster, as %v", member.Member)
 	}
-	if err := dir.SetInstruction(o); err != nil {
+	if err := dir.SetInstruction(instruction); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	t := time.NewTicker(100 * time.Millisecond)
 	defer t.Stop()
@@ -118,18 +120,18 @@ func (a *app) runOrder(
 		case <-t.C:
 		case <-ctx.Done():
 			return failf(exitUnavailable, "start the node; if it runs, see its log and /readyz",
-				"the node has not answered within %v; the request stays in %s until it does", wait, dir)
+				"the node has not answered within %v; the request remains pending in %s", timeout, dir)
 		}
 	}
 }
 
-// readConfig reads a node's configuration file into cfg. Keys that the file lacks keep their values.
+// readConfig reads a node's configuration file into cfg. Fields that the file does not set keep their values.
 func readConfig(file string, cfg *nodeConfig) error {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	if err := decodeConfig(b, cfg); err != nil {
+	if err := strictYAML(b, cfg); err != nil {
 		return usagef("vipkv start --help lists the keys", "configuration %s: %w", file, err)
 	}
 	return nil

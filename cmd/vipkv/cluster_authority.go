@@ -17,14 +17,14 @@ obtain the authority's key and pose as a node.
 To replace the authority:
 
   1. Run vipkv cluster authority replace. Existing credentials still work.
-  2. Wait two minutes. Credentials created before that still belong to the old authority.
+  2. Wait two minutes. A credential created any sooner still belongs to the old authority.
   3. Create an admin credential with vipkv cluster credential create, and use it from now on.
      Give each client a new credential, and revoke its old one (vipkv tenant credential).
      Clients in other languages also need the new certificate (vipkv cluster ca). To count the
      old credentials that are not revoked yet, run vipkv cluster authority show.
-  4. Run vipkv cluster authority end. Within a minute, the SDK and this program can no longer
-     connect with old credentials. Other clients can still use old credentials, so make sure
-     that all of them are revoked.`
+  4. Run vipkv cluster authority end. Within a minute, the Go client and this program can no
+     longer connect with old credentials. A client that does not check the authority can still
+     use them, so make sure that all old credentials are revoked.`
 
 // authorityCall is a method of client.Admin that returns the authority.
 type authorityCall func(*client.Admin, context.Context) (*vipkvpb.Authority, error)
@@ -33,11 +33,11 @@ func newAuthority(a *app) *cobra.Command {
 	command := func(use, short string, call authorityCall) *cobra.Command {
 		return &cobra.Command{Use: use, Short: short, Long: authorityHelp, Args: argsBetween(0, 0),
 			RunE: func(c *cobra.Command, _ []string) error {
-				return a.authority(c.Context(), call)
+				return a.runAuthorityCall(c.Context(), call)
 			}}
 	}
 	return newGroup("authority", "Show and replace the certificate authority that clients trust",
-		command("show", "Show the authority, and the number of credentials for an old one",
+		command("show", "Show the authority, and count the credentials of the previous one",
 			(*client.Admin).Authority),
 		command("replace", "Create a new authority, and keep the old one for now",
 			(*client.Admin).ReplaceAuthority),
@@ -45,7 +45,8 @@ func newAuthority(a *app) *cobra.Command {
 			(*client.Admin).EndAuthority))
 }
 
-func (a *app) authority(ctx context.Context, call authorityCall) error {
+// runAuthorityCall makes the call, and prints the state of the authority that it returns.
+func (a *app) runAuthorityCall(ctx context.Context, call authorityCall) error {
 	cl, err := a.open(ctx)
 	if err != nil {
 		return err

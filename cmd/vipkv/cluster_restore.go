@@ -17,12 +17,12 @@ at which the other nodes will reach its node (--listen-peer or --advertise-peer)
   vipkv cluster restore --keyfile ./keyfile \
     ./copy1=10.0.0.1:7401 ./copy2=10.0.0.2:7401 ./copy3=10.0.0.3:7401
 
-All copies must be on this machine. The command creates an identity directory for each
-(DIR.identity). Move both directories to the machine of the node, and start the node as usual.
+All copies must be on this machine. For each copy DIR, the command creates an identity directory,
+DIR.identity. Move DIR and DIR.identity to the machine of their node, and start the node as usual.
 
 The new cluster has the tenants, data and credentials of the old one, but a different id. It
-never connects to the old cluster, which can keep running. If the copies lack a quorum of any
-range, the command fails and changes nothing.`
+never connects to the old cluster, which can keep running. The copies must include a quorum of
+each range's replicas. Otherwise the command fails and changes nothing.`
 
 func newClusterRestore(a *app) *cobra.Command {
 	var keyfile string

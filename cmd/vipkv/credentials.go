@@ -11,11 +11,11 @@ import (
 
 // credentials holds one credential for each tenant, kept in a file that only its owner can read.
 type credentials struct {
-	file     string // empty: they are not saved
+	file     string // if empty, the credentials are kept in memory only
 	byTenant map[string]string
 }
 
-// loadCredentials reads a file of credentials. If the file does not exist, there are none.
+// loadCredentials reads a file of credentials. If the file does not exist, the result is empty.
 func loadCredentials(file string) (*credentials, error) {
 	c := &credentials{file: file, byTenant: make(map[string]string)}
 	if file == "" {

@@ -20,11 +20,14 @@ If a transaction over several ranges wrote the version, TRANSACTION is its start
 BYTES is the size on the disk. The command needs a credential of the tenant.`
 
 const debugLocksHelp = `Shows the keys and streams that transactions over several ranges have
-locked. A lock normally lasts for milliseconds. If it is still there after UNTIL, the node that
-was committing the transaction has failed. Then the next read or write of the key or stream finishes
-or aborts the transaction. PRIMARY is the key or stream that records whether the transaction has
-committed. The command needs a credential of the tenant.
-It does not show locks taken by the step "lock" of vipkv txn, which block no read or write.`
+locked. A lock normally lasts for milliseconds. The command needs a credential of the tenant.
+
+If a lock still exists after the time UNTIL, the node that was committing the transaction has
+failed. The next read or write of the key or stream then finishes or aborts the transaction.
+PRIMARY is the key or stream that records whether the transaction has committed.
+
+The step "lock" of vipkv txn takes a different kind of lock, which blocks no read or write. The
+command does not show locks of that kind.`
 
 func newDebug(a *app) *cobra.Command {
 	return newGroup("debug", "Show versions of keys and locks of transactions",
@@ -58,7 +61,7 @@ func newDebugMVCC(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&enc.hex, "hex", false, "the key is hexadecimal")
-	c.Flags().Uint64Var(&before, "before", 0, "show only versions that are older than this one")
+	c.Flags().Uint64Var(&before, "before", 0, "show only versions that are older than this version")
 	return c
 }
 

@@ -21,7 +21,7 @@ import (
 const (
 	demoTenant       = "demo"
 	demoReadyTimeout = 2 * time.Minute
-	demoPoll         = 200 * time.Millisecond
+	demoPoll         = 200 * time.Millisecond // interval between checks whether the cluster is ready
 	demoNodesMax     = 32
 )
 
@@ -29,7 +29,7 @@ const demoHelp = `Runs a cluster on this machine, with each node as a child proc
 a tenant "demo". Ctrl-C stops all nodes. A node that ends is started again after 2 s, unless
 --no-restart is given.
 
-The directory --data has the keyfile, the credentials, the certificate for clients in other
+The directory --data holds the keyfile, the credentials, the certificate for clients in other
 languages (ca.crt), the nodes' addresses (demo.json), their logs (nodeN.log) and their data
 (node1, node2, ...). A second run with the same directory starts the same cluster again.
 
@@ -37,7 +37,7 @@ With --json, the command prints one line when the cluster is ready, and one line
 has started a node again: {"event":"restarted","node":1,"pid":4711}. With --no-restart it prints
 a line for each node that has ended: {"event":"exited",...}.`
 
-// demo is one run of the command.
+// demo holds the state of one run of vipkv demo.
 type demo struct {
 	a    *app
 	dir  demoDir
@@ -99,7 +99,7 @@ func newDemo(a *app) *cobra.Command {
 // first node starts.
 func (d *demo) prepare(nodes int) (err error) {
 	if d.exe, err = os.Executable(); err != nil {
-		return fmt.Errorf("find this program: %w", err)
+		return fmt.Errorf("find the path of the vipkv executable: %w", err)
 	}
 	if err := os.MkdirAll(string(d.dir), 0o700); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (d *demo) prepare(nodes int) (err error) {
 	return nil
 }
 
-// run runs the nodes until ctx ends or a node fails for good.
+// run runs the nodes until ctx ends, the cluster fails to become ready, or a node cannot be run (see demoChild.run).
 func (d *demo) run(ctx context.Context) error {
 	g, groupCtx := errgroup.WithContext(ctx)
 	start := func(node int) {
@@ -157,13 +157,15 @@ func (d *demo) run(ctx context.Context) error {
 	return nil
 }
 
-// bringUp starts the nodes, waits until the cluster is healthy, makes the tenant, and prints the addresses.
+// bringUp starts the nodes, waits until the cluster is healthy, creates the tenant, and prints the addresses.
 func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	start(1)
 	nextToStart := 2
 	if _, err := os.Stat(d.dir.adminCredential()); err == nil {
+		// An earlier run has created the cluster. Start all nodes now, because the cluster may not answer until a majority
+		// is running.
 		for node := 2; node <= len(d.plan.Nodes); node++ {
-			start(node) // an existing cluster may not answer until a majority is running
+			start(node)
 		}
 		nextToStart = len(d.plan.Nodes) + 1
 	}
@@ -219,8 +221,9 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	return d.announce(ready)
 }
 
-// awaitAdminCredential waits for the file that the first node writes when it makes the cluster.
-func (d *demo) awaitAdminCredential(ctx context.Context, until time.Time) (string, error) {
+// awaitAdminCredential returns the admin credential. It waits for the file that node 1 writes when it creates the
+// cluster.
+func (d *demo) awaitAdminCredential(ctx context.Context, deadline time.Time) (string, error) {
 	for {
 		b, err := os.ReadFile(d.dir.adminCredential())
 		if s := strings.TrimSpace(string(b)); err == nil && s != "" {
@@ -229,16 +232,16 @@ func (d *demo) awaitAdminCredential(ctx context.Context, until time.Time) (strin
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", err
 		}
-		if err := d.waitToRetry(ctx, until, "node 1 has not created the cluster yet"); err != nil {
+		if err := d.waitToRetry(ctx, deadline, "node 1 has not created the cluster yet"); err != nil {
 			return "", err
 		}
 	}
 }
 
-// wait polls the cluster's status until check returns "". Any other result of check is the reason why the cluster is
-// not ready.
+// wait polls the cluster's status until check returns "". While the cluster is not ready, check must return the
+// reason.
 func (d *demo) wait(
-	ctx context.Context, cl *client.Client, until time.Time, check func(*vipkvpb.StatusResponse) string,
+	ctx context.Context, cl *client.Client, deadline time.Time, check func(*vipkvpb.StatusResponse) string,
 ) error {
 	for {
 		s, err := cl.Admin().Status(ctx)
@@ -251,21 +254,21 @@ func (d *demo) wait(
 		} else if reason = check(s); reason == "" {
 			return nil
 		}
-		if err := d.waitToRetry(ctx, until, reason); err != nil {
+		if err := d.waitToRetry(ctx, deadline, reason); err != nil {
 			return err
 		}
 	}
 }
 
 // unhealthyReason returns the first problem that keeps the cluster from being ready, or "". It checks first that all
-// nodes are live. Before all nodes have joined, s.UnderReplicated can be misleading, because a smaller cluster wants
-// fewer replicas per range.
+// nodes are live, because s.UnderReplicated is misleading until then: with fewer nodes, the cluster aims for fewer
+// replicas per range.
 func unhealthyReason(s *vipkvpb.StatusResponse, nodes int) string {
 	reason := notLiveReason(s, nodes)
 	switch {
 	case reason != "":
 		return reason
-	case s.Ranges == 0:
+	case s.Ranges == 0: // only the placement driver knows the number of ranges
 		return "no placement driver"
 	case s.WithoutLeader > 0:
 		return fmt.Sprintf("%d ranges without a leader", s.WithoutLeader)
@@ -275,7 +278,8 @@ func unhealthyReason(s *vipkvpb.StatusResponse, nodes int) string {
 	return ""
 }
 
-// notLiveReason returns "" if at least the given number of nodes are live, and otherwise a text with both numbers.
+// notLiveReason returns "" if at least the given number of nodes are live, and otherwise a text such as "2 of 3 nodes
+// live".
 func notLiveReason(s *vipkvpb.StatusResponse, nodes int) string {
 	live := 0
 	for _, n := range s.Nodes {
@@ -291,8 +295,8 @@ func notLiveReason(s *vipkvpb.StatusResponse, nodes int) string {
 
 // waitToRetry shows why the cluster is not ready, and sleeps for demoPoll. It returns an error if the deadline has
 // passed.
-func (d *demo) waitToRetry(ctx context.Context, until time.Time, reason string) error {
-	if time.Now().After(until) {
+func (d *demo) waitToRetry(ctx context.Context, deadline time.Time, reason string) error {
+	if time.Now().After(deadline) {
 		return failf(exitUnavailable, "see the nodes' logs, such as "+d.dir.log(1), "the cluster is not ready after %v: %s",
 			demoReadyTimeout, reason)
 	}

@@ -37,7 +37,7 @@ type demoChild struct {
 }
 
 // run starts the process, and restarts it when it ends. When ctx ends, run stops the process and waits for it to exit.
-// A node that cannot run at all, because of its arguments or its data directory, is not restarted.
+// If the node rejects its arguments or its data directory, a restart would not help, so run returns an error.
 func (c *demoChild) run(ctx context.Context) error {
 	// Linux stops the child when the thread that started it exits (see childAttributes). Locking the thread to this
 	// goroutine keeps the thread alive as long as the child runs.
@@ -67,7 +67,7 @@ func (c *demoChild) run(ctx context.Context) error {
 func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err error) {
 	log, err := os.OpenFile(c.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
-		return 0, fmt.Errorf("log of node %d: %w", c.node, err)
+		return 0, fmt.Errorf("open the log of node %d: %w", c.node, err)
 	}
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, c.exe, c.args...)
@@ -86,7 +86,7 @@ func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err er
 	err = cmd.Wait()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) && ctx.Err() == nil {
-		return 0, fmt.Errorf("node %d: %w", c.node, err)
+		return 0, fmt.Errorf("wait for node %d: %w", c.node, err)
 	}
 	code = cmd.ProcessState.ExitCode()
 	if ctx.Err() == nil {

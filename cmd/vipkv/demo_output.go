@@ -21,7 +21,7 @@ type demoReady struct {
 	Data            []string `json:"data"`
 }
 
-// announce prints the addresses and credentials of the cluster, which is ready.
+// announce prints the cluster's addresses and credentials. It is called when the cluster is ready.
 func (d *demo) announce(r demoReady) error {
 	for node := range d.plan.Nodes {
 		r.Data = append(r.Data, d.dir.data(node+1))
@@ -46,7 +46,7 @@ func (d *demo) announce(r demoReady) error {
 	if ca == "" {
 		ca, plaintext = "none: --plaintext", " VIPKV_PLAINTEXT=true"
 	}
-	e := strings.Join(r.Endpoints, ",")
+	endpoints := strings.Join(r.Endpoints, ",")
 	return d.a.printf(`
 tenant            %s
 credential        %s
@@ -60,11 +60,12 @@ Paste these:
   %s status --credential @%s
 
 Ctrl-C stops the cluster.
-`, r.Tenant, r.Credential, r.AdminCredential, ca, e, r.Credential, plaintext,
+`, r.Tenant, r.Credential, r.AdminCredential, ca, endpoints, r.Credential, plaintext,
 		d.exe, d.exe, d.exe, d.dir.adminCredential())
 }
 
-// handleEvent records the start or end of a node's process, and prints it once the cluster is ready.
+// handleEvent records and prints the start or end of a node's process. Until the cluster is ready, it prints only
+// exits.
 func (d *demo) handleEvent(e demoEvent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -80,7 +81,7 @@ func (d *demo) handleEvent(e demoEvent) {
 	}
 	if d.a.json {
 		if e.Event == "exited" && d.restartDelay > 0 {
-			return // "restarted" follows
+			return // the event "restarted" will be printed instead
 		}
 		// Ignore the error: the cluster keeps running even if standard output is closed.
 		_ = d.a.printJSON(e)
@@ -95,13 +96,14 @@ func (d *demo) logf(format string, args ...any) {
 	fmt.Fprintf(d.a.err, "demo: "+format, args...)
 }
 
-// showProgress shows what the demo is waiting for, if standard error is a terminal.
+// showProgress shows the reason why the demo is waiting, if standard error is a terminal.
 func (d *demo) showProgress(reason string) {
 	if f, ok := d.a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		fmt.Fprintf(f, "\r\x1b[Kwaiting: %s", reason)
 	}
 }
 
+// clearProgress erases the line that showProgress has printed.
 func (d *demo) clearProgress() {
 	if f, ok := d.a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		fmt.Fprint(f, "\r\x1b[K")

@@ -23,7 +23,7 @@ const (
 	demoMemoryEnv     = "GOMEMLIMIT=104MiB"
 )
 
-// demoPlan is the content of DIR/demo.json. It keeps the addresses for the next run.
+// demoPlan is the content of DIR/demo.json. It records the nodes' addresses, so that the next run uses them again.
 type demoPlan struct {
 	Nodes []demoNode `json:"nodes"`
 }
@@ -48,12 +48,12 @@ func (d demoDir) log(node int) string {
 	return filepath.Join(string(d), fmt.Sprintf("node%d.log", node))
 }
 
-// planDemo returns the plan for n nodes: the old one, extended if n is larger. If n is 0, the number of nodes stays
-// as it is, or is 3 for a new demo. The function allocate returns the given number of free addresses.
+// planDemo returns the plan for n nodes: the old plan, with more nodes added if needed. If n is 0, an existing demo
+// keeps its number of nodes, and a new demo gets 3. The function allocate returns the given number of free addresses.
 func planDemo(n int, old demoPlan, allocate func(n int) ([]string, error)) (demoPlan, error) {
 	have := len(old.Nodes)
 	if n == 0 {
-		n = max(have, 3)
+		n = 3
 		if have > 0 {
 			n = have
 		}
@@ -62,7 +62,7 @@ func planDemo(n int, old demoPlan, allocate func(n int) ([]string, error)) (demo
 		return demoPlan{}, usagef("leave --nodes out, or choose another --data",
 			"the demo in this directory has %d nodes, and cannot shrink to %d", have, n)
 	}
-	addrs, err := allocate(3 * (n - have))
+	addrs, err := allocate(3 * (n - have)) // a demoNode has three addresses
 	if err != nil {
 		return demoPlan{}, err
 	}
@@ -75,7 +75,8 @@ func planDemo(n int, old demoPlan, allocate func(n int) ([]string, error)) (demo
 
 func (d demoDir) identity(node int) identity.Dir { return identity.DirFor(d.data(node)) }
 
-// startArgs returns the arguments of one node. Nodes are numbered from 1, and node 1 makes the cluster.
+// startArgs returns the arguments of one node. Nodes are numbered from 1, and node 1 creates the cluster. The
+// parameter set holds the values of --set.
 func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
 	n := p.Nodes[node-1]
 	args := []string{
@@ -96,8 +97,8 @@ func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
 	return args
 }
 
-// invite tells the given node to join the cluster through the nodes with lower numbers. It does nothing if the node is
-// already a member.
+// invite instructs the given node to join the cluster through the nodes with lower numbers. It does nothing if the node
+// is already a member.
 func (p demoPlan) invite(dir demoDir, joiner int) error {
 	if joiner == 1 {
 		return nil

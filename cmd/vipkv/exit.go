@@ -21,7 +21,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// The exit codes. exitNames describes each.
+// The exit codes. exitCodes describes each.
 const (
 	exitOK          = 0
 	exitOther       = 1
@@ -38,10 +38,12 @@ const (
 	exitProblems    = 12
 )
 
-// exitNames returns the table of `vipkv help exit-codes`. The index is the exit code, and each row holds the code's
-// name and description.
-func exitNames() [13][2]string {
-	return [...][2]string{
+// exitCodeInfo is a row of the table that `vipkv help exit-codes` prints.
+type exitCodeInfo struct{ name, description string }
+
+// exitCodes returns the name and description of each exit code. The index is the exit code.
+func exitCodes() []exitCodeInfo {
+	return []exitCodeInfo{
 		exitOK:          {"ok", "done"},
 		exitOther:       {"error", "any other error"},
 		exitUsage:       {"usage", "unknown flag, command or configuration key, or a bad argument"},
@@ -60,9 +62,10 @@ func exitNames() [13][2]string {
 
 func newExitCodes() *cobra.Command {
 	var text strings.Builder
-	text.WriteString("Every command ends with one of these codes. With --json, the field \"code\" has its name.\n\n")
-	for code, n := range exitNames() {
-		fmt.Fprintf(&text, "  %2d  %-18s %s\n", code, n[0], n[1])
+	text.WriteString("Every command ends with one of these codes. With --json, the field \"code\" of an\n" +
+		"error has the code's name.\n\n")
+	for code, info := range exitCodes() {
+		fmt.Fprintf(&text, "  %2d  %-18s %s\n", code, info.name, info.description)
 	}
 	return &cobra.Command{Use: "exit-codes", Short: "The exit codes and their meaning", Long: text.String()}
 }
@@ -93,7 +96,7 @@ func report(w io.Writer, err error, asJSON bool) int {
 	message := err.Error()
 	message = strings.ReplaceAll(message, "rpc error: code = "+status.Code(err).String()+" desc = ", "")
 	if asJSON {
-		e := map[string]any{"code": exitNames()[code][0], "exit": code, "message": message}
+		e := map[string]any{"code": exitCodes()[code].name, "exit": code, "message": message}
 		if hint != "" {
 			e["hint"] = hint
 		}
@@ -126,7 +129,7 @@ func explain(err error) (code int, hint string) {
 	case codes.AlreadyExists, codes.FailedPrecondition:
 		return exitConflict, ""
 	case codes.Unauthenticated:
-		return exitDenied, "check --credential or VIPKV_CREDENTIAL: the credential must be one of this cluster"
+		return exitDenied, "check --credential or VIPKV_CREDENTIAL: the credential must belong to this cluster"
 	case codes.PermissionDenied:
 		return exitDenied, "use a tenant's credential for its data, and the admin credential for administration"
 	case codes.InvalidArgument:
@@ -142,8 +145,8 @@ func explain(err error) (code int, hint string) {
 	return exitOther, ""
 }
 
-// explainTyped is explain for the errors of packages rpcerr and client. ok is false if err is not one of those. An
-// AmbiguousError takes precedence over other errors in the chain.
+// explainTyped returns the exit code and hint for an error of package rpcerr or client. ok is false for all other
+// errors. An AmbiguousError takes precedence over other errors in the chain.
 func explainTyped(err error) (code int, hint string, ok bool) {
 	var ambiguous *rpcerr.AmbiguousError
 	if errors.As(err, &ambiguous) {
@@ -166,7 +169,7 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 	case *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError:
 		return exitUsage, "", true
 	case *rpcerr.BelowFloorError:
-		return exitNotFound, fmt.Sprintf("read from record %d on", e.FloorSeq), true
+		return exitNotFound, fmt.Sprintf("start reading at record %d", e.FloorSeq), true
 	case *rpcerr.BelowSafePointError:
 		return exitNotFound, "read at a newer timestamp, or start the scan again", true
 	case *rpcerr.TenantStateError:
@@ -185,8 +188,8 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 	return exitOther, "", true
 }
 
-// explainLocal is explain for errors that arise on this machine, such as those of the disk. ok is false for all other
-// errors.
+// explainLocal returns the exit code and hint for an error that arises on this machine, such as a disk error. ok is
+// false for all other errors.
 func explainLocal(err error) (code int, hint string, ok bool) {
 	var integrity *encryption.IntegrityError
 	switch {
@@ -199,7 +202,7 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 	case errors.Is(err, node.ErrOldCopy):
 		return exitDirectory, "vipkv cluster restore makes a new cluster from copies", true
 	case errors.Is(err, engine.ErrNewerFormat):
-		return exitDirectory, "start it with the version that wrote it, or a newer one", true
+		return exitDirectory, "use the version of vipkv that wrote the directory, or a newer one", true
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):
 		return exitCorrupt, "remove the data and identity directories, and let the node join again", true
 	case errors.Is(err, engine.ErrDiskFull), errors.Is(err, syscall.ENOSPC):

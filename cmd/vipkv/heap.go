@@ -17,26 +17,25 @@ func configureBufferPool() {
 		256, 2<<10, 4<<10, 8<<10, 16<<10, 32<<10, 64<<10, 128<<10, 256<<10, 512<<10, 1<<20))
 }
 
-// heapGrowthBytesMin is how much the heap may grow between two collections, even if there is little memory to scan. A
-// smaller heap may only double.
+// heapGrowthBytesMin is the growth that gcPercent allows between two collections if there is little memory to scan. The
+// exception is a heap that is itself smaller than this: no heap may grow to more than twice its live size.
 const heapGrowthBytesMin = 48 << 20
 
 // tuneGC adjusts Go's garbage collector now and after each collection.
 //
-// By default the heap grows to twice its live size. Most of a node's heap is caches and memtables, which have no
-// pointers and so cost a collection almost nothing. Collecting more often is therefore cheap, and saves memory.
-// For this reason, tuneGC lets the heap grow by the size of the memory that the collector has to scan, instead of by
-// the whole live size.
+// By default, Go starts a collection when the heap has grown by its live size. Most of a node's heap is caches and
+// memtables, which have no pointers and so are not scanned. Collecting more often is therefore cheap, and saves memory.
+// With tuneGC, a collection starts when the heap has grown by the size of the memory that must be scanned.
 func tuneGC() {
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
 	metrics.Read(heap)
 	debug.SetGCPercent(gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64()))
-	// The next collection frees this object, which runs tuneGC again.
+	// This object is garbage at once. When the next collection frees it, its cleanup function runs tuneGC again.
 	runtime.AddCleanup(new([64]byte), func(struct{}) { tuneGC() }, struct{}{})
 }
 
 // gcPercent returns the GOGC value for a heap, given its live size and the size of the memory that a collection must
-// scan for pointers, both in bytes.
+// scan for pointers, both in bytes. The result is between 10 and 100.
 func gcPercent(live, scanned uint64) int {
 	return int(min(100, max(10, 100*max(heapGrowthBytesMin, scanned)/max(1, live))))
 }

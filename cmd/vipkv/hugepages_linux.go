@@ -15,8 +15,8 @@ import (
 // memtables and caches at random, so with small pages the node spends about a tenth of its time on address translation
 // (ADR 0039).
 //
-// useHugePages acts only if the system grants huge pages on request, and GODEBUG does not forbid them. It ignores
-// errors, because the size of pages affects only speed.
+// useHugePages acts only if transparent huge pages are in the mode "madvise", and GODEBUG does not forbid them. It
+// ignores errors, because the size of pages affects only speed.
 func useHugePages() {
 	mode, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	forbidden := strings.Contains(os.Getenv("GODEBUG"), "disablethp=1")
@@ -28,14 +28,14 @@ func useHugePages() {
 // hugeHeap tracks how much of the heap has been moved to huge pages. The heap grows towards higher addresses.
 type hugeHeap struct {
 	end         uintptr // the address up to which the heap has been moved
-	mappedBytes uint64  // all memory that the runtime had mapped at that time
+	mappedBytes uint64  // total memory that the Go runtime had mapped at the last call of extend
 }
 
 // extend moves the new part of the heap to huge pages, and runs again after the next garbage collection. Each part is
 // moved only once: the runtime may since have returned some of its pages to the system, and moving the part again would
 // allocate those pages again.
 func (h *hugeHeap) extend() {
-	defer runtime.AddCleanup(new([64]byte), (*hugeHeap).extend, h)
+	defer runtime.AddCleanup(new([64]byte), (*hugeHeap).extend, h) // as in tuneGC
 	mapped := []metrics.Sample{{Name: "/memory/classes/total:bytes"}}
 	if metrics.Read(mapped); mapped[0].Value.Uint64() == h.mappedBytes {
 		return

@@ -24,15 +24,15 @@ compressed with gzip. All of these fields are required, and no others are allowe
   client_id     unique in its conversation
   ts            seconds since 1970
 
-The command needs the admin credential. It writes the tenants' credentials to the file given by
---credentials, and later runs use them. Without this flag, each run creates a new credential for
-each tenant.
+The command needs the admin credential. With --credentials FILE, it saves the tenants' credentials
+in FILE, and later runs reuse them. Without this flag, each run creates a new credential for each
+tenant.
 
 If the import was interrupted, run it again. Message n of a conversation is always record n of
 its stream, so messages that the stream already has are not appended twice.`
 
 func newImport(a *app) *cobra.Command {
-	var file, out string
+	var file, credentialsFile string
 	im := &importer{}
 	c := &cobra.Command{
 		Use: "import --file F", Short: "Append messages from a file (needs the admin credential)", Long: importHelp,
@@ -52,7 +52,7 @@ func newImport(a *app) *cobra.Command {
 				return err
 			}
 			defer f.Close()
-			if im.creds, err = loadCredentials(out); err != nil {
+			if im.creds, err = loadCredentials(credentialsFile); err != nil {
 				return err
 			}
 			if im.cl, err = a.open(c.Context()); err != nil {
@@ -70,7 +70,7 @@ func newImport(a *app) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&file, "file", "", "the file to import")
-	f.StringVar(&out, "credentials", "",
+	f.StringVar(&credentialsFile, "credentials", "",
 		"file for the tenants' credentials (JSON, created with mode 0600)")
 	f.IntVar(&im.batch, "batch", 64,
 		"maximum number of records in one append; an append is also limited to 256 KiB")
@@ -137,6 +137,7 @@ func progressLine(read, total int64, messages uint64, elapsed time.Duration) str
 	return fmt.Sprintf("[%s] %3d%%  %d messages  %.0f/s", bar, min(read, total)*100/total, messages, rate)
 }
 
+// countingReader counts the bytes that are read from r.
 type countingReader struct {
 	r io.Reader
 	n atomic.Int64

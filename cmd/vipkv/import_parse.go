@@ -22,9 +22,10 @@ type importMessage struct {
 	body         []byte // compact JSON: from, ts, text
 }
 
-// cost returns the approximate number of bytes of memory that the message occupies.
-func (m *importMessage) cost() int64 {
-	return int64(len(m.tenant)+len(m.conversation)+len(m.clientID)+len(m.body)) + 256
+// memoryBytes returns the approximate number of bytes of memory that the message occupies.
+func (m *importMessage) memoryBytes() int64 {
+	const overheadBytes = 256
+	return int64(len(m.tenant)+len(m.conversation)+len(m.clientID)+len(m.body)) + overheadBytes
 }
 
 // importLine is the JSON form of a line. The fields are pointers, so that missing fields can be detected.
@@ -56,7 +57,7 @@ func parseMessage(line []byte) (importMessage, error) {
 	for _, f := range []struct {
 		name  string
 		value *string
-		max   int // bytes; 0: the line's limit is enough
+		max   int // maximum length in bytes; 0: the field has no limit of its own, and may be empty
 	}{
 		{"tenant", l.Tenant, 63}, {"conversation", l.Conversation, 1024}, {"client_id", l.ClientID, 256},
 		{"from", l.From, 0}, {"text", l.Text, 0},
@@ -86,14 +87,15 @@ func parseMessage(line []byte) (importMessage, error) {
 	return importMessage{tenant: *l.Tenant, conversation: *l.Conversation, clientID: *l.ClientID, body: b}, nil
 }
 
-// readMessages calls f for each message of r, gzipped or not, in order. Errors name the line.
+// readMessages calls f for each message in r, in order. r may be compressed with gzip. If a line is invalid, the error
+// gives its number.
 func readMessages(r io.Reader, f func(importMessage) error) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	magic, err := in.Peek(2)
 	if err != nil && err != io.EOF {
 		return err
 	}
-	if bytes.Equal(magic, []byte{0x1f, 0x8b}) {
+	if bytes.Equal(magic, []byte{0x1f, 0x8b}) { // the start of a gzip file
 		z, err := gzip.NewReader(in)
 		if err != nil {
 			return err
@@ -101,29 +103,29 @@ func readMessages(r io.Reader, f func(importMessage) error) error {
 		defer z.Close() // reading to the end verifies the checksum, so the error can be ignored
 		in = bufio.NewReaderSize(z, 64<<10)
 	}
-	s := bufio.NewScanner(in)
-	s.Buffer(make([]byte, 0, 64<<10), importLineBytesMax)
-	n := 0
-	for s.Scan() {
-		n++
-		if len(bytes.TrimSpace(s.Bytes())) == 0 {
+	scanner := bufio.NewScanner(in)
+	scanner.Buffer(make([]byte, 0, 64<<10), importLineBytesMax)
+	line := 0
+	for scanner.Scan() {
+		line++
+		if len(bytes.TrimSpace(scanner.Bytes())) == 0 {
 			continue
 		}
-		m, err := parseMessage(s.Bytes())
+		m, err := parseMessage(scanner.Bytes())
 		if err != nil {
-			return failf(exitOther, "nothing after this line was imported; repair the file and run it again",
-				"line %d: %w", n, err)
+			return failf(exitOther, "nothing after this line was imported; repair it and import again",
+				"line %d: %w", line, err)
 		}
-		m.line = n
+		m.line = line
 		if err := f(m); err != nil {
 			return err
 		}
 	}
-	if errors.Is(s.Err(), bufio.ErrTooLong) {
-		return failf(exitOther, "", "line %d: longer than %s", n+1, size(importLineBytesMax))
+	if errors.Is(scanner.Err(), bufio.ErrTooLong) {
+		return failf(exitOther, "", "line %d: longer than %s", line+1, size(importLineBytesMax))
 	}
-	if s.Err() != nil {
-		return fmt.Errorf("line %d: %w", n+1, s.Err())
+	if scanner.Err() != nil {
+		return fmt.Errorf("line %d: %w", line+1, scanner.Err())
 	}
 	return nil
 }

@@ -14,11 +14,12 @@ import (
 
 const (
 	importMemoryBytes = 64 << 20 // maximum bytes of messages that are read but not yet appended
-	importQueueLength = 256      // messages per worker; the reader waits when the queue is full
+	importQueueLength = 256      // capacity of each worker's queue, in messages
 )
 
-// importer appends the messages of a file to their streams. Several conversations are imported concurrently, but the
-// messages of each conversation are appended in the order of the file.
+// importer appends the messages of a file to their streams. One goroutine, the reader, parses the file and passes each
+// message to the worker of its conversation. So several conversations are imported concurrently, but the messages of
+// each conversation are appended in the order of the file.
 type importer struct {
 	cl       *client.Client // with the admin credential
 	creds    *credentials
@@ -28,7 +29,7 @@ type importer struct {
 	memory   *semaphore.Weighted // enforces importMemoryBytes
 	progress atomic.Uint64       // messages appended or already in their stream, for the progress bar
 
-	tenants map[string]*client.Client // by name; used only by the goroutine that reads the file
+	tenants map[string]*client.Client // by tenant name; used only by the reader
 }
 
 // importJob is a message for a worker, with the client of its tenant.
@@ -43,7 +44,7 @@ type importSummary struct {
 	Conversations int    `json:"conversations"`
 	Messages      uint64 `json:"messages"`
 	Appended      uint64 `json:"appended"`
-	Duplicates    uint64 `json:"duplicates"` // found in the stream already
+	Duplicates    uint64 `json:"duplicates"` // messages that were already in their stream
 }
 
 // run imports all of r.
@@ -78,14 +79,14 @@ func (im *importer) run(ctx context.Context, r io.Reader) (importSummary, error)
 	return s, err
 }
 
-// dispatch sends a message to the worker of its conversation. It waits while the messages in progress take too much
-// memory.
+// dispatch sends a message to the worker of its conversation. It waits while the message would exceed
+// importMemoryBytes, and while the worker's queue is full.
 func (im *importer) dispatch(ctx context.Context, workers []*importWorker, m importMessage) error {
 	cl, err := im.tenantClient(ctx, m.tenant)
 	if err != nil {
 		return err
 	}
-	if err := im.memory.Acquire(ctx, m.cost()); err != nil {
+	if err := im.memory.Acquire(ctx, m.memoryBytes()); err != nil {
 		return err
 	}
 	w := workers[xxhash.Sum64String(m.tenant+"\x00"+m.conversation)%uint64(len(workers))]
@@ -114,7 +115,8 @@ func (im *importer) tenantClient(ctx context.Context, name string) (*client.Clie
 	return cl, nil
 }
 
-// importWorker appends the conversations that are assigned to it by hash.
+// importWorker imports the conversations that are assigned to it by hash. It collects each conversation's messages into
+// batches. A message is pending from the time it enters a batch until the batch is appended.
 type importWorker struct {
 	im        *importer
 	jobs      chan importJob
@@ -152,8 +154,8 @@ func (w *importWorker) run(ctx context.Context) error {
 	}
 }
 
-// process passes a message to the importStream of its conversation. It flushes if the worker holds too much memory, or
-// if no messages are pending, in which case the flush only releases memory.
+// process passes a message to the importStream of its conversation. It flushes if the worker holds too much memory. It
+// also flushes if no messages are pending, to release the memory of the messages that are already done.
 func (w *importWorker) process(ctx context.Context, job importJob) error {
 	id := job.tenant + "\x00" + job.conversation
 	s := w.streams[id]
@@ -161,7 +163,7 @@ func (w *importWorker) process(ctx context.Context, job importJob) error {
 		s = &importStream{tenant: job.tenant, name: job.conversation, cl: job.cl, batch: w.im.batch}
 		w.streams[id] = s
 	}
-	w.heldBytes += job.cost()
+	w.heldBytes += job.memoryBytes()
 	before := s.appended + s.duplicates
 	err := s.add(ctx, job.importMessage)
 	w.im.progress.Add(s.appended + s.duplicates - before)
@@ -170,7 +172,7 @@ func (w *importWorker) process(ctx context.Context, job importJob) error {
 	} else {
 		delete(w.unflushed, s)
 	}
-	heldBytesMax := importMemoryBytes / int64(2*w.im.parallel)
+	heldBytesMax := importMemoryBytes / int64(2*w.im.parallel) // half of this worker's share
 	if err == nil && (w.heldBytes >= heldBytesMax || len(w.unflushed) == 0) {
 		return w.flush(ctx)
 	}

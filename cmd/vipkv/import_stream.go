@@ -13,28 +13,30 @@ import (
 
 // Limits for appending one batch.
 const (
-	importBatchBytes = 256 << 10
-	resyncsMax       = 5 // attempts per batch that may end in a conflict or an unknown outcome
+	importBatchBytes  = 256 << 10
+	importAttemptsMax = 5 // attempts per batch that may end in a conflict or an unknown outcome
 )
 
-// importStream imports one conversation. Message number p of the conversation (its position) becomes record p of the
-// stream. Messages that are already in the stream are skipped. As a spot check, the client ids of the first and the
-// last of these records are compared with the file. The remaining messages are appended on condition that no other
-// client has appended to the stream meanwhile. Only one worker uses an importStream.
+// importStream imports one conversation into its stream. The position of a message is its number within the
+// conversation, from 1. The message at position p becomes record p of the stream.
+//
+// Messages that an earlier import has appended are skipped. As a spot check, the client ids of the stream's first and
+// last records are compared with the file. The remaining messages are appended on condition that no other client has
+// appended to the stream meanwhile. Only one worker uses an importStream.
 type importStream struct {
 	tenant string
 	name   string
 	cl     *client.Client
 	batch  int // records per Append
 
-	headRead  bool              // true once the stream's head has been read
-	position  uint64            // messages of the file seen so far
+	headRead  bool              // true once readHead has succeeded
+	position  uint64            // position of the last message passed to add
 	lastSeq   uint64            // number of the stream's last known record
-	clientIDs map[uint64]string // client ids of some records in the stream, by position
-	lastID    string            // client id of the last message seen in the file
+	clientIDs map[uint64]string // client ids of the records chosen for the spot check, by position
+	lastID    string            // client id of the last message passed to add
 
-	pending      []importMessage // messages from position lastSeq+1 on
-	pendingBytes int
+	pending      []importMessage // messages not yet appended; the first has position lastSeq+1
+	pendingBytes int             // total size of the bodies in pending
 
 	appended   uint64 // messages that this import has appended
 	duplicates uint64 // messages that the stream already had
@@ -48,7 +50,8 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 		}
 		s.headRead = true
 	}
-	// Flush first: a flush may find that the stream already has this message.
+	// If m does not fit into the batch, flush now. The flush may advance s.lastSeq past m, so it must come before the
+	// comparison below.
 	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > importBatchBytes {
 		if err := s.flush(ctx); err != nil {
 			return err
@@ -79,48 +82,48 @@ func (s *importStream) add(ctx context.Context, m importMessage) error {
 // flush appends the pending messages. If the stream has changed, or the outcome of an append is unknown, flush
 // compares the messages with the stream and appends only those that are missing.
 func (s *importStream) flush(ctx context.Context) error {
-	unknown := false // true once an append has had an unknown outcome
-	for resyncs := 0; len(s.pending) > 0; resyncs++ {
-		if resyncs == resyncsMax {
-			return s.unconfirmedError(unknown)
+	outcomeUnknown := false // true once an append has had an unknown outcome
+	for attempts := 0; len(s.pending) > 0; attempts++ {
+		if attempts == importAttemptsMax {
+			return s.unconfirmedError(outcomeUnknown)
 		}
 		records := make([]client.Record, len(s.pending))
 		for i, m := range s.pending {
 			records[i] = client.Record{ClientID: m.clientID, Body: m.body}
 		}
-		lastSeq := s.lastSeq
-		done, err := s.cl.Append(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &lastSeq})
+		expectedSeq := s.lastSeq
+		reply, err := s.cl.Append(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &expectedSeq})
 		var conflict *rpcerr.StreamConflictError
 		var ambiguous *rpcerr.AmbiguousError
 		var full *rpcerr.TailFullError
 		switch {
-		case errors.As(err, &full):
+		case errors.As(err, &full): // the stream cannot take more records yet
 			if err := (wait.Real{}).Sleep(ctx, max(rpcerr.PauseOf(full), time.Second)); err != nil {
 				return s.wrapError(err)
 			}
-			resyncs--
+			attempts-- // this attempt does not count towards importAttemptsMax
 			continue
 		case err == nil:
-			if done.Duplicate && done.LastSeq <= s.lastSeq {
-				return s.repeatedIDError(s.pending[0], fmt.Sprintf("position %d", done.FirstSeq))
+			if reply.Duplicate && reply.LastSeq <= s.lastSeq {
+				return s.repeatedIDError(s.pending[0], fmt.Sprintf("position %d", reply.FirstSeq))
 			}
-			if want := s.lastSeq + uint64(len(records)); done.LastSeq != want {
-				return s.mismatch(want, fmt.Sprintf("the append ended at %d", done.LastSeq))
+			if want := s.lastSeq + uint64(len(records)); reply.LastSeq != want {
+				return s.mismatch(want, fmt.Sprintf("the append ended at %d", reply.LastSeq))
 			}
-			s.removePending(done.LastSeq, true)
+			s.removePending(reply.LastSeq, true)
 			return nil
 		case errors.As(err, &ambiguous) && ctx.Err() == nil:
-			unknown = true
+			outcomeUnknown = true
 		case !errors.As(err, &conflict):
 			return s.wrapError(err)
 		}
 		if err := s.readHead(ctx); err != nil {
 			return err
 		}
-		if s.lastSeq == lastSeq && conflict != nil {
-			return s.wrapError(err) // the stream has not changed, so the conflict has another reason
+		if s.lastSeq == expectedSeq && conflict != nil {
+			return s.wrapError(err) // no other client has appended, so a retry would conflict again
 		}
-		if err := s.dropExisting(lastSeq, unknown); err != nil {
+		if err := s.dropExisting(expectedSeq, outcomeUnknown); err != nil {
 			return err
 		}
 	}
@@ -138,8 +141,8 @@ func (s *importStream) unconfirmedError(unknown bool) error {
 		s.pending[0].line, s.name, s.tenant)
 }
 
-// readHead updates s.lastSeq from the stream's head. It also reads the client ids of the first record after the old
-// s.lastSeq, and of the stream's last record.
+// readHead sets s.lastSeq to the number of the stream's last record. For the spot check, it replaces s.clientIDs with
+// the client ids of two records: the one after the previous s.lastSeq, and the last one.
 func (s *importStream) readHead(ctx context.Context) error {
 	h, err := s.cl.Head(ctx, s.name)
 	if err != nil {
@@ -153,7 +156,7 @@ func (s *importStream) readHead(ctx context.Context) error {
 	s.clientIDs = make(map[uint64]string, 2)
 	for _, seq := range []uint64{before + 1, h.LastSeq} {
 		if seq > h.LastSeq || seq < h.FloorSeq || s.clientIDs[seq] != "" {
-			continue // not there, or truncated
+			continue // the record does not exist yet, was truncated, or was read already
 		}
 		if err := s.readClientID(ctx, seq); err != nil {
 			return err
@@ -188,27 +191,27 @@ func (s *importStream) checkClientID(position uint64, clientID string) error {
 }
 
 // dropExisting removes the pending messages that readHead has found in the stream, after checking them against
-// s.clientIDs. The parameter from is the value of s.lastSeq before readHead. The flag ours is true if this import may
-// have appended the messages.
-func (s *importStream) dropExisting(from uint64, ours bool) error {
+// s.clientIDs. previousSeq is the value of s.lastSeq before readHead. appendedByUs is true if this import may have
+// appended the messages.
+func (s *importStream) dropExisting(previousSeq uint64, appendedByUs bool) error {
 	for i, m := range s.pending {
-		if p := from + uint64(i) + 1; p <= s.lastSeq {
+		if p := previousSeq + uint64(i) + 1; p <= s.lastSeq {
 			if err := s.checkClientID(p, m.clientID); err != nil {
 				return err
 			}
 		}
 	}
 	to := s.lastSeq
-	s.lastSeq = from
-	s.removePending(to, ours)
+	s.lastSeq = previousSeq
+	s.removePending(to, appendedByUs)
 	return nil
 }
 
 // removePending advances s.lastSeq to the given record number and removes the pending messages up to there. It counts
-// them as appended if the flag ours is set, and as duplicates otherwise.
-func (s *importStream) removePending(to uint64, ours bool) {
+// them as appended if appendedByUs is true, and as duplicates otherwise.
+func (s *importStream) removePending(to uint64, appendedByUs bool) {
 	n := min(to-s.lastSeq, uint64(len(s.pending)))
-	if ours {
+	if appendedByUs {
 		s.appended += n
 	} else {
 		s.duplicates += n
@@ -222,8 +225,8 @@ func (s *importStream) removePending(to uint64, ours bool) {
 	s.lastSeq = to
 }
 
-// finish appends the remaining messages. If the stream is longer than the file, finish checks that the file's last
-// message is the record at its position.
+// finish appends the remaining messages. If the stream has more records than the conversation has messages, finish
+// also compares the client id of the last message with that of the record at the same position.
 func (s *importStream) finish(ctx context.Context) error {
 	if err := s.flush(ctx); err != nil {
 		return err
@@ -250,14 +253,15 @@ func (s *importStream) mismatch(position uint64, reason string) error {
 		"conversation %q of tenant %q, position %d: %s", s.name, s.tenant, position, reason)
 }
 
-// repeatedIDError returns the error for a message with the same client id as another message of its conversation. The
-// parameter other says where that message is.
-func (s *importStream) repeatedIDError(m importMessage, other string) error {
+// repeatedIDError returns the error for a message that repeats the client id of an earlier message in its conversation.
+// firstUse locates the earlier message, for example "line 7".
+func (s *importStream) repeatedIDError(m importMessage, firstUse string) error {
 	return failf(exitUsage, "give each message of a conversation a different client id",
 		"line %d: conversation %q of tenant %q: client id %q was already used at %s",
-		m.line, s.name, s.tenant, m.clientID, other)
+		m.line, s.name, s.tenant, m.clientID, firstUse)
 }
 
+// wrapError adds the conversation, the tenant and the line of the first pending message, if any, to an error.
 func (s *importStream) wrapError(err error) error {
 	if len(s.pending) > 0 {
 		return fmt.Errorf("line %d: conversation %q of tenant %q: %w", s.pending[0].line, s.name, s.tenant, err)

@@ -301,7 +301,7 @@ func twoImports(t *testing.T) (cluster *clienttest.Cluster, slow, fast *importSt
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cl.Close() })
-	return cluster, &importStream{name: "c", cl: cl, batch: resyncsMax}, &importStream{name: "c", cl: cl, batch: 1}
+	return cluster, &importStream{name: "c", cl: cl, batch: importAttemptsMax}, &importStream{name: "c", cl: cl, batch: 1}
 }
 
 // addMessage adds the next message of a file to an import.
@@ -346,10 +346,10 @@ func TestImportThatWasOvertakenInItsLastAttempt(t *testing.T) {
 		}
 		return nil
 	})
-	for range resyncsMax {
+	for range importAttemptsMax {
 		addMessage(t, slow, 1)
 	}
-	if slow.duplicates != resyncsMax {
+	if slow.duplicates != importAttemptsMax {
 		t.Errorf("%d duplicates", slow.duplicates)
 	}
 }

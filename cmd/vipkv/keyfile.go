@@ -66,7 +66,7 @@ To replace a root key, for instance because a machine was stolen:
 
 Keep the old keyfile as long as you keep copies of data directories from before the change.`
 
-// keyfileHint tells the user the next step after a change of the keyfile.
+// keyfileHint is printed after a change of the keyfile. It gives the user's next step.
 const keyfileHint = "copy the file to all nodes and restart them one after the other\n"
 
 func newKeyfileAdd(a *app) *cobra.Command {

@@ -44,6 +44,6 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 			return a.printf("%d\n", n)
 		},
 	}
-	c.Flags().BoolVar(&setMax, "max", false, "raise the value to NUMBER if it is smaller")
+	c.Flags().BoolVar(&setMax, "max", false, "instead of adding, raise the value to at least NUMBER")
 	return c
 }

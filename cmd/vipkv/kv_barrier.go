@@ -20,8 +20,9 @@ func newBarrierSet(a *app) *cobra.Command {
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use: "set OWNER", Short: "Set or renew a barrier", Args: argsBetween(1, 1),
-		Long: "Keeps the tenant's keys readable at a timestamp, and prints that timestamp. OWNER is a\n" +
-			"name of your choice. To renew the barrier, repeat the command with the timestamp as --at.",
+		Long: "Sets a barrier, which keeps garbage collection from removing the versions that a read\n" +
+			"at a timestamp needs. The command prints that timestamp. OWNER is a name of your choice.\n" +
+			"To renew the barrier, repeat the command and give the timestamp with --at.",
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			if at == 0 {
 				if at, err = cl.Begin(c.Context()); err != nil {

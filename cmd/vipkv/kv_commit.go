@@ -19,16 +19,21 @@ import (
 const commitFileBytesMax = 32 << 20 // enough for 16 MiB of data in base64, plus the JSON syntax
 
 const commitHelp = `Changes keys and appends to streams atomically, if all conditions hold. FILE
-(or - for standard input) has a JSON document such as:
+(or - for standard input) contains a JSON document such as:
 
   {"conditions": [{"key": "a", "version": 0}],
    "mutations":  [{"key": "a", "value": "1", "ttl_ms": 0}, {"key": "b", "delete": true}],
    "appends":    [{"stream": "s", "records": [{"body": "hello", "client_id": "m1"}]}]}
 
-A condition requires that the key has this version; version 0 means that the key does not exist.
-A mutation with "ttl_ms" expires after that time. Instead of "value", a mutation may have
-"add": N, which adds N to a whole number, or "set_max": N, which raises it to at least N. An
-append with "expect_last_seq" requires that the stream's last record has this number.
+A condition requires that the key has the given version. Version 0 means that the key must not
+exist.
+
+A value written with "ttl_ms" expires after that many milliseconds. Instead of "value", a
+mutation may have "add": N or "set_max": N, if the key holds a whole number. "add" adds N to
+the number, and "set_max" raises the number to at least N.
+
+An append with "expect_last_seq": N requires that the stream's last record has the number N.
+
 To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
 "body_encoding" with the value "base64". Unknown fields are errors.`
 
@@ -105,13 +110,13 @@ func parseCommit(b []byte) (client.Transaction, error) {
 	var file commitFile
 	var t client.Transaction
 	if len(b) > commitFileBytesMax {
-		return t, fmt.Errorf("longer than %s", size(commitFileBytesMax))
+		return t, fmt.Errorf("the document is longer than %s", size(commitFileBytesMax))
 	}
 	if err := strictJSON(b, &file); err != nil {
 		return t, err
 	}
 	for i, x := range file.Conditions {
-		key, err := fromJSON(x.Key, x.KeyEncoding)
+		key, err := decodeJSONBytes(x.Key, x.KeyEncoding)
 		if err == nil && x.Version == nil {
 			err = fmt.Errorf("no version")
 		}
@@ -121,13 +126,13 @@ func parseCommit(b []byte) (client.Transaction, error) {
 		t.Conditions = append(t.Conditions, client.Condition{Key: key, Version: *x.Version})
 	}
 	for i, x := range file.Mutations {
-		key, err := fromJSON(x.Key, x.KeyEncoding)
+		key, err := decodeJSONBytes(x.Key, x.KeyEncoding)
 		if err != nil {
 			return t, fmt.Errorf("mutation %d: key: %w", i, err)
 		}
 		if n := cmp.Or(x.Add, x.SetMax); n != nil {
 			if x.Value != nil || x.Delete || x.TTLMillis != 0 || x.Add != nil && x.SetMax != nil {
-				return t, fmt.Errorf(`mutation %d: "add" or "set_max" allows no other field than the key`, i)
+				return t, fmt.Errorf(`mutation %d: "add" or "set_max" can be combined only with "key"`, i)
 			}
 			t.Numbers = append(t.Numbers, client.NumberChange{Key: key, N: *n, SetMax: x.Add == nil})
 			continue
@@ -137,7 +142,7 @@ func parseCommit(b []byte) (client.Transaction, error) {
 			return t, fmt.Errorf(`mutation %d: needs either "value" or "delete": true`, i)
 		}
 		if !x.Delete {
-			if m.Value, err = fromJSON(x.Value, x.ValueEncoding); err != nil {
+			if m.Value, err = decodeJSONBytes(x.Value, x.ValueEncoding); err != nil {
 				return t, fmt.Errorf("mutation %d: value: %w", i, err)
 			}
 		}
@@ -146,7 +151,7 @@ func parseCommit(b []byte) (client.Transaction, error) {
 	for i, x := range file.Appends {
 		add := client.Append{Stream: x.Stream, ExpectLastSeq: x.ExpectLastSeq}
 		for _, r := range x.Records {
-			body, err := fromJSON(r.Body, r.BodyEncoding)
+			body, err := decodeJSONBytes(r.Body, r.BodyEncoding)
 			if err != nil {
 				return t, fmt.Errorf("append %d: body: %w", i, err)
 			}
@@ -186,8 +191,9 @@ func (a *app) printAppended(w client.Written, appends []client.Append) (err erro
 	return err
 }
 
-// fromJSON is the inverse of object.bytes.
-func fromJSON(s *string, encoding string) ([]byte, error) {
+// decodeJSONBytes decodes a key, value or body from its JSON field s and the field's encoding, which is "" or "base64".
+// It is the inverse of object.bytes.
+func decodeJSONBytes(s *string, encoding string) ([]byte, error) {
 	switch {
 	case s == nil:
 		return nil, fmt.Errorf("missing")
@@ -212,8 +218,8 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// commitProgress returns a callback for Transaction.Progress. It prints every tenth report, about one per second, to
-// standard error. With --json it prints nothing.
+// commitProgress returns a callback for Transaction.Progress. The client calls it about ten times a second, and it
+// prints every tenth report to standard error. With --json it prints nothing.
 func (a *app) commitProgress() func(client.Progress) {
 	reports := 0
 	return func(p client.Progress) {

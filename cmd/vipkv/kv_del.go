@@ -44,9 +44,10 @@ func newDelRange(a *app, enc *codec) *cobra.Command {
 	c := &cobra.Command{
 		Use: "del-range", Short: "Delete a span of keys", Long: delRangeHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			// Require both bounds, or --all, so that an unset variable in a shell script cannot delete more keys than
+			// An empty flag never means "no bound". Otherwise an unset variable in a shell script could delete more keys than
 			// intended.
-			if all == (prefix+start+end != "") || (start == "") != (end == "") {
+			hasSpan, hasOneBound := prefix+start+end != "", (start == "") != (end == "")
+			if all == hasSpan || hasOneBound {
 				return usagef("", "give --prefix, or both --start and --end, or --all")
 			}
 			var span client.ScanOptions
@@ -71,7 +72,7 @@ func newDelRange(a *app, enc *codec) *cobra.Command {
 	}
 	c.Flags().StringVar(&prefix, "prefix", "", "delete keys with this prefix")
 	c.Flags().StringVar(&start, "start", "", "first key to delete")
-	c.Flags().StringVar(&end, "end", "", "delete keys before this one")
+	c.Flags().StringVar(&end, "end", "", "delete only keys before this key")
 	c.Flags().BoolVar(&all, "all", false, "delete all keys of the tenant; its streams stay")
 	return c
 }

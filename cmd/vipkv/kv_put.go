@@ -47,7 +47,7 @@ func (a *app) printWritten(w client.Written) error {
 		"ok, version %d\n", w.Version)
 }
 
-// keyError names the key in an error.
+// keyError adds the key to the message of an error.
 func keyError(key []byte, err error) error {
 	return fmt.Errorf("key %s: %w", quote(key), err)
 }

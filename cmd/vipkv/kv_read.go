@@ -20,7 +20,7 @@ func (r *readFlags) register(c *cobra.Command) {
 	f.DurationVar(&r.MaxStaleness, "stale", 0,
 		"read from a follower, whose data may be out of date by up to this long, such as 5s")
 	f.Uint64Var(&r.MinAt, "min-at", 0,
-		"read from a follower, at this timestamp or later: pass the version of a write to see it")
+		"read from a follower, at this timestamp or later; to see a write, give its version")
 }
 
 // fromFollower reports whether the flags ask for a read from a follower.

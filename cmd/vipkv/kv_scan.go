@@ -57,7 +57,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&prefix, "prefix", "", "list keys with this prefix")
 	f.StringVar(&start, "start", "", "first key to list")
-	f.StringVar(&end, "end", "", "list keys before this one")
+	f.StringVar(&end, "end", "", "list only keys before this key")
 	f.IntVar(&o.Limit, "limit", 100, "maximum number of keys; 0: no limit")
 	f.BoolVar(&o.Reverse, "reverse", false, "list the last key first")
 	f.BoolVar(&o.KeysOnly, "keys-only", false, "list keys without values")

@@ -174,7 +174,7 @@ func TestExitCodes(t *testing.T) {
 			if err := json.Unmarshal([]byte(document), &v); err != nil {
 				t.Fatalf("%v in %q", err, document)
 			}
-			if code != c.code || (code != exitOK && (v.Error.Exit != code || v.Error.Code != exitNames()[code][0])) {
+			if code != c.code || (code != exitOK && (v.Error.Exit != code || v.Error.Code != exitCodes()[code].name)) {
 				t.Errorf("exit %d: %s", code, document)
 			}
 		})
@@ -197,12 +197,12 @@ func TestJSONUsageErrorAndHelp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, n := range exitNames() {
-		if !strings.Contains(out, n[0]) || code != exitOK {
-			t.Errorf("help exit-codes does not explain %s", n[0])
+	for i, n := range exitCodes() {
+		if !strings.Contains(out, n.name) || code != exitOK {
+			t.Errorf("help exit-codes does not explain %s", n.name)
 		}
-		if !strings.Contains(string(readme), fmt.Sprintf("\n| %d | %s |", i, n[0])) {
-			t.Errorf("README.md does not list %d, %s", i, n[0])
+		if !strings.Contains(string(readme), fmt.Sprintf("\n| %d | %s |", i, n.name)) {
+			t.Errorf("README.md does not list %d, %s", i, n.name)
 		}
 	}
 }

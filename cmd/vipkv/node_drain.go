@@ -14,13 +14,13 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const nodeDrainHelp = `Prepares a node to be stopped: moves all leaders away from it, and gives
-it no leaders and no new replicas until vipkv node undrain. The command returns when the node
-can be stopped safely, that is, when it leads no range and each of its ranges has a quorum
-without it.
+const nodeDrainHelp = `Prepares a node to be stopped. The leadership of its ranges moves to
+other nodes. The node gets no leadership and no new replicas until you run vipkv node undrain.
+The command returns when the node can be stopped safely, that is, when it leads no range and
+each of its ranges has a quorum without it.
 
-If a node is down for longer than the setting lost-after (1m), its replicas are replaced on
-other nodes. For longer maintenance, give the expected time with --down-for.
+If a node is down for longer than the setting lost-after (default 1m), its replicas are replaced
+on other nodes. For longer maintenance, give the expected time with --down-for.
 
   vipkv node drain 3 --down-for 2h
   (stop the node, work on its machine, start the node)
@@ -56,7 +56,7 @@ func newNodeDrain(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&downFor, "down-for", 0,
-		"time for which the node can be stopped before its replicas are replaced, at most 168h")
+		"how long the node may stay down before its replicas are replaced, at most 168h")
 	c.Flags().DurationVar(&wait, "wait", time.Minute,
 		"maximum time to wait until the node can be stopped")
 	return c
@@ -135,7 +135,8 @@ func (a *app) awaitDrain(
 	}
 }
 
-// drainProgress returns the progress of a node's drain, and whether the node can be stopped.
+// drainProgress describes the progress of a node's drain, in words that follow "node N". done is true if the node can
+// be stopped.
 func drainProgress(n *vipkvpb.Node) (text string, done bool) {
 	silent := time.Duration(n.LastHeartbeatMsAgo) * time.Millisecond
 	down := n.State == vipkvpb.NodeState_NODE_STATE_UNREACHABLE ||

@@ -17,8 +17,8 @@ const nodeJoinHelp = `Lets the node on this machine join a cluster. If the node 
 it joins when it starts. --data or --config must have the same value as for vipkv start.
 
 To get a token, run vipkv node join-token create on any machine with the admin credential.
-Give --join the peer address (--listen-peer) of at least one node of the cluster. If --join is
-missing, the addresses in the configuration file are used.`
+With --join, give the peer address (--listen-peer) of at least one node of the cluster. If
+--join is missing, the addresses in the configuration file are used.`
 
 func newNodeJoin(a *app) *cobra.Command {
 	var locator nodeLocator
@@ -46,8 +46,8 @@ func newNodeJoin(a *app) *cobra.Command {
 			if len(join) == 0 {
 				return usagef("peer addresses of the cluster's nodes, host:port", "--join is missing")
 			}
-			order := identity.Instruction{Join: join, Token: text}
-			if err := a.runOrder(c.Context(), dir, order, wait); err != nil {
+			instruction := identity.Instruction{Join: join, Token: text}
+			if err := a.instructNode(c.Context(), dir, instruction, wait); err != nil {
 				return err
 			}
 			member, err := dir.Member()

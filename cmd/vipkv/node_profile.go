@@ -12,7 +12,7 @@ import (
 )
 
 const nodeProfileHelp = `Writes a profile of a node's process to a file, for go tool pprof. KIND
-is cpu, heap, allocs or goroutine. A profile has no keys or values of tenants.
+is cpu, heap, allocs or goroutine. A profile does not contain tenants' keys or values.
 
   vipkv node profile 2 cpu --seconds 10 --output cpu.pprof
   go tool pprof -top cpu.pprof`

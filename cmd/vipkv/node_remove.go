@@ -2,13 +2,13 @@ package main
 
 import "github.com/spf13/cobra"
 
-const nodeRemoveHelp = `Removes a dead node from the cluster. The other nodes refuse it if it
-starts again, and its id is never reused. This cannot be undone.
+const nodeRemoveHelp = `Removes a dead node from the cluster. This cannot be undone. If the node
+starts again, the other nodes refuse it. Its id is never reused.
 
 The node must be stopped, and its replicas must have been replaced on other nodes. That happens
-automatically when the node has been down for longer than the setting lost-after (1m) and at
-least three other nodes are live. If the node cannot be removed yet, the command prints the
-reason.
+automatically when the node has been down for longer than the setting lost-after (default 1m)
+and at least three other nodes are live. If the node cannot be removed yet, the command prints
+the reason.
 
   vipkv node list
   vipkv node remove 3`

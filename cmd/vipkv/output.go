@@ -20,7 +20,8 @@ func (a *app) printJSON(v any) error {
 	return e.Encode(v)
 }
 
-// result prints the result of a command. With --json it prints the document as JSON, and otherwise the formatted text.
+// result prints the result of a command. With --json it prints the document. Otherwise it prints format and args, like
+// printf.
 func (a *app) result(document any, format string, args ...any) error {
 	if a.json {
 		return a.printJSON(document)
@@ -111,10 +112,10 @@ func (a *app) table(rows [][]string) error {
 // note prints a line to standard error, so that it is not part of the output.
 func (a *app) note(text string) { fmt.Fprintln(a.err, text) }
 
-// noteMore tells the user that a list was cut off at --limit. The parameter things names the list's items, such as
+// noteMore prints a note that a list was cut off at --limit. itemName is the plural name of the list's items, such as
 // "keys".
-func (a *app) noteMore(things string) {
-	a.note("more " + things + " follow: --limit N shows more, --limit 0 all")
+func (a *app) noteMore(itemName string) {
+	a.note("more " + itemName + " follow: --limit N shows more, --limit 0 all")
 }
 
 // printf prints to standard output.
@@ -150,8 +151,8 @@ func (c codec) decode(label, arg string) ([]byte, error) {
 	return b, nil
 }
 
-// value is like decode, but for the argument "-" it returns standard input, undecoded. Input longer than limit is an
-// error.
+// value returns the bytes of a value argument, like decode. For the argument "-", it returns standard input without
+// decoding it, and fails if the input has more than limit bytes.
 func (c codec) value(a *app, arg string, limit int64) ([]byte, error) {
 	if arg != "-" {
 		return c.decode("value", arg)

@@ -29,11 +29,11 @@ func newRange(a *app) *cobra.Command {
 			var all []*vipkvpb.RangeInfo
 			var after []byte
 			for {
-				page := 1000
+				pageSize := 1000
 				if limit > 0 {
-					page = min(page, limit-len(all))
+					pageSize = min(pageSize, limit-len(all))
 				}
-				ranges, next, err := cl.Admin().ListRanges(c.Context(), after, page)
+				ranges, next, err := cl.Admin().ListRanges(c.Context(), after, pageSize)
 				if err != nil {
 					return err
 				}
@@ -95,14 +95,15 @@ func rangeJSON(r *vipkvpb.RangeInfo) object {
 	}.bytes("start", r.Start).bytes("end", r.End)
 }
 
-// formatBound formats the start or end of a range as a tenant, followed by one of its keys or streams. An empty key
-// means that the range is unbounded on that side. It is shown as unboundedLabel in parentheses.
+// formatBound formats the start or end key of a range as the tenant's name, followed by the tenant's key or stream. An
+// empty key means that the range is unbounded on that side. The result is then unboundedLabel in parentheses.
 func formatBound(key []byte, unboundedLabel string, names map[proto.TenantID]string) string {
 	if len(key) == 0 {
 		return "(" + unboundedLabel + ")"
 	}
-	isTenantStart := len(key) == len(keys.TenantPrefix(0)) // a bare tenant prefix
+	isTenantStart := len(key) == len(keys.TenantPrefix(0)) // the key is only a tenant's prefix
 	if isTenantStart {
+		// ParseReplicated needs a space byte after the prefix.
 		key = append(bytes.Clone(key), byte(keys.SpacePlain))
 	}
 	id, space, rest, err := keys.ParseReplicated(key)
@@ -117,7 +118,7 @@ func formatBound(key []byte, unboundedLabel string, names map[proto.TenantID]str
 	case isTenantStart:
 		return tenant
 	case space == keys.SpaceStreams:
-		name, _, _ := bytes.Cut(rest, []byte{0}) // the rest is binary
+		name, _, _ := bytes.Cut(rest, []byte{0}) // binary data follows the stream's name
 		return tenant + " stream " + quote(name)
 	}
 	return tenant + " " + quote(rest)

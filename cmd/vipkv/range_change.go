@@ -43,21 +43,21 @@ func newRangeTransfer(a *app) *cobra.Command {
 
 func newRangeSplit(a *app) *cobra.Command {
 	var tenant string
-	var coder codec
+	var enc codec
 	cmd := &cobra.Command{
 		Use: "split KEY", Short: "Split a range at a key",
-		Long: "Splits a range at a key. The newest records of a stream must stay in one range, so if\n" +
-			"the split would separate them, the next allowed key is used instead. If a range already\n" +
-			"begins at the key, the command does nothing.\n\n" +
+		Long: "Splits a range at a key. The newest records of a stream must stay in one range. If the\n" +
+			"key lies among them, the range is split at the next allowed key instead. If a range\n" +
+			"already begins at the key, the command does nothing.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
 			"  vipkv range split --hex 000000016b6d        at a key that includes its tenant's prefix",
 		Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
-			key, err := coder.decode("key", args[0])
+			key, err := enc.decode("key", args[0])
 			if err != nil {
 				return err
 			}
-			if tenant == "" && !coder.hex {
+			if tenant == "" && !enc.hex {
 				return usagef("give --tenant NAME, or --hex and a key that includes its tenant's prefix",
 					"--tenant is missing for key %q", args[0])
 			}
@@ -83,6 +83,6 @@ func newRangeSplit(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&tenant, "tenant", "", "name of the tenant that owns the key")
-	cmd.Flags().BoolVar(&coder.hex, "hex", false, "KEY is hexadecimal")
+	cmd.Flags().BoolVar(&enc.hex, "hex", false, "KEY is hexadecimal")
 	return cmd
 }

@@ -89,7 +89,7 @@ func newRoot(a *app) *cobra.Command {
 	f.DurationVar(&a.timeout, "timeout", 10*time.Second,
 		"maximum duration of a call, with its retries")
 	f.BoolVar(&a.plaintext, "plaintext", false,
-		"no TLS, loopback only; give it to both nodes and clients (env VIPKV_PLAINTEXT, for clients only)")
+		"disable TLS, on loopback only; both nodes and clients need this flag (clients: env VIPKV_PLAINTEXT)")
 	root.AddCommand(
 		newKV(a), newTxn(a), newStream(a), newTenant(a), newNode(a), newRange(a), newStatus(a),
 		newImport(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
@@ -130,9 +130,9 @@ func argsBetween(low, high int) cobra.PositionalArgs {
 	}
 }
 
-// withClient returns a RunE function that opens a client and passes it to the callback. Commands that validate their
-// arguments do not use withClient. They validate first and then call a.open, so that a missing credential does not hide
-// an error in the arguments.
+// withClient returns a RunE function that opens a client and passes it to the callback. A command that validates its
+// arguments calls a.open itself instead, after the validation. Otherwise a missing credential would hide an error in
+// the arguments.
 func (a *app) withClient(
 	run func(c *cobra.Command, cl *client.Client, args []string) error,
 ) func(*cobra.Command, []string) error {
@@ -204,7 +204,8 @@ func (a *app) resolveCredential() (string, error) {
 	return secretArgument(value)
 }
 
-// secretArgument returns value or, if value is @FILE, the content of that file.
+// secretArgument resolves a credential or token from the command line. If value has the form @FILE, the result is the
+// content of that file. Otherwise it is value itself.
 func secretArgument(value string) (string, error) {
 	file, ok := strings.CutPrefix(value, "@")
 	if !ok {

@@ -15,13 +15,13 @@ import (
 
 // nodeConfig is the configuration of a node. Flags override the file, and the file overrides the defaults.
 type nodeConfig struct {
-	Data    string `yaml:"data"`    // directory
-	Keyfile string `yaml:"keyfile"` // outside of Data
+	Data    string `yaml:"data"`    // the data directory
+	Keyfile string `yaml:"keyfile"` // file with the root keys; must be outside of Data
 	// Identity is the directory for the node's private key and its record of cluster membership. Default: Data with the
 	// suffix .identity.
 	Identity string `yaml:"identity"`
 
-	Listen     string `yaml:"listen"`      // for clients; port 0: any
+	Listen     string `yaml:"listen"`      // for clients; port 0: any free port
 	ListenPeer string `yaml:"listen-peer"` // for nodes
 	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz
 
@@ -60,9 +60,9 @@ machine. --init has no effect on a node that has ever belonged to a cluster, eve
 directory is empty. So a node whose data disk is not mounted does not create a second cluster
 by accident.
 
-All flags but --init can also be given in a YAML file (--config), with their names as keys. There,
---join is a list, and --locality and --set are maps. A flag on the command line overrides the
-file. An unknown key is an error.
+All flags except --init can also be given in a YAML file (--config), with their names as keys.
+In the file, join is a list, and locality and set are maps. A flag on the command line overrides
+the file. An unknown key is an error.
 
 Clients connect with TLS. The node's certificate is valid for the addresses at which it listens,
 for those that it advertises, and for the machine's name. If clients use other names, add them
@@ -81,11 +81,11 @@ func newStart(a *app) *cobra.Command {
 					return err
 				}
 			}
-			tunables, err := parsePairs("set", set)
+			settings, err := parsePairs("set", set)
 			if err != nil {
 				return err
 			}
-			flags.Set, flags.Plaintext = tunables, a.plaintext
+			flags.Set, flags.Plaintext = settings, a.plaintext
 			overrideConfig(&cfg, &flags, c.Flags().Changed)
 			if err := cfg.validate(); err != nil {
 				return err
@@ -140,11 +140,11 @@ func defaultNodeConfig() nodeConfig {
 	}
 }
 
-// decodeConfig reads one YAML document into cfg. An unknown key is an error that names its line.
-func decodeConfig(b []byte, cfg *nodeConfig) error {
+// strictYAML decodes one YAML document into v. If the document has an unknown key, the error gives its line number.
+func strictYAML(b []byte, v any) error {
 	d := yaml.NewDecoder(strings.NewReader(string(b)))
 	d.KnownFields(true)
-	if err := d.Decode(cfg); err != nil && !errors.Is(err, io.EOF) { // EOF: an empty file
+	if err := d.Decode(v); err != nil && !errors.Is(err, io.EOF) { // EOF: an empty file
 		return err
 	}
 	if err := d.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
@@ -153,7 +153,8 @@ func decodeConfig(b []byte, cfg *nodeConfig) error {
 	return nil
 }
 
-// overrideConfig copies from flags to cfg the fields whose flags were set on the command line, as reported by given.
+// overrideConfig copies the values given on the command line from flags to cfg. The function given reports whether the
+// flag with a name was on the command line.
 func overrideConfig(cfg, flags *nodeConfig, given func(string) bool) {
 	for name, dstSrc := range map[string][2]*string{
 		"data": {&cfg.Data, &flags.Data}, "keyfile": {&cfg.Keyfile, &flags.Keyfile},
@@ -228,6 +229,7 @@ func (c *nodeConfig) validate() error {
 	return nil
 }
 
+// flagAddress is an address, together with the name of the flag that sets it.
 type flagAddress struct{ flag, value string }
 
 func (c *nodeConfig) addresses() []flagAddress {
@@ -252,7 +254,7 @@ func parseLevel(s string) (slog.Level, error) {
 	return level, nil
 }
 
-// parsePairs turns KEY=VALUE arguments into a map.
+// parsePairs turns KEY=VALUE arguments into a map. flag is the name of their flag, for error messages.
 func parsePairs(flag string, args []string) (map[string]string, error) {
 	out := make(map[string]string, len(args))
 	for _, a := range args {

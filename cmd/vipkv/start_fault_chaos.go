@@ -19,22 +19,29 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// injectFaults activates the faults that the environment requests. The first two variables are lists of key=value,
-// separated by semicolons; a fault with arm=FILE happens only while that file exists.
+// injectFaults activates the faults that the environment variables below request.
 //
-//	VIPKV_FAULT_FS     operations of the store's file system fail
-//	                   ops=write,sync,create,open,read,remove,rename   the operations; required
-//	                   err=ENOSPC|EIO                                  the error; required
-//	                   path=PART                                       only on files with this part in their path
-//	                   skip=N, count=N                                 how many succeed, how many then fail (0: all)
-//	                   arm=FILE
-//	VIPKV_FAULT_POINT  the process kills itself with SIGKILL
-//	                   name=POINT                                      a point of package fault/point; required
-//	                   hit=N                                           when the point is reached the N-th time; default 1
-//	                   arm=FILE
-//	VIPKV_FAULT_CLOCK  the wall clock is off by the duration in this file, such as "-20m" or "26280h"; without
-//	                   the file it is right. Replace the file atomically: it is read each time.
-//	VIPKV_MUTANT       the name of a seeded bug to activate (package chaos/mutants)
+// VIPKV_FAULT_FS makes operations of the store's file system fail. It is a list of these settings, separated by
+// semicolons:
+//
+//	ops=LIST        the operations that fail, from write,sync,create,open,read,remove,rename; required
+//	err=ENOSPC|EIO  their error; required
+//	path=PART       affect only files whose path contains PART
+//	skip=N          let the first N operations succeed
+//	count=N         then let N operations fail; 0: all
+//	arm=FILE        inject the fault only while FILE exists
+//
+// VIPKV_FAULT_POINT makes the process kill itself with SIGKILL at a point in the code. It has the same form:
+//
+//	name=POINT      a point of package fault/point; required
+//	hit=N           kill when the point is reached for the N-th time; default 1
+//	arm=FILE        inject the fault only while FILE exists
+//
+// VIPKV_FAULT_CLOCK is the path of a file with a duration, such as "-20m" or "26280h", that is added to the wall clock.
+// While the file does not exist, the clock is correct. Replace the file atomically, because each reading of the clock
+// reads it.
+//
+// VIPKV_MUTANT is the name of a deliberate bug to activate (package chaos/mutants).
 func injectFaults(cfg *node.Config) error {
 	if text := os.Getenv("VIPKV_FAULT_FS"); text != "" {
 		rule, err := parseFaultRule(text)
@@ -143,6 +150,7 @@ func armPoint(text string) error {
 	return nil
 }
 
+// eachFaultPair calls f for each key=value in a list that is separated by semicolons.
 func eachFaultPair(text string, f func(key, value string) error) error {
 	for pair := range strings.SplitSeq(text, ";") {
 		key, value, ok := strings.Cut(pair, "=")

@@ -4,5 +4,5 @@ package main
 
 import "github.com/vipkv/vipkv/kv/node"
 
-// injectFaults does nothing in this build.
+// injectFaults does nothing, because this build lacks the tag chaos.
 func injectFaults(*node.Config) error { return nil }

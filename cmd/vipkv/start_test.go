@@ -8,7 +8,7 @@ import (
 
 func TestConfigFileAndFlags(t *testing.T) {
 	cfg := defaultNodeConfig()
-	err := decodeConfig([]byte(`
+	err := strictYAML([]byte(`
 data: /d
 keyfile: /k
 listen: 127.0.0.1:0
@@ -42,12 +42,12 @@ func TestConfigFileIsStrict(t *testing.T) {
 		{"data: a\n---\ndata: b\n", "more than one YAML document"},
 	} {
 		cfg := defaultNodeConfig()
-		if err := decodeConfig([]byte(c.file), &cfg); err == nil || !strings.Contains(err.Error(), c.says) {
+		if err := strictYAML([]byte(c.file), &cfg); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%q: %v", c.file, err)
 		}
 	}
 	cfg := defaultNodeConfig()
-	if err := decodeConfig(nil, &cfg); err != nil {
+	if err := strictYAML(nil, &cfg); err != nil {
 		t.Errorf("an empty file: %v", err)
 	}
 }

@@ -70,9 +70,10 @@ func newTruncate(a *app) *cobra.Command {
 	return c
 }
 
-// streamError names the stream in an error.
+// streamError adds the stream's name to the message of an error.
 func streamError(name string, err error) error {
 	return fmt.Errorf("stream %s: %w", quote([]byte(name)), err)
 }
 
+// u64 formats a number in decimal.
 func u64(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -21,7 +21,7 @@ func newReplace(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			body, err := codec{}.value(a, append(args, "-")[2], valueBytesMax)
+			body, err := codec{}.value(a, append(args, "-")[2], valueBytesMax) // BODY defaults to "-"
 			if err != nil {
 				return err
 			}
@@ -30,7 +30,7 @@ func newReplace(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			if version == 0 {
+			if version == 0 { // Replace needs a version, so read the current one
 				page, err := cl.Read(c.Context(), args[0], client.ReadOptions{After: seq - 1, Limit: 1})
 				if err != nil {
 					return streamError(args[0], err)
@@ -92,7 +92,7 @@ func newRetain(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&keep, "keep", 0,
-		"time, such as 720h, at least 1m; 0: keep records for ever")
+		"how long to keep a record, such as 720h; at least 1m, or 0 for no limit")
 	return c
 }
 
@@ -104,13 +104,13 @@ func seqArgument(s string) (uint64, error) {
 	return seq, nil
 }
 
-// printAmended prints the result of a replace or a redact, or returns err if it is not nil. The parameter how is
+// printAmended prints the result of a replace or a redact, or returns err if it is not nil. The parameter action is
 // "replaced" or "redacted".
-func (a *app) printAmended(stream, how string, seq, version uint64, err error) error {
+func (a *app) printAmended(stream, action string, seq, version uint64, err error) error {
 	if err != nil {
 		return streamError(stream, err)
 	}
-	return a.result(object{"seq": seq, "version": version}, "ok, record %d is %s\n", seq, how)
+	return a.result(object{"seq": seq, "version": version}, "ok, record %d is %s\n", seq, action)
 }
 
 func newStreamList(a *app) *cobra.Command {

@@ -17,8 +17,8 @@ func newAppend(a *app) *cobra.Command {
 		Short: "Append records to a stream",
 		Long: "Appends one record for each BODY, atomically. Without BODY, one record is read from\n" +
 			"standard input.\n\n" +
-			"If --client-id is given, it must be given once for each record. A record with the same\n" +
-			"client id that is sent again within 10 minutes is not appended again.",
+			"If --client-id is given, it must be given once for each record. If a record is sent again\n" +
+			"with the same client id within 10 minutes, it is not appended twice.",
 		Args: argsBetween(1, -1),
 		RunE: func(c *cobra.Command, args []string) error {
 			bodies := args[1:]

@@ -12,8 +12,8 @@ const fanOutHelp = `Appends one record to each of up to 10,000 streams. If BODY 
 read from standard input. Each append succeeds or fails independently, and the output has the
 outcome of each. The exit code is 0 only if all have succeeded.
 
-With --client-id, the command can be repeated within 10 minutes: streams that have the record do
-not get it again.
+With --client-id, the command can be repeated within 10 minutes: streams that already have the
+record do not get it again.
 
   vipkv stream fan-out "room/1 17" inbox/ada inbox/bob --client-id room/1/17`
 
@@ -28,7 +28,7 @@ func newFanOut(a *app) *cobra.Command {
 			}
 			names := args[1:]
 			if n := len(names) * len(record.Body); n > fanOutBytesMax {
-				return usagef("name fewer streams at a time", "the records have %s together, the limit is %s",
+				return usagef("name fewer streams at a time", "the records total %s, but the limit is %s",
 					size(uint64(n)), size(fanOutBytesMax))
 			}
 			appends := make([]client.Append, len(names))
@@ -59,7 +59,7 @@ func (a *app) printOutcomes(names []string, outcomes []client.AppendOutcome) err
 		if o.Err != nil {
 			code, _ := explain(o.Err)
 			line = o.Err.Error()
-			fields = object{"error": object{"code": exitNames()[code][0], "message": line}}
+			fields = object{"error": object{"code": exitCodes()[code].name, "message": line}}
 		}
 		rows = append(rows, []string{quote([]byte(names[i])), line})
 		list = append(list, fields.bytes("stream", []byte(names[i])))

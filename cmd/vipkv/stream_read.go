@@ -11,8 +11,8 @@ func newRead(a *app) *cobra.Command {
 	var o client.ReadOptions
 	c := &cobra.Command{
 		Use: "read NAME", Short: "Print the records of a stream", Args: argsBetween(1, 1),
-		Long: "Prints records in the order of their numbers. --last N prints the newest N records,\n" +
-			"--reverse the newest record first.",
+		Long: "Prints records in the order of their numbers. --last N prints the newest N records.\n" +
+			"--reverse prints the newest record first.",
 		RunE: func(c *cobra.Command, args []string) error {
 			f := c.Flags()
 			if f.Changed("last") && (f.Changed("after") || f.Changed("before") || f.Changed("reverse")) {
@@ -61,7 +61,7 @@ func readRecords(c *cobra.Command, cl *client.Client, name string, o client.Read
 	out []client.Record, more bool, err error,
 ) {
 	if limit > 0 {
-		o.Limit = min(limit+1, 1000)
+		o.Limit = min(limit+1, 1000) // the page size; the extra record shows whether there are more
 	}
 	for r, err := range cl.Records(c.Context(), name, o) {
 		if err != nil {

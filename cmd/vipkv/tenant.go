@@ -99,7 +99,7 @@ func (a *app) printTenants(tenants []*vipkvpb.Tenant) error {
 }
 
 // ensureTenant returns a credential of a tenant, and creates the tenant if it does not exist. If the tenant exists and
-// a saved credential is given, that credential is returned. Otherwise a new one is created.
+// saved is not empty, ensureTenant returns saved. Otherwise it creates a new credential.
 func ensureTenant(ctx context.Context, admin *client.Admin, name, saved string) (credential string, err error) {
 	_, err = admin.GetTenant(ctx, name)
 	if err == nil && saved != "" {

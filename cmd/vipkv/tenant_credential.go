@@ -104,11 +104,12 @@ func (c credentialCommands) list() *cobra.Command {
 const credentialRevokeHelp = `Revokes a credential permanently. Nodes refuse it within 5
 seconds. A node that is cut off from the others refuses it within 30 seconds.
 
-ID is the first column of the list. It is also the part of the credential between its first two
-underscores, and is not a secret. You can also give the whole credential: its secret is not
-sent.
+ID is shown by the command "credential list". The id is also the part of the credential between
+its first two underscores, and is not a secret. You can give the whole credential instead: only
+its id is sent to the cluster.
 
-An admin credential cannot revoke itself. Create another one first, and use that to revoke it.`
+An admin credential cannot revoke itself. Create a second admin credential, and use it to revoke
+the first.`
 
 func (c credentialCommands) revoke() *cobra.Command {
 	return &cobra.Command{

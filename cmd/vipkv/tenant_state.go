@@ -20,9 +20,9 @@ type tenantChange func(*client.Admin, context.Context, string) (*vipkvpb.Tenant,
 func newTenantSuspend(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "suspend NAME", Short: "Refuse all calls of a tenant until it is resumed",
-		Long: "Refuses all calls of a tenant until vipkv tenant resume. This takes up to 5 seconds, and\n" +
-			"up to 30 seconds on a node that is cut off from the others. Data and credentials are not\n" +
-			"changed.",
+		Long: "Refuses all calls of a tenant until you run vipkv tenant resume. The suspension takes\n" +
+			"effect within 5 seconds, or within 30 seconds on a node that is cut off from the others.\n" +
+			"Data and credentials are not changed.",
 		Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.changeTenant(c.Context(), args[0], (*client.Admin).SuspendTenant)
@@ -42,8 +42,8 @@ func newTenantResume(a *app) *cobra.Command {
 const tenantDeleteHelp = `Deletes a tenant and all of its data permanently. This cannot be
 undone.
 
-The tenant's encryption keys are deleted first. Nodes refuse its calls within 5 seconds, or
-within 30 seconds if they are cut off from the others; until then its data can still be read.
+The tenant's encryption keys are deleted first. Nodes refuse the tenant's calls within 5 seconds,
+or within 30 seconds if they are cut off from the others. Until then, its data can still be read.
 After two minutes the cluster begins to delete the stored data, slowly enough not to disturb
 other tenants. vipkv tenant show NAME shows the progress. When the tenant no longer exists, its
 name can be used again.

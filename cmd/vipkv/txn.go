@@ -24,15 +24,17 @@ a step. With the single argument "-", the steps are read from standard input, on
   delete KEY
   delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
-  lock KEY             wait for other transactions that lock KEY; done before all other steps
+  lock KEY             wait for other transactions that lock KEY; runs before all other steps
   commit               optional, as the last step
   abort                end without writing anything
 
-A key with spaces is written in quotes, as in Go. This moves 5 from one account to another:
+Write a key with spaces in quotes, as in Go.
+
+This example moves 5 from one account to another:
 
   vipkv txn "add account/1 -5" "add account/2 5" "scan account/"
 
-This appends a message only if its sender is a member:
+This example appends a message only if its sender is a member of the room:
 
   vipkv txn "get member/1/ada" "append room/1 hello"`
 
@@ -42,10 +44,10 @@ const (
 	txnItemsMax       = 10_000   // limit on the items that get and scan steps print
 )
 
-// txnStep is one line of a transaction.
+// txnStep is one step of a transaction, as described in txnHelp.
 type txnStep struct {
-	verb  string
-	key   []byte
+	verb  string // the first word, such as "get"
+	key   []byte // the key, prefix or stream
 	value string
 	delta int64 // the number to add, for the verb "add"
 }
@@ -91,7 +93,7 @@ func newTxn(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&o.Snapshot, "snapshot", false,
-		"snapshot isolation: run again only if others change a key that the steps write")
+		"use snapshot isolation: retry only if another client changes a key that the steps write")
 	return cmd
 }
 
@@ -103,7 +105,7 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 			return nil, fmt.Errorf("read the steps: %w", err)
 		}
 		if len(b) > txnScriptBytesMax {
-			return nil, fmt.Errorf("the steps have more than %s", size(txnScriptBytesMax))
+			return nil, fmt.Errorf("the steps are longer than %s", size(txnScriptBytesMax))
 		}
 		args = strings.Split(string(b), "\n")
 	}

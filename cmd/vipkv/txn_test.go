@@ -81,7 +81,7 @@ func TestCommitNumbers(t *testing.T) {
 	run(`{"mutations": [{"key": "a", "add": 3}, {"key": "b", "set_max": 7}]}`, "kv commit -", exitOK, "ok")
 	run(`{"mutations": [{"key": "a", "add": 3}, {"key": "b", "set_max": 5}]}`, "kv commit -", exitOK, "ok")
 	run("get a\nget b", "txn -", exitOK, "a    6\nb    7\n")
-	run(`{"mutations": [{"key": "a", "add": 3, "value": "1"}]}`, "kv commit -", exitUsage, "no other field than the key")
+	run(`{"mutations": [{"key": "a", "add": 3, "value": "1"}]}`, "kv commit -", exitUsage, "combined only with")
 }
 
 func TestFanOut(t *testing.T) {
