@@ -72,7 +72,7 @@ func TestMeasure(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d callers, %v", c.callers, c.takes), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &cluster{keys: keys, stores: []store{slow{takes: c.takes}}}
+				s := &cluster{keys: defaultKeys, stores: []store{slow{takes: c.takes}}}
 				gets := cell{workload{"get", get}, c.callers}
 				f, err := gets.measure(t.Context(), s, meter{}, 3*time.Second)
 				if err != nil {
@@ -89,7 +89,7 @@ func TestMeasure(t *testing.T) {
 func TestFailedOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
-		s := &cluster{keys: keys, stores: []store{slow{takes: time.Second, err: refused}}}
+		s := &cluster{keys: defaultKeys, stores: []store{slow{takes: time.Second, err: refused}}}
 		c := cell{workload{"get", get}, 1}
 		if _, err := c.measure(t.Context(), s, meter{}, 3*time.Second); !errors.Is(err, refused) {
 			t.Errorf("all operations fail, and so must the measurement: %v", err)
@@ -118,7 +118,7 @@ func TestWindowsDoNotRepeatKeys(t *testing.T) {
 			return draws[0]
 		}
 		stores := []store{slow{takes: time.Second}}
-		ours, theirs := &cluster{keys: keys, stores: stores}, &cluster{keys: keys, stores: stores}
+		ours, theirs := &cluster{keys: defaultKeys, stores: stores}, &cluster{keys: defaultKeys, stores: stores}
 		first, second := firstDraw(ours), firstDraw(ours)
 		if first == second {
 			t.Error("two windows of one system have the same seed")
@@ -167,7 +167,7 @@ func TestRatioComparesPairsOfWindows(t *testing.T) {
 
 func TestStallAtTheEndOfAWindowIsMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &cluster{keys: keys, stores: []store{slow{takes: time.Second}, slow{takes: 9 * time.Second}}}
+		s := &cluster{keys: defaultKeys, stores: []store{slow{takes: time.Second}, slow{takes: 9 * time.Second}}}
 		f, err := cell{workload{"get", get}, 4}.measure(t.Context(), s, meter{}, 3*time.Second)
 		if err != nil || f[p99] != 9000 || f[rate] != 2 {
 			t.Errorf("two of four callers stall: %v, %v", f, err)
@@ -198,7 +198,7 @@ func (v vanishing) ReadDir(name string) ([]fs.DirEntry, error) {
 func TestRemovedFileDoesNotEndTheSearch(t *testing.T) {
 	text := []byte("canary")
 	openDir := func(string) fs.FS { return vanishing{fstest.MapFS{"a": {}, "b": {Data: text}}} }
-	if where, err := find(openDir, []string{"data"}, text); where != "data/b" || err != nil {
+	if where, err := findFile(openDir, []string{"data"}, text); where != "data/b" || err != nil {
 		t.Errorf("found %q, %v", where, err)
 	}
 }

@@ -24,20 +24,20 @@ import (
 )
 
 const (
-	checkKey      = prefix + "check"
-	checkRounds   = 100
-	plaintextWait = time.Second     // how long a client without TLS waits for an answer
-	leaseEnds     = 2 * time.Second // a leader that is cut off stops answering reads within this time
-	readWait      = 2 * time.Second
-	recoverWithin = time.Minute
+	checkKey         = keyPrefix + "check" // the key that the checks write and read
+	checkRounds      = 100                 // number of writes in a check
+	plaintextWait    = time.Second         // how long a client without TLS waits for an answer
+	leaseDurationMax = 2 * time.Second     // a leader that is cut off answers reads at most this long
+	readTimeout      = 2 * time.Second     // timeout of a read that may get no answer
+	recoverWithin    = time.Minute         // how long reads may fail after paused nodes are resumed
 )
 
 // checkGuarantees runs the checks that apply to both VIPKV and etcd. It fails unless the cluster encrypts its
-// connections, requires credentials, syncs each write on a quorum, and answers reads with the newest value. Otherwise
-// the comparison would reward a weaker default.
+// connections, requires credentials, syncs each write on a quorum, and answers reads with the newest value. Without
+// these checks, a system could win the comparison by giving weaker guarantees.
 func (c *cluster) checkGuarantees(ctx context.Context) error {
 	for _, check := range []func(context.Context) error{
-		c.refusesPlaintext, c.refusesStrangers, c.syncsOnQuorum, c.readsNewest, c.readsNeedQuorum,
+		c.refusesPlaintext, c.refusesAnonymous, c.syncsOnQuorum, c.readsNewest, c.readsNeedQuorum,
 	} {
 		if err := check(ctx); err != nil {
 			return fmt.Errorf("check %s: %w", c.name, err)
@@ -46,6 +46,7 @@ func (c *cluster) checkGuarantees(ctx context.Context) error {
 	return nil
 }
 
+// refusesPlaintext fails if a client port or a peer port answers a request without TLS.
 func (c *cluster) refusesPlaintext(ctx context.Context) error {
 	for _, addr := range slices.Concat(c.clients, c.peers) {
 		answer, err := plaintextAnswer(ctx, addr)
@@ -60,16 +61,17 @@ func (c *cluster) refusesPlaintext(ctx context.Context) error {
 	return nil
 }
 
-// plaintextAnswer returns the beginning of what a server answers to HTTP/2 without TLS. It returns nothing if the
-// server closes the connection or waits for more.
+// plaintextAnswer opens an HTTP/2 connection without TLS, and returns the first bytes of the server's answer. The
+// result is empty if the server closes the connection or sends nothing within plaintextWait.
 func plaintextAnswer(ctx context.Context, addr string) ([]byte, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	noSettings := "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
-	if _, err := io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+noSettings); err != nil {
+	emptySettingsFrame := "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+	preface := "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + emptySettingsFrame
+	if _, err := io.WriteString(conn, preface); err != nil {
 		return nil, err
 	}
 	if err := conn.SetReadDeadline(time.Now().Add(plaintextWait)); err != nil {
@@ -80,7 +82,8 @@ func plaintextAnswer(ctx context.Context, addr string) ([]byte, error) {
 	return answer[:n], nil
 }
 
-func (c *cluster) refusesStrangers(ctx context.Context) error {
+// refusesAnonymous fails unless a client without credentials gets the expected error.
+func (c *cluster) refusesAnonymous(ctx context.Context) error {
 	s, err := c.anonymous(ctx)
 	if err != nil {
 		return err
@@ -89,21 +92,22 @@ func (c *cluster) refusesStrangers(ctx context.Context) error {
 	switch _, err := s.Get(ctx, checkKey); {
 	case err == nil:
 		return errors.New("a client without credentials can read")
-	case !strings.Contains(err.Error(), c.refusal):
-		return fmt.Errorf("a client without credentials gets %w, not %q", err, c.refusal)
+	case !strings.Contains(err.Error(), c.refusalText):
+		return fmt.Errorf("a client without credentials gets %w, not %q", err, c.refusalText)
 	}
 	return nil
 }
 
-// syncsOnQuorum writes one value after the other. Each value must be durable in two logs before the next write begins.
-// So there must be at least two log syncs and one flush of the device for each write.
+// syncsOnQuorum checks that each write is synced on a quorum. It writes values one at a time, so that no two writes can
+// share a sync. Each write must then cause at least two syncs of nodes' logs, and at least one flush of the block
+// device.
 func (c *cluster) syncsOnQuorum(ctx context.Context) error {
 	dir := filepath.Dir(c.data[0])
-	counts, err := countsFlushes(dir)
+	flushesCounted, err := countsFlushes(dir)
 	if err != nil {
 		return err
 	}
-	before, err := c.sum(ctx, c.syncs+"_count")
+	before, err := c.sumMetric(ctx, c.syncMetric+"_count")
 	if err != nil {
 		return err
 	}
@@ -114,14 +118,14 @@ func (c *cluster) syncsOnQuorum(ctx context.Context) error {
 		}
 	}
 	_, flushes := deviceWrites(dir)
-	after, err := c.sum(ctx, c.syncs+"_count")
+	after, err := c.sumMetric(ctx, c.syncMetric+"_count")
 	switch flushes -= flushesBefore; {
 	case err != nil:
 		return err
 	case after-before < 2*checkRounds:
-		return fmt.Errorf("%d writes made %d syncs of logs", checkRounds, after-before)
-	case counts && flushes < checkRounds:
-		return fmt.Errorf("%d writes made %d flushes of the device", checkRounds, flushes)
+		return fmt.Errorf("%d writes caused only %d log syncs", checkRounds, after-before)
+	case flushesCounted && flushes < checkRounds:
+		return fmt.Errorf("%d writes caused only %d flushes of the device", checkRounds, flushes)
 	}
 	return nil
 }
@@ -147,8 +151,8 @@ func countsFlushes(dir string) (bool, error) {
 	return after-before >= checkRounds, nil
 }
 
-// sum adds up a metric over all nodes.
-func (c *cluster) sum(ctx context.Context, metric string) (sum int, err error) {
+// sumMetric adds up a metric over all nodes.
+func (c *cluster) sumMetric(ctx context.Context, metric string) (sum int, err error) {
 	for _, url := range c.metrics {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
@@ -159,20 +163,20 @@ func (c *cluster) sum(ctx context.Context, metric string) (sum int, err error) {
 			return 0, err
 		}
 		text, err := io.ReadAll(answer.Body)
-		_ = answer.Body.Close() // it was read
+		_ = answer.Body.Close() // the body has been read, so the error does not matter
 		if err != nil {
 			return 0, fmt.Errorf("read %s: %w", url, err)
 		}
 		_, rest, found := strings.Cut(string(text), "\n"+metric+" ")
 		if !found {
-			return 0, fmt.Errorf("%s has no %s", url, metric)
+			return 0, fmt.Errorf("%s has no metric %s", url, metric)
 		}
-		sum += int(number(rest))
+		sum += int(leadingNumber(rest))
 	}
 	return sum, nil
 }
 
-// readsNewest reads each value through a client other than its writer, and fails if the value is stale.
+// readsNewest writes values through one client and reads each through another. It fails if a read is stale.
 func (c *cluster) readsNewest(ctx context.Context) error {
 	for i := range checkRounds {
 		want := strconv.Itoa(i)
@@ -209,7 +213,8 @@ func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) err
 }
 
 // checkEncryption writes a value to both systems and searches their files for it. The value must not be in the files of
-// c. It must be in those of the other system, which does not encrypt: that shows that the search works.
+// c, which is VIPKV. To show that the search works, the value must be in the files of the other system, which does not
+// encrypt.
 func checkEncryption(ctx context.Context, c, other *cluster) error {
 	canary := make([]byte, 32)
 	_, _ = rand.Read(canary) // never fails
@@ -217,7 +222,7 @@ func checkEncryption(ctx context.Context, c, other *cluster) error {
 		if err := s.stores[0].Put(ctx, checkKey, canary); err != nil {
 			return err
 		}
-		where, err := find(os.DirFS, s.data, canary)
+		where, err := findFile(os.DirFS, s.data, canary)
 		switch {
 		case err != nil:
 			return err
@@ -231,8 +236,8 @@ func checkEncryption(ctx context.Context, c, other *cluster) error {
 	return nil
 }
 
-// find returns a file that contains text, or "". openDir is os.DirFS, except in tests.
-func find(openDir func(string) fs.FS, dirs []string, text []byte) (where string, err error) {
+// findFile returns the path of a file under dirs that contains text, or "". openDir is os.DirFS, except in tests.
+func findFile(openDir func(string) fs.FS, dirs []string, text []byte) (where string, err error) {
 	for _, dir := range dirs {
 		files := openDir(dir)
 		err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
@@ -255,33 +260,34 @@ func find(openDir func(string) fs.FS, dirs []string, text []byte) (where string,
 	return where, nil
 }
 
-// readsNeedQuorum pauses two of the three nodes at a time. The third one must not answer reads, because it cannot know
-// whether the others have newer values.
+// readsNeedQuorum checks that a node without a quorum answers no reads. Such a node cannot know whether the other nodes
+// have newer values. For each node in turn, the check pauses the other two nodes and tries to read.
 func (c *cluster) readsNeedQuorum(ctx context.Context) error {
 	for i := range c.pids {
 		s, err := c.openAt(ctx, c.clients[i])
 		if err != nil {
 			return fmt.Errorf("open a client of node %d: %w", i+1, err)
 		}
-		if _, err := s.Get(ctx, checkKey); err != nil { // a client that never reads would pass the check
+		// Make sure that the client works. A broken client would pass the check below.
+		if _, err := s.Get(ctx, checkKey); err != nil {
 			return errors.Join(fmt.Errorf("read from node %d: %w", i+1, err), s.Close())
 		}
 		others := slices.Delete(slices.Clone(c.pids), i, i+1)
 		err = errors.Join(
-			tell(others, syscall.SIGSTOP), readsNothing(ctx, s), tell(others, syscall.SIGCONT))
-		_ = s.Close() // the result of the check does not depend on it
+			signalAll(others, syscall.SIGSTOP), readsNothing(ctx, s), signalAll(others, syscall.SIGCONT))
+		_ = s.Close() // an error here does not affect the check
 		if err != nil {
 			return fmt.Errorf("while only node %d runs: %w", i+1, err)
 		}
-		if err := c.recover(ctx); err != nil {
+		if err := c.awaitReads(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tell sends a signal to processes.
-func tell(pids []int, s syscall.Signal) (err error) {
+// signalAll sends a signal to processes.
+func signalAll(pids []int, s syscall.Signal) (err error) {
 	for _, pid := range pids {
 		err = errors.Join(err, syscall.Kill(pid, s))
 	}
@@ -290,10 +296,10 @@ func tell(pids []int, s syscall.Signal) (err error) {
 
 // readsNothing waits until all leases have ended, and fails if a read then succeeds.
 func readsNothing(ctx context.Context, s store) error {
-	if err := (wait.Real{}).Sleep(ctx, leaseEnds); err != nil {
+	if err := (wait.Real{}).Sleep(ctx, leaseDurationMax); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readWait)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	if value, err := s.Get(ctx, checkKey); err == nil {
 		return fmt.Errorf("a read returned %q", value)
@@ -301,11 +307,11 @@ func readsNothing(ctx context.Context, s store) error {
 	return nil
 }
 
-// recover waits until each client can read.
-func (c *cluster) recover(ctx context.Context) error {
+// awaitReads waits until each client can read again.
+func (c *cluster) awaitReads(ctx context.Context) error {
 	for _, s := range c.stores {
 		err := observe.WaitFor(ctx, recoverWithin, "reads work again", func() (string, error) {
-			ctx, cancel := context.WithTimeout(ctx, readWait)
+			ctx, cancel := context.WithTimeout(ctx, readTimeout)
 			defer cancel()
 			if _, err := s.Get(ctx, checkKey); err != nil {
 				return err.Error(), nil

@@ -13,7 +13,8 @@ import (
 func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	r := result{Cell: c.String(), cell: c}
 	if c.name == spread && !b.isSpread {
-		account := func(i int) string { return accountName(i * accounts / keys) }
+		// split passes positions from 0 to defaultKeys. Scale them to account numbers.
+		account := func(i int) string { return accountName(i * accounts / defaultKeys) }
 		if err := b.split(ctx, spreadRanges, account); err != nil {
 			return r, err
 		}
@@ -23,13 +24,14 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 		return r, err
 	}
 	for i := range b.windows {
-		// Both systems get the same seeds, even if they were filled by different numbers of callers.
+		// Give both systems the same random seeds. Each caller consumes a seed, and filling the two systems may have taken
+		// different numbers of callers.
 		b.baseline.nextSeed = b.vipkv.nextSeed
-		turns := []*cluster{b.vipkv, b.baseline}
+		order := []*cluster{b.vipkv, b.baseline}
 		if i%2 == 1 {
-			slices.Reverse(turns)
+			slices.Reverse(order)
 		}
-		for _, s := range turns {
+		for _, s := range order {
 			m := meter{
 				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.baseline.pids),
 				dir: filepath.Dir(s.data[0]),
@@ -49,12 +51,12 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 }
 
 // warmCaches reads each key once from both systems before a workload that consists mostly of gets. The windows are too
-// short to reach the steady state by themselves. It does nothing if the previous cell has left the caches warm, or if
-// -keys is above its default, because the keys may then not fit into memory.
+// short to warm the caches by themselves. warmCaches does nothing if the previous cell has left the caches warm. It
+// also does nothing if -keys is above its default, because the keys may then not fit into memory.
 func (b *bench) warmCaches(ctx context.Context, c cell) error {
 	wasWarm := b.isWarm
 	b.isWarm = c.name == "get" || c.name == "95/5"
-	if wasWarm || !b.isWarm || b.vipkv.keys > keys {
+	if wasWarm || !b.isWarm || b.vipkv.keys > defaultKeys {
 		return nil
 	}
 	read := func(w *caller, i int) error {
@@ -82,13 +84,13 @@ func (b *bench) checkBalances(ctx context.Context) error {
 			for _, v := range values {
 				n, err := strconv.Atoi(string(v))
 				if err != nil {
-					return fmt.Errorf("balance in %s: %w", s.name, err)
+					return fmt.Errorf("parse a balance in %s: %w", s.name, err)
 				}
 				sum += n
 			}
 		}
-		if sum != accounts*balance {
-			return fmt.Errorf("%s: balances add up to %d, not %d", s.name, sum, accounts*balance)
+		if sum != accounts*initialBalance {
+			return fmt.Errorf("%s: balances add up to %d, not %d", s.name, sum, accounts*initialBalance)
 		}
 	}
 	return nil

@@ -19,15 +19,16 @@ const (
 	etcdQuotaBytes = 8 << 30 // the default of 2 GiB is too small for 10 million keys
 )
 
-// startEtcd starts a cluster with its defaults, TLS and authentication in dir, which must exist.
+// startEtcd starts three nodes of etcd in dir, which must exist. It enables TLS and authentication, raises the storage
+// quota, and otherwise keeps etcd's defaults.
 func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
-	addrs, err := proc.FreeAddresses(9)
+	addrs, err := proc.FreeAddresses(9) // for clients, peers and metrics; three of each
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{
 		name: "etcd", clients: addrs[:3], peers: addrs[3:6],
-		syncs: "etcd_disk_wal_fsync_duration_seconds", refusal: "user name is empty",
+		syncMetric: "etcd_disk_wal_fsync_duration_seconds", refusalText: "user name is empty",
 	}
 	err = c.startNodes(binary, dir, func(i int, data string) []string {
 		metrics := "http://" + addrs[6+i]
@@ -44,7 +45,7 @@ func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	c.open = func(ctx context.Context) (store, error) {
 		return dialEtcd(ctx, c.clients, etcdUser, etcdPassword)
 	}
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	return c, c.enableAuth(ctx)
 }
@@ -68,15 +69,15 @@ func (c *cluster) etcdArgs(i int, data, metrics string) []string {
 func dialEtcd(ctx context.Context, addrs []string, user, password string) (*etcd, error) {
 	cl, err := clientv3.New(clientv3.Config{
 		Context: ctx, Endpoints: addrs, Username: user, Password: password,
-		DialTimeout: startWithin, Logger: zap.NewNop(),
+		DialTimeout: startTimeout, Logger: zap.NewNop(),
 		// The certificates of --auto-tls are self-signed.
 		TLS: &tls.Config{InsecureSkipVerify: true},
 	})
 	return &etcd{cl}, err
 }
 
-// enableAuth makes etcd authenticate its clients. It first creates the user of the workloads, with access to their keys
-// alone.
+// enableAuth makes etcd authenticate its clients. It first creates the user etcdUser, which the workloads use. That
+// user can access only the keys that begin with keyPrefix.
 func (c *cluster) enableAuth(ctx context.Context) error {
 	cl, err := dialEtcd(ctx, c.clients, "", "")
 	if err != nil {
@@ -84,8 +85,8 @@ func (c *cluster) enableAuth(ctx context.Context) error {
 	}
 	defer cl.Close()
 	grant := func() error {
-		end, allow := clientv3.GetPrefixRangeEnd(prefix), clientv3.PermReadWrite
-		_, err := cl.RoleGrantPermission(ctx, etcdUser, prefix, end, clientv3.PermissionType(allow))
+		end, allow := clientv3.GetPrefixRangeEnd(keyPrefix), clientv3.PermReadWrite
+		_, err := cl.RoleGrantPermission(ctx, etcdUser, keyPrefix, end, clientv3.PermissionType(allow))
 		return err
 	}
 	for _, step := range []func() error{
@@ -155,7 +156,7 @@ func (s *etcd) Transfer(ctx context.Context, from, to string) error {
 		var writes []clientv3.Op
 		for i, r := range read.Responses {
 			for _, kv := range r.GetResponseRange().Kvs {
-				value, err := moved(kv.Value, i)
+				value, err := balanceAfterTransfer(kv.Value, i)
 				if err != nil {
 					return err
 				}
@@ -172,7 +173,8 @@ func (s *etcd) Transfer(ctx context.Context, from, to string) error {
 	}
 }
 
-// Append keeps the number of the last record in the key of the stream, and each record in a key of its own.
+// Append emulates a stream with keys. The key STREAM holds the number of the last record, and the key STREAM/N holds
+// record N.
 func (s *etcd) Append(ctx context.Context, stream string, body []byte) error {
 	for {
 		read, err := s.Client.Get(ctx, stream)
@@ -184,7 +186,7 @@ func (s *etcd) Append(ctx context.Context, stream string, body []byte) error {
 		for _, kv := range read.Kvs {
 			revision = kv.ModRevision
 			if last, err = strconv.Atoi(string(kv.Value)); err != nil {
-				return fmt.Errorf("last record of %s: %w", stream, err)
+				return fmt.Errorf("parse the number of the last record of %s: %w", stream, err)
 			}
 		}
 		done, err := s.Txn(ctx).

@@ -18,17 +18,20 @@ import (
 )
 
 const (
-	withdrawals = "vipkv_raftstore_support_withdrawals_total"
-	awake       = "vipkv_raftstore_awake_replicas"
+	// withdrawalsMetric counts how often a store has withdrawn its support from another store. A store does so when it
+	// suspects that the other store has failed.
+	withdrawalsMetric = "vipkv_raftstore_support_withdrawals_total"
+	// awakeMetric is the number of replicas that are not asleep. An idle replica sleeps: its Raft timers stop.
+	awakeMetric = "vipkv_raftstore_awake_replicas"
 	// idleFor is how long an idle cluster is measured. It covers one collection of old versions and one run of Go's
 	// garbage collector.
 	idleFor = 2 * time.Minute
-	// lateMax is how late this process may wake from a sleep. A longer delay means that the machine has stalled, and
-	// then it is not VIPKV's fault if one store suspects another of having failed.
+	// lateMax is the delay with which this process may wake from a sleep. A longer delay means that the whole machine has
+	// stalled. A stall can make one store suspect another, which is not VIPKV's fault.
 	lateMax = 300 * time.Millisecond
 )
 
-// startFilled starts a cluster of VIPKV in a new subdirectory and writes the data of the workloads.
+// startFilled starts a cluster of VIPKV in a new subdirectory of dir, stores it in *into, and fills it.
 func (b *bench) startFilled(ctx context.Context, dir string, into **cluster) (err error) {
 	if dir, err = os.MkdirTemp(dir, "vipkv-"); err != nil {
 		return err
@@ -39,11 +42,11 @@ func (b *bench) startFilled(ctx context.Context, dir string, into **cluster) (er
 	if err := (*into).connect(ctx); err != nil {
 		return err
 	}
-	return (*into).fill(ctx, keys)
+	return (*into).fill(ctx, defaultKeys)
 }
 
-// compareRangeCounts compares a cluster of many ranges with one of a single range, and measures what its ranges cost
-// when it is idle.
+// compareRangeCounts compares a VIPKV cluster that has many ranges with a VIPKV cluster that has one. It then measures
+// the processor time and memory that the idle ranges use, and the recovery after a node is killed.
 func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 	if err := b.startFilled(ctx, dir, &b.baseline); err != nil {
 		return err
@@ -52,8 +55,8 @@ func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 		return err
 	}
 	for _, step := range []struct {
-		what string
-		key  func(int) string
+		title string           // a format for the number of ranges
+		key   func(int) string // the argument for split
 	}{
 		{"the keys in one range, beside %d idle ranges",
 			func(i int) string { return "idle/" + keyName(i) }},
@@ -62,7 +65,7 @@ func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 		if err := b.split(ctx, b.ranges, step.key); err != nil {
 			return err
 		}
-		fmt.Printf("\nWith "+step.what+":\n", b.ranges)
+		fmt.Printf("\nWith "+step.title+":\n", b.ranges)
 		for _, c := range b.cells {
 			r, err := b.compare(ctx, c)
 			if err != nil {
@@ -73,11 +76,11 @@ func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 			for _, f := range r.VIPKV {
 				failed += f[failures]
 			}
-			fmt.Printf("%-10s %6.0f ops/s, %.2f of the %.0f of a cluster with one range; %.0f errors\n",
+			fmt.Printf("%-10s %6.0f ops/s, %.2f times the rate with one range (%.0f ops/s); %.0f errors\n",
 				c, many, many/one, one, failed)
 		}
 	}
-	if err := b.settle(ctx); err != nil {
+	if err := b.awaitSleep(ctx); err != nil {
 		return err
 	}
 	many, one := meter{servers: b.vipkv.pids}, meter{servers: b.baseline.pids}
@@ -86,7 +89,7 @@ func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 		return err
 	}
 	used := many.read().since(manyBefore)
-	fmt.Printf("\nIdle: %d ranges take %.1f %% of a core and %d MB, one range %.1f %%\n",
+	fmt.Printf("\nIdle: %d ranges take %.1f %% of a core and %d MB; one range takes %.1f %%\n",
 		2*b.ranges, 100*used.servers.Seconds()/idleFor.Seconds(), used.memory/1e6,
 		100*one.read().since(oneBefore).servers.Seconds()/idleFor.Seconds())
 	return b.killOne(ctx)
@@ -102,21 +105,23 @@ func (b *bench) killOne(ctx context.Context) error {
 	g.SetLimit(fillers)
 	for i := range b.ranges {
 		g.Go(func() error {
-			_, err := b.vipkv.stores[0].Get(ctx, keyName(i*keys/b.ranges))
+			_, err := b.vipkv.stores[0].Get(ctx, keyName(i*defaultKeys/b.ranges))
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return fmt.Errorf("read after the kill of a node: %w", err)
 	}
-	fmt.Printf("A node is killed: %d ranges have answered after %.1f s\n",
+	fmt.Printf("After a node was killed, all %d ranges answered within %.1f s\n",
 		b.ranges, time.Since(began).Seconds())
 	return nil
 }
 
-// split cuts a span of VIPKV's keys into n ranges. The function key returns the key at a position in the
-// span, from 0 up to the constant keys. split halves the parts round by round, because a range can run only one split
-// at a time.
+// split cuts a span of VIPKV's keys into n ranges of equal size. The function key maps a position in the span, from 0
+// to defaultKeys, to the key at that position.
+//
+// A range can run only one split at a time. So split works in rounds: each round halves the ranges that the previous
+// round has produced, and these splits run concurrently.
 func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 	admin, err := b.nodes.Admin(ctx)
 	if err != nil {
@@ -131,7 +136,7 @@ func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 		g.SetLimit(32)
 		for i := stride; i <= n; i += 2 * stride {
 			g.Go(func() error {
-				at := []byte(key((i - 1) * keys / n))
+				at := []byte(key((i - 1) * defaultKeys / n))
 				_, err := admin.SplitRange(ctx, layout.Plain(proto.TenantID(t.Id), at))
 				return err
 			})
@@ -140,13 +145,13 @@ func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 			return fmt.Errorf("split: %w", err)
 		}
 	}
-	return b.settle(ctx)
+	return b.awaitSleep(ctx)
 }
 
-// settle waits until nearly all replicas are asleep, that is, idle and no longer ticked.
-func (b *bench) settle(ctx context.Context) error {
+// awaitSleep waits until nearly all replicas are asleep (see awakeMetric).
+func (b *bench) awaitSleep(ctx context.Context) error {
 	return observe.WaitFor(ctx, 5*time.Minute, "the ranges sleep", func() (string, error) {
-		n, err := b.vipkv.sum(ctx, awake)
+		n, err := b.vipkv.sumMetric(ctx, awakeMetric)
 		if n > 10 {
 			return fmt.Sprintf("%d replicas are awake", n), err
 		}
@@ -154,8 +159,8 @@ func (b *bench) settle(ctx context.Context) error {
 	})
 }
 
-// saturate runs the first cell over many ranges for a long time, and fails if a store withdraws its support from
-// another (judges it as failed) although the machine has not stalled.
+// saturate runs the first cell over many ranges for a long time. It fails if the load makes one store suspect another
+// (see withdrawalsMetric), unless the whole machine stalled in the same window.
 func (b *bench) saturate(ctx context.Context, dir string) error {
 	if err := b.startFilled(ctx, dir, &b.vipkv); err != nil {
 		return err
@@ -169,31 +174,33 @@ func (b *bench) saturate(ctx context.Context, dir string) error {
 	go countStalls(ctx, &stalls) // ends with ctx
 	m := meter{dir: filepath.Dir(dir)}
 	began, before := time.Now(), m.read()
-	// The metric of withdrawals only grows. A withdrawal is excused if the machine stalled in the same window, and
-	// counted otherwise, so counted+excused equals the metric.
-	var counted, excused, failed int
+	// Each withdrawal adds to excused if the machine stalled in the same window, and to unexcused otherwise. So the two
+	// always add up to the metric.
+	var unexcused, excused, failed int
 	for time.Since(began) < b.saturateFor {
-		f, errLoad := b.cells[0].measure(ctx, b.vipkv, m, b.window)
-		n, err := b.vipkv.sum(ctx, withdrawals)
-		if err := errors.Join(errLoad, err); err != nil {
+		f, measureErr := b.cells[0].measure(ctx, b.vipkv, m, b.window)
+		total, err := b.vipkv.sumMetric(ctx, withdrawalsMetric)
+		if err := errors.Join(measureErr, err); err != nil {
 			return err
 		}
 		if failed += int(f[failures]); stalls.Swap(0) > 0 {
-			excused = n - counted
+			excused = total - unexcused
 		}
-		counted = n - excused
+		unexcused = total - excused
 	}
 	fmt.Printf("%d ranges, %s, for %v: %.2f cores were busy, %d operations failed\n",
 		b.ranges, b.cells[0], b.saturateFor,
 		m.read().since(before).machine.Seconds()/time.Since(began).Seconds(), failed)
-	fmt.Printf("%d withdrawals of support, and %d more while the machine stalled\n", counted, excused)
-	if counted > 0 {
-		return errors.New("a store judged a healthy store as failed")
+	fmt.Printf("%d withdrawals of support, and %d more while the machine stalled\n",
+		unexcused, excused)
+	if unexcused > 0 {
+		return errors.New("a store suspected that a healthy store had failed")
 	}
 	return nil
 }
 
-// countStalls counts the short sleeps that end more than lateMax too late.
+// countStalls detects stalls of the machine until ctx ends. It takes short sleeps, and increments n whenever it wakes
+// more than lateMax late.
 func countStalls(ctx context.Context, n *atomic.Int64) {
 	const nap = 20 * time.Millisecond
 	for from := time.Now(); (wait.Real{}).Sleep(ctx, nap) == nil; from = time.Now() {

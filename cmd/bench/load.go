@@ -13,12 +13,14 @@ import (
 )
 
 const (
-	connections = 4   // clients of one system; the callers share them
-	openCallers = 256 // operations in flight in an open loop
+	connections = 4 // number of clients of one system; the callers share them
+	// In an open loop, operations are due at a fixed rate, even if earlier ones have no answer yet. openRate is that rate
+	// per second, and openCallers is the maximum number of operations in flight.
 	openRate    = 1000
-	warmUp      = 500 * time.Millisecond
-	// hangsAfter is how long operations may take after the end of their window.
-	hangsAfter = 30 * time.Second
+	openCallers = 256
+	warmUp      = 500 * time.Millisecond // unmeasured time at the start of each window
+	// hangTimeout is how long operations may continue after the end of their window. After that, the measurement fails.
+	hangTimeout = 30 * time.Second
 )
 
 // cell is one point of the comparison: a workload with a number of concurrent callers.
@@ -45,15 +47,16 @@ const (
 type window struct {
 	cell
 	began time.Time
-	phase atomic.Int32
+	phase atomic.Int32 // warming, measuring or ending
 	// begun counts the operations that an open loop has scheduled.
 	begun atomic.Int64
 }
 
-// measure repeats the cell's operation on s for warmUp, and then for d. The figures cover only the time d. An operation
-// that is still in flight at the end counts towards the latencies or failures, but not towards the rate.
+// measure repeats the cell's operation on s, first for the duration warmUp and then for the duration d. The figures
+// exclude the warm-up. An operation that is still in flight at the end counts towards the latencies or failures, but
+// not towards the rate.
 func (c cell) measure(ctx context.Context, s *cluster, m meter, d time.Duration) (figures, error) {
-	ctx, cancel := context.WithTimeout(ctx, warmUp+d+hangsAfter)
+	ctx, cancel := context.WithTimeout(ctx, warmUp+d+hangTimeout)
 	defer cancel()
 	pacing, stop := context.WithCancel(ctx)
 	defer stop()
@@ -81,13 +84,13 @@ func (c cell) measure(ctx context.Context, s *cluster, m meter, d time.Duration)
 	return summary(callers, took, used)
 }
 
-// repeat runs c's operations until the window ends. The operations use ctx, and the waits between them use the pacing
-// context.
+// repeat runs c's operations until the window ends. In an open loop, it waits until each operation is due. Canceling
+// the context pacing ends that wait, but does not cancel an operation in flight, which uses ctx.
 func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 	for w.phase.Load() != ending {
 		begin := time.Now()
 		if w.callers == 0 {
-			// The latency of an operation that begins too late counts from the time at which it was due.
+			// Measure latency from the time at which the operation is due, even if it begins later.
 			begin = w.began.Add(time.Duration(w.begun.Add(1)) * time.Second / openRate)
 			err := wait.Real{}.Sleep(pacing, time.Until(begin))
 			if err != nil || w.phase.Load() == ending {
@@ -109,31 +112,32 @@ func (w *window) repeat(ctx, pacing context.Context, c *caller) {
 	}
 }
 
-// summary computes the figures of a window. It fails if no operation succeeded.
+// summary computes the figures of a window. took is the window's duration without the warm-up, and used is the resource
+// usage in that time. summary fails if no operation succeeded.
 func summary(callers []*caller, took time.Duration, used usage) (figures, error) {
-	var all []float64
+	var latencies []float64
 	var completed, failed int
-	var last error
+	var lastErr error
 	for _, c := range callers {
-		all = append(all, c.latencies...)
+		latencies = append(latencies, c.latencies...)
 		completed += c.completed
 		failed += c.failed
 		if c.lastErr != nil {
-			last = c.lastErr
+			lastErr = c.lastErr
 		}
 	}
 	if completed == 0 {
-		return nil, errors.Join(errors.New("no operation succeeded within the window"), last)
+		return nil, errors.Join(errors.New("no operation succeeded within the window"), lastErr)
 	}
-	slices.Sort(all)
-	quantile := func(q float64) float64 { return all[int(q*float64(len(all)-1))] }
-	each := 1 / float64(completed)
+	slices.Sort(latencies)
+	quantile := func(q float64) float64 { return latencies[int(q*float64(len(latencies)-1))] }
+	perOp := 1 / float64(completed)
 	return figures{
 		rate: float64(completed) / took.Seconds(), failures: float64(failed),
 		p50: quantile(.5), p90: quantile(.9), p99: quantile(.99), p999: quantile(.999),
-		serverCPU: float64(used.servers.Microseconds()) * each,
-		clientCPU: float64(used.client.Microseconds()) * each,
-		deviceIO:  float64(used.written) * each, memory: float64(used.memory) / 1e6,
-		others: (used.machine - used.all - used.client).Seconds() / took.Seconds(),
+		serverCPU: float64(used.servers.Microseconds()) * perOp,
+		clientCPU: float64(used.client.Microseconds()) * perOp,
+		deviceIO:  float64(used.written) * perOp, memory: float64(used.memory) / 1e6,
+		otherCores: (used.machine - used.all - used.client).Seconds() / took.Seconds(),
 	}, nil
 }

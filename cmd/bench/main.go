@@ -1,9 +1,17 @@
 // Command bench compares VIPKV with etcd. It runs three nodes of each on this machine and measures them alternately, so
-// that a change of the machine's speed affects both. It prints the ratios beside their targets. With -peer, NATS or
-// Redis takes the place of etcd.
+// that a change of the machine's speed affects both. With -peer, NATS or Redis takes the place of etcd. To measure a
+// cluster that is already running, use `vipkv bench` instead.
 //
-// A cell is a workload with a number of concurrent callers. A window is one measurement of a cell on one system. To
-// measure a cluster that is already running, use `vipkv bench` instead.
+// Terms:
+//
+//   - The baseline is the system that VIPKV is compared with. The flags and the report call it the peer.
+//   - A workload is an operation, such as a put of a random key. A caller is a goroutine that repeats the operation.
+//   - A cell is a workload with a number of concurrent callers.
+//   - A window is one measurement of a cell on one system.
+//   - A figure is one result of a window, such as the rate or the median latency.
+//   - A target is the ratio of VIPKV's figure to etcd's that a cell should reach. The output shows each ratio beside
+//     its target.
+//   - To fill a system is to write the data that the workloads need.
 //
 // How to run it: `make bench` in the root of the repository. How to test it: `go test .` here.
 package main
@@ -39,27 +47,28 @@ type options struct {
 	vipkvBinary, etcdBinary string
 	dir, json, peerName     string
 	cells                   []cell
-	window                  time.Duration
+	window                  time.Duration // the duration of each window
 	keys, restartGiB        int
 	windows, ranges         int
 	saturateFor             time.Duration
 }
 
-func parse() (o options, err error) {
+func parseFlags() (o options, err error) {
 	flag.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")
 	flag.StringVar(&o.etcdBinary, "etcd", "bin/etcd", "`path` of the etcd binary")
 	flag.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
 	flag.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
 	flag.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement)")
-	flag.IntVar(&o.windows, "windows", 5, "windows per system and cell (workload, callers)")
+	flag.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell")
 	flag.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range")
 	flag.DurationVar(&o.saturateFor, "saturate", 0,
-		"with -ranges: run the first cell for this long, and count stores wrongly judged as failed")
+		"with -ranges: apply load for this long, and count how often a store is wrongly suspected")
 	flag.StringVar(&o.peerName, "peer", "etcd", "the `system` to compare with: etcd, nats or redis")
-	flag.IntVar(&o.keys, "keys", keys, "number of keys; the targets apply only to the default")
-	flag.IntVar(&o.restartGiB, "restart", 0, "time the restart of one node with this many `GiB`")
+	flag.IntVar(&o.keys, "keys", defaultKeys, "number of keys; targets apply only to the default")
+	flag.IntVar(&o.restartGiB, "restart", 0, "measure the restart of a node with `GiB` of data")
 	all := flag.Bool("all", false, "also measure cells without a target")
-	only := flag.String("only", "", "measure only cells that match, such as '^(put|get), 64$'")
+	only := flag.String("only", "",
+		"measure only the cells whose \"workload, callers\" matches, such as '^(put|get), 64$'")
 	flag.Parse()
 	pattern, err := regexp.Compile(*only)
 	switch {
@@ -69,8 +78,8 @@ func parse() (o options, err error) {
 		return o, fmt.Errorf("unknown argument %q", flag.Arg(0))
 	case o.saturateFor > 0 && o.ranges == 0:
 		return o, errors.New("-saturate needs -ranges")
-	case o.ranges < 0 || o.ranges > keys:
-		return o, fmt.Errorf("-ranges must be from 1 to %d", keys)
+	case o.ranges < 0 || o.ranges > defaultKeys:
+		return o, fmt.Errorf("-ranges must be from 1 to %d", defaultKeys)
 	case o.keys <= scanKeys:
 		return o, fmt.Errorf("-keys must be above %d", scanKeys)
 	case (o.ranges > 0 || o.restartGiB > 0) && !o.targetsApply():
@@ -88,20 +97,20 @@ func parse() (o options, err error) {
 }
 
 // targetsApply reports whether the run is the comparison for which the targets were set.
-func (o options) targetsApply() bool { return o.peerName == "etcd" && o.keys == keys }
+func (o options) targetsApply() bool { return o.peerName == "etcd" && o.keys == defaultKeys }
 
-// bench is one run of the command.
+// bench holds the state of one run of the command.
 type bench struct {
 	options
 	vipkv    *cluster
-	baseline *cluster      // the system of -peer, or with -ranges a VIPKV of one range
+	baseline *cluster      // the system that -peer selects; with -ranges, VIPKV with one range
 	nodes    *proc.Cluster // the processes of bench.vipkv
-	isSpread bool          // the accounts of vipkv lie in spreadRanges ranges
-	isWarm   bool          // see warmCaches
+	isSpread bool          // true once VIPKV's accounts have been split into spreadRanges ranges
+	isWarm   bool          // true if the previous cell consisted mostly of gets (see warmCaches)
 }
 
 func run(ctx context.Context) (err error) {
-	o, err := parse()
+	o, err := parseFlags()
 	if err != nil {
 		return err
 	}
@@ -128,12 +137,12 @@ func run(ctx context.Context) (err error) {
 	r.Peer = b.baseline.name
 	r.printHead(os.Stdout)
 	for _, c := range b.cells {
-		one, err := b.compare(ctx, c)
+		cellResult, err := b.compare(ctx, c)
 		if err != nil {
 			return err
 		}
-		one.printVerdicts(os.Stdout, o.targetsApply())
-		r.Cells = append(r.Cells, one)
+		cellResult.printVerdicts(os.Stdout, o.targetsApply())
+		r.Cells = append(r.Cells, cellResult)
 	}
 	r.printFigures(os.Stdout)
 	if o.json != "" {
@@ -154,7 +163,7 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 			return err
 		}
 	}
-	if b.baseline, err = b.startPeer(ctx, filepath.Join(dir, "peer")); err != nil {
+	if b.baseline, err = b.startBaseline(ctx, filepath.Join(dir, "peer")); err != nil {
 		return fmt.Errorf("start %s: %w", b.peerName, err)
 	}
 	b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"), 3)
@@ -179,11 +188,11 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 	return nil
 }
 
-// startWithin is the timeout for the start of a system.
-const startWithin = time.Minute
+// startTimeout is the timeout for the start of a system.
+const startTimeout = time.Minute
 
-// startPeer starts the other system in dir. If the cluster is not nil, the caller must close it, also after an error.
-func (b *bench) startPeer(ctx context.Context, dir string) (*cluster, error) {
+// startBaseline starts the baseline in dir. If the returned cluster is not nil, it must be closed, even after an error.
+func (b *bench) startBaseline(ctx context.Context, dir string) (*cluster, error) {
 	switch b.peerName {
 	case "etcd":
 		return startEtcd(ctx, b.etcdBinary, dir)
@@ -195,7 +204,8 @@ func (b *bench) startPeer(ctx context.Context, dir string) (*cluster, error) {
 	return nil, errors.New("-peer must be etcd, nats or redis")
 }
 
-// check verifies the guarantees of VIPKV and etcd, and prints a caveat if the other system's guarantees are weaker.
+// check verifies the guarantees of both systems. For a system with weaker guarantees than VIPKV, it only prints the
+// system's caveat.
 func (b *bench) check(ctx context.Context) error {
 	for _, s := range []*cluster{b.vipkv, b.baseline} {
 		if s.caveat != "" {

@@ -9,17 +9,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// usage is what processes and the machine have used since they started.
+// usage holds the resources that processes and the machine have used since they started.
 type usage struct {
-	// The processor time of the measured system's nodes, of both systems' nodes, of this process, and of the whole
-	// machine.
-	servers, all, client, machine time.Duration
+	servers time.Duration // processor time of the measured system's nodes
+	all     time.Duration // processor time of both systems' nodes
+	client  time.Duration // processor time of this process
+	machine time.Duration // processor time of the whole machine
 	// memory is the current resident memory of the measured system's nodes, in bytes, without mapped files.
 	memory int64
 	// The bytes written to the block device and the number of its flushes, by all processes.
 	written, flushes int64
 }
 
+// since returns the usage between an earlier reading and u. The field memory keeps the value of u.
 func (u usage) since(before usage) usage {
 	return usage{
 		servers: u.servers - before.servers, all: u.all - before.all,
@@ -30,8 +32,8 @@ func (u usage) since(before usage) usage {
 
 // meter reads the kernel's counters. A counter that does not exist is 0.
 type meter struct {
-	servers []int  // processes of the measured system
-	all     []int  // processes of both systems
+	servers []int  // process ids of the measured system's nodes
+	all     []int  // process ids of both systems' nodes
 	dir     string // a directory on the block device
 }
 
@@ -48,38 +50,41 @@ func (m meter) read() usage {
 	return u
 }
 
-const kernelTick = 10 * time.Millisecond
+const kernelTick = 10 * time.Millisecond // the unit of times in /proc
 
+// processorTime returns the user time plus the system time of a process.
 func processorTime(pid int) time.Duration {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(fields) < 13 {
 		return 0
 	}
-	return ticks(fields[11:13])
+	return sumTicks(fields[11:13]) // utime and stime, counted from the end of the command's name
 }
 
-// machineTime returns the time that all processors were not idle.
+// machineTime returns the busy time of all processors, added up.
 func machineTime() time.Duration {
 	text, _ := os.ReadFile("/proc/stat")
 	fields := strings.Fields(string(text))
 	if len(fields) < 9 {
 		return 0
 	}
-	return ticks(fields[1:4]) + ticks(fields[6:9]) // excludes idle and iowait
+	return sumTicks(fields[1:4]) + sumTicks(fields[6:9]) // excludes idle and iowait
 }
 
-func ticks(fields []string) (sum time.Duration) {
+// sumTicks adds up fields that count kernel ticks.
+func sumTicks(fields []string) (sum time.Duration) {
 	for _, f := range fields {
-		sum += time.Duration(number(f)) * kernelTick
+		sum += time.Duration(leadingNumber(f)) * kernelTick
 	}
 	return sum
 }
 
+// memoryOf returns the resident memory of a process in bytes, without mapped files.
 func memoryOf(pid int) int64 {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(text), "RssAnon:")
-	return number(rest) << 10
+	return leadingNumber(rest) << 10 // the file gives KiB
 }
 
 // deviceWrites returns the bytes written to dir's block device and the number of its flushes.
@@ -94,11 +99,11 @@ func deviceWrites(dir string) (written, flushes int64) {
 	if len(fields) < 16 {
 		return 0, 0
 	}
-	return number(fields[6]) * 512, number(fields[15])
+	return leadingNumber(fields[6]) * 512, leadingNumber(fields[15]) // a sector has 512 bytes
 }
 
-// number returns the number at the beginning of s, or 0.
-func number(s string) (n int64) {
+// leadingNumber returns the number at the beginning of s, or 0.
+func leadingNumber(s string) (n int64) {
 	_, _ = fmt.Sscan(s, &n)
 	return n
 }

@@ -33,7 +33,7 @@ func startNATS(ctx context.Context, dir string) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Older versions cannot sync each write, and reject the file.
+	// Test the configuration (-t). Versions before 2.10 cannot sync each write, and reject it.
 	if out, err := exec.CommandContext(ctx, binary, "-t", "-c", config).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("%w: %s; %s", err, strings.TrimSpace(string(out)), install)
 	}
@@ -53,7 +53,7 @@ func startNATS(ctx context.Context, dir string) (*cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	return c, observe.WaitFor(ctx, startWithin, "create the bucket", func() (string, error) {
+	return c, observe.WaitFor(ctx, startTimeout, "create the bucket", func() (string, error) {
 		s, err := dialNATS(c.clients)
 		if err != nil {
 			return err.Error(), nil
@@ -64,7 +64,7 @@ func startNATS(ctx context.Context, dir string) (*cluster, error) {
 
 func natsURLs(addrs ...string) string { return "nats://" + strings.Join(addrs, ",nats://") }
 
-// nats is a client of a bucket. It uses the library's own timeout for puts.
+// nats is a client of a bucket. Put ignores its context and uses the NATS library's default timeout.
 type nats struct {
 	conn    *natsgo.Conn
 	streams natsgo.JetStreamContext

@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
-const redisWaitMillis = 2000 // the timeout of WAIT
+const redisWaitMillis = 2000 // the timeout of Redis's command WAIT, which waits for replicas
 
 // startRedis starts a primary and two replicas in dir. Each syncs its log after every write.
 func startRedis(ctx context.Context, dir string) (*cluster, error) {
@@ -27,13 +27,14 @@ func startRedis(ctx context.Context, dir string) (*cluster, error) {
 	}
 	c := &cluster{
 		name: "Redis", clients: addrs,
-		caveat: "Redis runs without TLS, credentials and failover. WAIT promises no sync on a replica.",
+		caveat: "Redis runs without TLS, credentials and failover. Writes may be unsynced on replicas.",
 	}
-	dial := func() *redis { // a connection carries one call at a time, so each caller needs its own
+	// A connection carries one call at a time, so the pool needs a connection for each caller.
+	dial := func() *redis {
 		return &redis{goredis.NewClient(&goredis.Options{Addr: addrs[0], PoolSize: openCallers})}
 	}
 	c.open = func(context.Context) (store, error) { return dial(), nil }
-	host, primary, _ := strings.Cut(addrs[0], ":")
+	host, primaryPort, _ := strings.Cut(addrs[0], ":")
 	err = c.startNodes(binary, dir, func(i int, data string) []string {
 		_, port, _ := strings.Cut(addrs[i], ":")
 		args := []string{
@@ -41,7 +42,7 @@ func startRedis(ctx context.Context, dir string) (*cluster, error) {
 			"--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0",
 		}
 		if i > 0 {
-			args = append(args, "--replicaof", host, primary)
+			args = append(args, "--replicaof", host, primaryPort)
 		}
 		return args
 	})
@@ -50,7 +51,7 @@ func startRedis(ctx context.Context, dir string) (*cluster, error) {
 	}
 	s := dial()
 	defer s.Close()
-	return c, observe.WaitFor(ctx, startWithin, "two replicas are online", func() (string, error) {
+	return c, observe.WaitFor(ctx, startTimeout, "two replicas are online", func() (string, error) {
 		if info := s.Info(ctx, "replication"); strings.Count(info.Val(), "state=online") < 2 {
 			return info.String(), nil
 		}

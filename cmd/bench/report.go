@@ -14,8 +14,8 @@ import (
 // report holds the results of a run.
 type report struct {
 	Date  time.Time `json:"date"`
-	Load  string    `json:"load"` // of the machine before the run
-	Peer  string    `json:"peer"` // the name of the other system
+	Load  string    `json:"load"` // the machine's load average before the run
+	Peer  string    `json:"peer"` // the name of the baseline
 	Keys  int       `json:"keys"`
 	Cells []result  `json:"cells"`
 }
@@ -51,7 +51,8 @@ func (r *report) printHead(w io.Writer) {
 	fmt.Fprintln(w, "|---|---|---|---|---|---|---|")
 }
 
-// printVerdicts prints the medians of a cell beside its targets, if these apply to the run.
+// printVerdicts prints a row for each target of the cell, with both systems' medians and the verdict. If the cell has
+// no targets, or targetsApply is false, it prints the rate and the p99 latency without a verdict.
 func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 	rows := r.cell.targets()
 	if len(rows) == 0 || !targetsApply {
@@ -63,13 +64,13 @@ func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 		if t.ratio > 0 {
 			goal, verdict = strconv.FormatFloat(t.ratio, 'g', -1, 64), t.verdict(ratio)
 		}
-		fmt.Fprintf(w, verdictRow, r.Cell, t.figure, short(ours), short(theirs),
+		fmt.Fprintf(w, verdictRow, r.Cell, t.figure, threeDigits(ours), threeDigits(theirs),
 			fmt.Sprintf("%.2f", ratio), goal, verdict)
 	}
 }
 
-// ratio divides VIPKV's figure by the peer's for each pair of windows, and returns the median. A change of the
-// machine's speed between pairs does not affect it.
+// ratio divides VIPKV's figure by the baseline's for each pair of windows, and returns the median of these ratios. A
+// change of the machine's speed between pairs does not affect the result.
 func (r *result) ratio(figure string) float64 {
 	var pairs []figures
 	for i, ours := range r.VIPKV {
@@ -78,8 +79,8 @@ func (r *result) ratio(figure string) float64 {
 	return median(pairs, figure)
 }
 
-// short formats a number with about three digits.
-func short(n float64) string {
+// threeDigits formats a number with about three digits.
+func threeDigits(n float64) string {
 	switch {
 	case n >= 100:
 		return strconv.FormatFloat(n, 'f', 0, 64)
@@ -92,7 +93,7 @@ func short(n float64) string {
 // printFigures prints the medians of all figures.
 func (r *report) printFigures(w io.Writer) {
 	names := []string{
-		rate, p50, p90, p99, p999, serverCPU, clientCPU, memory, deviceIO, others, failures,
+		rate, p50, p90, p99, p999, serverCPU, clientCPU, memory, deviceIO, otherCores, failures,
 	}
 	fmt.Fprintf(w, "\n| %-13s | system | %s |\n", "cell", strings.Join(names, " | "))
 	fmt.Fprintln(w, strings.Repeat("|---", len(names)+2)+"|")
@@ -100,22 +101,23 @@ func (r *report) printFigures(w io.Writer) {
 		for i, windows := range [][]figures{c.VIPKV, c.Peer} {
 			fmt.Fprintf(w, "| %-13s | %-6s |", c.Cell, [...]string{"VIPKV", r.Peer}[i])
 			for _, name := range names {
-				fmt.Fprintf(w, " %*s |", len(name), short(median(windows, name)))
+				fmt.Fprintf(w, " %*s |", len(name), threeDigits(median(windows, name)))
 			}
 			fmt.Fprintln(w)
 		}
 	}
 	fmt.Fprintf(w, "\nLoad of the machine after: %s\n", loadAverage())
-	fmt.Fprintf(w, "Processors used by other work: %.2f (above 0.2, run again later)\n", r.others())
+	fmt.Fprintf(w, "Processors used by other work: %.2f (if above 0.2, repeat the run later)\n",
+		r.otherCores())
 }
 
-// others returns the median number of cores used by unrelated processes.
-func (r *report) others() float64 {
+// otherCores returns the median number of cores used by unrelated processes.
+func (r *report) otherCores() float64 {
 	var all []figures
 	for _, c := range r.Cells {
 		all = slices.Concat(all, c.VIPKV, c.Peer)
 	}
-	return median(all, others)
+	return median(all, otherCores)
 }
 
 // failed returns how many operations failed in all windows.

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	readyWithin     = 3 * time.Second // the target
+	readyWithin     = 3 * time.Second // a restart must not take longer
 	largeValueBytes = 256 << 10
 	sampleEvery     = (32 << 20) / largeValueBytes // one key in this many is read after a restart
 )
 
-// restart fills a cluster of one node, and then kills and starts the node as many times as -windows says. It fails if a
-// start takes longer than readyWithin.
+// restart fills a cluster of one node, and then kills and restarts the node. -windows sets the number of restarts. It
+// fails if a start takes longer than readyWithin.
 func (b *bench) restart(ctx context.Context, dir string) (err error) {
 	if b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 1); err != nil {
 		return err
@@ -33,7 +33,8 @@ func (b *bench) restart(ctx context.Context, dir string) (err error) {
 	if err := b.vipkv.connect(ctx); err != nil {
 		return err
 	}
-	// Each value is encrypted by itself, so equal values do not compress on the disk.
+	// All keys get the same value. The data still does not compress on the disk, because each value is encrypted
+	// separately.
 	value := make([]byte, largeValueBytes)
 	_, _ = rand.Read(value) // never fails
 	b.vipkv.keys = b.restartGiB << 30 / largeValueBytes
@@ -60,8 +61,9 @@ func (b *bench) restart(ctx context.Context, dir string) (err error) {
 	return nil
 }
 
-// restartOnce kills the node, starts it with a cold page cache, prints a row, and returns the time until /readyz
-// succeeded. A new client then writes one key and reads a sample of all keys, which must have the given value.
+// restartOnce kills the node and starts it with a cold page cache. A new client then writes one key and reads a sample
+// of all keys, which must have the given value. restartOnce prints a row of timings, and returns the time from the
+// start until /readyz succeeded.
 func (b *bench) restartOnce(ctx context.Context, value []byte) (ready time.Duration, err error) {
 	ranges, err := b.nodes.Ranges(ctx)
 	if err := errors.Join(err, b.nodes.Kill(1)); err != nil {
@@ -75,7 +77,7 @@ func (b *bench) restartOnce(ctx context.Context, value []byte) (ready time.Durat
 	if err := b.nodes.Start(1); err != nil {
 		return 0, err
 	}
-	err = observe.WaitFor(ctx, startWithin, "the node is ready", func() (string, error) {
+	err = observe.WaitFor(ctx, startTimeout, "the node is ready", func() (string, error) {
 		reason, err := proc.NotReadyReason(ctx, http.DefaultTransport, b.nodes.HTTP(1))
 		if err != nil {
 			return err.Error(), nil

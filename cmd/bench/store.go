@@ -41,28 +41,29 @@ type database interface {
 
 // cluster is a running system on loopback.
 type cluster struct {
-	name    string
-	caveat  string   // how the guarantees are weaker than those of VIPKV; empty if they are not
-	clients []string // addresses for clients
-	peers   []string // addresses at which the nodes reach each other; unrelated to -peer
-	metrics []string // URLs
-	syncs   string   // the metric that counts the syncs of a node's log
-	data    []string // directories
-	pids    []int
-	keys    int // the number of keys that fill has written
-	open    func(context.Context) (store, error)
+	name       string
+	caveat     string   // how the guarantees are weaker than those of VIPKV; empty if they are not
+	clients    []string // addresses for clients
+	peers      []string // addresses at which the nodes reach each other; unrelated to the flag -peer
+	metrics    []string // URLs of the nodes' metrics
+	syncMetric string   // name of the histogram that records the syncs of a node's log
+	data       []string // the nodes' data directories
+	pids       []int
+	keys       int // the number of keys that fill has written
+	// open returns a new client with credentials, if the system uses any.
+	open func(context.Context) (store, error)
 	// openAt returns a client that sends all calls to the node at addr. Only VIPKV and etcd have it.
 	openAt func(ctx context.Context, addr string) (store, error)
-	// anonymous returns a client without credentials. Its calls must fail with an error that contains cluster.refusal.
-	anonymous func(context.Context) (store, error)
-	refusal   string
-	close     func() error
-	stores    []store // opened by connect
-	nextSeed  int     // the seed for the next call of newCaller
+	// anonymous returns a client without credentials. Its calls must fail with an error that contains refusalText.
+	anonymous   func(context.Context) (store, error)
+	refusalText string
+	close       func() error // kills the nodes
+	stores      []store      // the clients that the callers share; opened by connect
+	nextSeed    int          // the seed for the next call of newCaller
 }
 
 // startNodes starts a process of binary for each address in c.clients, with its data and its log in dir. args returns
-// the arguments of node i. The caller must call c.close, also after an error.
+// the arguments of node i. c.close must be called afterwards, even after an error.
 func (c *cluster) startNodes(binary, dir string, args func(i int, data string) []string) error {
 	var nodes []*proc.Process
 	c.close = func() (err error) {
@@ -100,21 +101,25 @@ func (c *cluster) connect(ctx context.Context) error {
 
 // The data that fill writes.
 const (
-	keys           = 100_000 // unless -keys says otherwise
-	accounts       = 10_000
-	balance        = 1000
-	streams        = 200 // the streams that the workload "latest" reads
+	defaultKeys    = 100_000 // the default of -keys
+	accounts       = 10_000  // number of accounts for the workload "transfer"
+	initialBalance = 1000    // of each account
+	streams        = 200     // number of streams that the workload "latest" reads
 	valueBytes     = 256
-	prefix         = "bench/" // of all keys and streams
-	fillers        = 256
-	batchKeys      = 125 // etcd allows 128 operations in a transaction
-	batchFillers   = 16
-	fillRetriesFor = 3 * time.Minute
+	keyPrefix      = "bench/" // all keys and streams begin with it
 )
 
-func keyName(i int) string     { return fmt.Sprintf(prefix+"key/%08d", i) }
-func accountName(i int) string { return fmt.Sprintf(prefix+"account/%08d", i) }
-func streamName(i int) string  { return fmt.Sprintf(prefix+"stream/%08d", i) }
+// How fill writes the data.
+const (
+	fillers        = 256             // number of concurrent callers for single operations
+	batchFillers   = 16              // number of concurrent callers for batches and large values
+	batchKeys      = 125             // keys in a batch; etcd allows 128 operations in a transaction
+	fillRetriesFor = 3 * time.Minute // how long a failing operation is retried
+)
+
+func keyName(i int) string     { return fmt.Sprintf(keyPrefix+"key/%08d", i) }
+func accountName(i int) string { return fmt.Sprintf(keyPrefix+"account/%08d", i) }
+func streamName(i int) string  { return fmt.Sprintf(keyPrefix+"stream/%08d", i) }
 
 // fill writes n keys. If the system implements the database interface, it also writes the accounts and streams.
 func (c *cluster) fill(ctx context.Context, n int) error {
@@ -127,8 +132,8 @@ func (c *cluster) fill(ctx context.Context, n int) error {
 	if err := c.writeBatches(ctx, n, keyName, (*caller).value); err != nil {
 		return err
 	}
-	opening := func(*caller) []byte { return fmt.Append(nil, balance) }
-	if err := c.writeBatches(ctx, accounts, accountName, opening); err != nil {
+	balance := func(*caller) []byte { return fmt.Append(nil, initialBalance) }
+	if err := c.writeBatches(ctx, accounts, accountName, balance); err != nil {
 		return err
 	}
 	return c.forEach(ctx, streams*pageRecords, fillers, func(w *caller, i int) error {
@@ -151,7 +156,7 @@ func (c *cluster) writeBatches(
 }
 
 // forEach calls op for 0 to n-1, from the given number of concurrent callers. A call that fails is reported and
-// retried, so that one timeout does not end a long load.
+// retried, so that one timeout does not abort a long fill.
 func (c *cluster) forEach(
 	ctx context.Context, n, callers int, op func(w *caller, i int) error,
 ) error {

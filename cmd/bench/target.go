@@ -7,17 +7,17 @@ type figures map[string]float64
 
 // The names of figures.
 const (
-	rate      = "ops/s"
-	p50       = "p50 ms"
-	p90       = "p90 ms"
-	p99       = "p99 ms"
-	p999      = "p99.9 ms"
-	serverCPU = "server us/op" // processor time of the three nodes
-	clientCPU = "client us/op"
-	memory    = "server MB"
-	deviceIO  = "device B/op" // written, by the whole machine
-	others    = "other cores" // processors used by neither the systems nor this program
-	failures  = "errors"
+	rate       = "ops/s"
+	p50        = "p50 ms"
+	p90        = "p90 ms"
+	p99        = "p99 ms"
+	p999       = "p99.9 ms"
+	serverCPU  = "server us/op" // processor time of the three nodes
+	clientCPU  = "client us/op"
+	memory     = "server MB"
+	deviceIO   = "device B/op" // bytes that the whole machine has written to the block device
+	otherCores = "other cores" // processors used by neither the systems nor this program
+	failures   = "errors"
 )
 
 // target is the ratio of VIPKV's figure to etcd's that a cell should reach.
@@ -50,7 +50,7 @@ func (c cell) targets() []target {
 	})
 }
 
-// cells returns the cells that have a target, or all cells.
+// cells returns the cells that have a target. If all is true, it returns the other cells too.
 func cells(all bool) (out []cell) {
 	for _, w := range workloads() {
 		for _, callers := range []int{1, 64, 256, 0} {
@@ -62,10 +62,11 @@ func cells(all bool) (out []cell) {
 	return out
 }
 
-// noise is the relative distance from a target within which a run cannot tell whether it is met.
+// noise is the relative error of a measured ratio. A ratio this close to its target counts as neither met nor missed.
 const noise = 0.1
 
-// verdict compares a ratio with the target. It returns "level" if they differ by no more than the noise.
+// verdict compares a ratio with the target. It returns "level" if the two differ by no more than the noise, and
+// otherwise "met" or "missed".
 func (t target) verdict(ratio float64) string {
 	reached := ratio / t.ratio
 	if t.figure != rate { // less is better

@@ -15,7 +15,7 @@ import (
 
 const tenant = "bench"
 
-// startVIPKV starts a cluster of n nodes with its defaults in dir, which must exist.
+// startVIPKV starts n nodes with default settings in dir, which must exist.
 func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc.Cluster, error) {
 	nodes, err := proc.New(ctx, proc.Options{Binary: binary, Dir: dir, Nodes: n})
 	if err != nil {
@@ -23,7 +23,7 @@ func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc
 	}
 	c := &cluster{
 		name: "VIPKV", clients: nodes.Endpoints(),
-		syncs: "vipkv_raftstore_log_sync_seconds", refusal: "Unauthenticated",
+		syncMetric: "vipkv_raftstore_log_sync_seconds", refusalText: "Unauthenticated",
 		close: nodes.Close,
 	}
 	for n := 1; n <= nodes.Len(); n++ {
@@ -42,7 +42,8 @@ func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc
 		return &vipkv{cl}, err
 	}
 	c.openAt = func(ctx context.Context, addr string) (store, error) {
-		// One endpoint would not be enough: the client learns the other addresses from routes.
+		// Redirect every connection to addr. Giving addr as the only endpoint would not be enough, because the client learns
+		// the other nodes' addresses from the cluster.
 		dial := func(ctx context.Context, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
@@ -52,6 +53,7 @@ func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc
 		return open(ctx, client.Options{Credential: credential})
 	}
 	c.anonymous = func(ctx context.Context) (store, error) {
+		// A client without a credential needs the cluster's certificate for TLS. Fetch it with another tenant's client.
 		cl, err := nodes.Tenant(ctx, tenant+"-other")
 		if err != nil {
 			return nil, err
@@ -109,7 +111,7 @@ func (s *vipkv) Transfer(ctx context.Context, from, to string) error {
 		}
 		var t client.Transaction
 		for i, item := range items {
-			value, err := moved(item.Value, i)
+			value, err := balanceAfterTransfer(item.Value, i)
 			if err != nil {
 				return err
 			}
@@ -125,11 +127,12 @@ func (s *vipkv) Transfer(ctx context.Context, from, to string) error {
 	}
 }
 
-// moved returns an account's balance after a transfer: 1 less if i is 0 (the sender), 1 more if i is 1.
-func moved(value []byte, i int) ([]byte, error) {
+// balanceAfterTransfer returns an account's new balance. i is 0 for the sender, whose balance falls by 1, and 1 for the
+// receiver, whose balance rises by 1.
+func balanceAfterTransfer(value []byte, i int) ([]byte, error) {
 	n, err := strconv.Atoi(string(value))
 	if err != nil {
-		return nil, fmt.Errorf("balance: %w", err)
+		return nil, fmt.Errorf("parse a balance: %w", err)
 	}
 	return strconv.AppendInt(nil, int64(n-1+2*i), 10), nil
 }

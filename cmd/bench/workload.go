@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	scanKeys    = 100
-	pageRecords = 50
-	// spread is the workload "transfer" after the accounts of VIPKV were split into spreadRanges ranges.
+	scanKeys    = 100 // number of keys that the workload "scan" reads at once
+	pageRecords = 50  // number of records that the workload "latest" reads at once
+	// spread is the name of a workload. It is like "transfer", but VIPKV's accounts are first split into spreadRanges
+	// ranges.
 	spread       = "spread"
 	spreadRanges = 30
 )
@@ -50,7 +51,7 @@ func (c *caller) value() []byte {
 	return value
 }
 
-// operation is what a caller repeats.
+// operation is the function that a caller repeats.
 type operation func(context.Context, *caller) error
 
 // workload is an operation with a name.
@@ -67,7 +68,7 @@ func workloads() []workload {
 	}
 }
 
-// needsDatabase reports whether w calls more than Put and Get.
+// needsDatabase reports whether w uses methods of the interface database that store lacks.
 func (w workload) needsDatabase() bool {
 	return !slices.Contains([]string{"put", "get", "50/50", "95/5"}, w.name)
 }
@@ -78,7 +79,7 @@ func put(ctx context.Context, c *caller) error {
 
 func get(ctx context.Context, c *caller) error {
 	value, err := c.Get(ctx, keyName(c.rand.IntN(c.keys)))
-	return expect(err, len(value), valueBytes)
+	return checkLength(err, len(value), valueBytes)
 }
 
 // mix returns an operation that randomly does a get or a put. gets is the percentage of gets.
@@ -94,7 +95,7 @@ func mix(gets int) operation {
 func scan(ctx context.Context, c *caller) error {
 	first := c.rand.IntN(c.keys - scanKeys)
 	values, err := c.store.(database).Scan(ctx, keyName(first), keyName(first+scanKeys))
-	return expect(err, len(values), scanKeys)
+	return checkLength(err, len(values), scanKeys)
 }
 
 func transfer(ctx context.Context, c *caller) error {
@@ -105,18 +106,18 @@ func transfer(ctx context.Context, c *caller) error {
 
 // appendOne appends one record. It avoids the streams that the workload "latest" reads.
 func appendOne(ctx context.Context, c *caller) error {
-	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(keys)), c.value())
+	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(defaultKeys)), c.value())
 }
 
 func latest(ctx context.Context, c *caller) error {
 	records, err := c.store.(database).Latest(ctx, streamName(c.rand.IntN(streams)), pageRecords)
-	return expect(err, len(records), pageRecords)
+	return checkLength(err, len(records), pageRecords)
 }
 
-// expect returns err, or an error if an answer is incomplete.
-func expect(err error, have, want int) error {
+// checkLength returns err if it is not nil. Otherwise it fails if the length of an answer, have, differs from want.
+func checkLength(err error, have, want int) error {
 	if err == nil && have != want {
-		err = fmt.Errorf("incomplete answer: %d, expected %d", have, want)
+		err = fmt.Errorf("the answer has length %d, expected %d", have, want)
 	}
 	return err
 }
