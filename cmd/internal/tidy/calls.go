@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"go/types"
 	"path"
 	"regexp"
 	"slices"
@@ -11,7 +12,8 @@ import (
 	"strings"
 )
 
-// Calls checks code outside tests for banned calls, for panics outside assertions, and for init functions.
+// Calls checks code outside tests for banned calls, for init functions, and for panics. A panic is allowed only as an
+// assertion (see assertionNames and isAssertion), or as an exception that policy.go lists.
 func Calls(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {
@@ -25,8 +27,8 @@ func Calls(t *Tree) []Offence {
 				continue
 			}
 			if f.Name.Name == "init" && f.Recv == nil {
-				what := "init: move this work to New, or to another function that is called explicitly"
-				out = append(out, Offence{t.location(s, f.Pos()), what})
+				message := "init: move this work to New, or to another function that is called explicitly"
+				out = append(out, Offence{t.location(s, f.Pos()), message})
 			}
 			_, allowed := panicsAllowed()[s.path+":"+functionName(f)]
 			allowed = allowed || withinAny(s.folder, panicFolders())
@@ -58,8 +60,8 @@ func checkBannedCalls(t *Tree, s *source) []Offence {
 			if withinAny(s.path, b.except) {
 				continue
 			}
-			what := fmt.Sprintf("%s.%s: use %s", x.Name, sel.Sel.Name, b.instead)
-			out = append(out, Offence{t.location(s, sel.Pos()), what})
+			message := fmt.Sprintf("%s.%s: use %s", x.Name, sel.Sel.Name, b.instead)
+			out = append(out, Offence{t.location(s, sel.Pos()), message})
 		}
 		return true
 	})
@@ -83,6 +85,7 @@ func importNames(f *ast.File) map[string]string {
 	return names
 }
 
+// checkPanics reports the calls of panic in f, except assertions.
 func checkPanics(t *Tree, s *source, f *ast.FuncDecl) []Offence {
 	var out []Offence
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -91,15 +94,16 @@ func checkPanics(t *Tree, s *source, f *ast.FuncDecl) []Offence {
 			return true
 		}
 		if id, ok := call.Fun.(*ast.Ident); ok && id.Name == "panic" && !isAssertion(call) {
-			what := "panic: use invariant.Broken for a bug, and return an error for anything else"
-			out = append(out, Offence{t.location(s, call.Pos()), what})
+			message := "panic: use invariant.Broken for a bug, and return an error for anything else"
+			out = append(out, Offence{t.location(s, call.Pos()), message})
 		}
 		return true
 	})
 	return out
 }
 
-// isAssertion reports whether the text of a panic begins with "invariant".
+// isAssertion reports whether a call of panic has a message that begins with "invariant". The message may be the first
+// argument of a call such as fmt.Sprintf.
 func isAssertion(call *ast.CallExpr) bool {
 	if len(call.Args) != 1 {
 		return false
@@ -134,16 +138,18 @@ func State(t *Tree) []Offence {
 	return out
 }
 
+// checkVariables reports the package-level variables in v, except those that are constant by convention or listed in
+// varsAllowed.
 func checkVariables(t *Tree, s *source, v *ast.ValueSpec) []Offence {
 	var out []Offence
 	for i, name := range v.Names {
-		_, known := varsAllowed()[s.folder+" "+name.Name]
-		if name.Name == "_" || known || (i < len(v.Values) && isConstant(v.Values[i])) {
+		_, allowed := varsAllowed()[s.folder+" "+name.Name]
+		if name.Name == "_" || allowed || (i < len(v.Values) && isConstant(v.Values[i])) {
 			continue
 		}
 		const instead = "make it a constant, a function, or a field"
-		what := fmt.Sprintf("var %s: package-level state; %s", name.Name, instead)
-		out = append(out, Offence{t.location(s, name.Pos()), what})
+		message := fmt.Sprintf("var %s: package-level state; %s", name.Name, instead)
+		out = append(out, Offence{t.location(s, name.Pos()), message})
 	}
 	return out
 }
@@ -179,8 +185,8 @@ func hasEmbedDirective(g *ast.GenDecl, v *ast.ValueSpec) bool {
 	return false
 }
 
-// Tests checks that tests do not sleep, and that a skipped test names the capability that it lacks, as in t.Skip("needs
-// root").
+// Tests checks that tests do not sleep, and that a skipped test names the capability that it lacks, as in
+// t.Skip("needs root").
 func Tests(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {
@@ -194,8 +200,8 @@ func Tests(t *Tree) []Offence {
 			if !ok {
 				return true
 			}
-			if what := checkTestCall(s, names, rapidFuncs, call); what != "" {
-				out = append(out, Offence{t.location(s, call.Pos()), what})
+			if message := checkTestCall(s, names, rapidFuncs, call); message != "" {
+				out = append(out, Offence{t.location(s, call.Pos()), message})
 			}
 			return true
 		})
@@ -203,8 +209,8 @@ func Tests(t *Tree) []Offence {
 	return out
 }
 
-// checkTestCall describes the rule that a call in a test violates, or returns "". The parameter names is the result of
-// importNames. rapidFuncs lists the functions in which Skip only discards a generated input (see rapidFunctions).
+// checkTestCall describes the rule that a call in a test violates, or returns "". The parameters names and rapidFuncs
+// are the results of importNames and rapidFunctions for the file.
 func checkTestCall(
 	s *source, names map[string]string, rapidFuncs []ast.Node, call *ast.CallExpr,
 ) string {
@@ -222,18 +228,20 @@ func checkTestCall(
 			return "time.Sleep: wait for the event, or use testing/synctest"
 		}
 	case "SkipNow", "Skip", "Skipf":
-		discard := slices.ContainsFunc(rapidFuncs, func(n ast.Node) bool {
+		inRapidFunc := slices.ContainsFunc(rapidFuncs, func(n ast.Node) bool {
 			return n.Pos() <= call.Pos() && call.Pos() < n.End()
 		})
-		if slices.Contains([]string{"t", "b", "f", "tb"}, x.Name) && !discard && !statesNeed(call) {
+		// Types are not known here, so recognize a testing.TB by its usual variable names.
+		isTB := slices.Contains([]string{"t", "b", "f", "tb"}, x.Name)
+		if isTB && !inRapidFunc && !statesNeed(call) {
 			return `skips without naming the missing capability: begin the message with "needs "`
 		}
 	}
 	return ""
 }
 
-// rapidFunctions returns the functions with a *rapid.T parameter. There, Skip discards only one generated input, not
-// the test.
+// rapidFunctions returns the functions with a *rapid.T parameter. These are property tests of the library rapid. In
+// such a function, Skip discards one generated input and does not skip the test.
 func rapidFunctions(f *ast.File) []ast.Node {
 	var out []ast.Node
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -247,11 +255,8 @@ func rapidFunctions(f *ast.File) []ast.Node {
 			return true
 		}
 		for _, p := range params.List {
-			if star, ok := p.Type.(*ast.StarExpr); ok {
-				sel, ok := star.X.(*ast.SelectorExpr)
-				if pkg, isName := selPackage(sel, ok); isName && pkg == "rapid" && sel.Sel.Name == "T" {
-					out = append(out, n)
-				}
+			if types.ExprString(p.Type) == "*rapid.T" {
+				out = append(out, n)
 			}
 		}
 		return true
@@ -259,19 +264,7 @@ func rapidFunctions(f *ast.File) []ast.Node {
 	return out
 }
 
-// selPackage returns the identifier before the dot in sel. ok is the result of the type assertion that produced sel.
-func selPackage(sel *ast.SelectorExpr, ok bool) (string, bool) {
-	if !ok {
-		return "", false
-	}
-	x, ok := sel.X.(*ast.Ident)
-	if !ok {
-		return "", false
-	}
-	return x.Name, true
-}
-
-// usesSynctest reports whether the file uses testing/synctest, so that its tests may sleep.
+// usesSynctest reports whether the file imports testing/synctest. Its tests may sleep, because their time is virtual.
 func usesSynctest(s *source) bool {
 	synctest := func(i importSpec) bool { return i.path == "testing/synctest" }
 	return slices.ContainsFunc(s.imports, synctest)

@@ -10,7 +10,7 @@ import (
 )
 
 // PackageComments checks that each package has a comment that go doc shows. The packages in packagesNeedingDoc also
-// need a doc.go that answers each of questions().
+// need a doc.go that covers each topic in requiredTopics.
 func PackageComments(t *Tree) []Offence {
 	var out []Offence
 	for _, folder := range t.folders() {
@@ -35,26 +35,28 @@ func PackageComments(t *Tree) []Offence {
 			out = append(out, Offence{folder, fmt.Sprintf("its comment must begin with %q", want)})
 		}
 		if slices.Contains(packagesNeedingDoc(), folder) {
-			out = append(out, unansweredQuestions(folder, comments[0], inDocGo)...)
+			out = append(out, checkDocGo(folder, comments[0], inDocGo)...)
 		}
 	}
 	return out
 }
 
-func unansweredQuestions(folder, comment string, inDocGo bool) []Offence {
+// checkDocGo checks that a package comment is in doc.go, and that it covers each required topic.
+func checkDocGo(folder, comment string, inDocGo bool) []Offence {
 	var out []Offence
 	if !inDocGo {
 		out = append(out, Offence{folder, "its comment belongs in doc.go"})
 	}
-	for _, q := range questions() {
-		if !q.answer.MatchString(comment) {
-			out = append(out, Offence{folder + "/doc.go", "does not answer: " + q.name})
+	for _, topic := range requiredTopics() {
+		if !topic.pattern.MatchString(comment) {
+			out = append(out, Offence{folder + "/doc.go", "does not cover this topic: " + topic.name})
 		}
 	}
 	return out
 }
 
-// packageComments returns the package comments in a folder, ignoring files that need a build tag.
+// packageComments returns the package comments in a folder, whether one of them is in doc.go, and the package's name.
+// It ignores tests, generated files, and files that need a build tag. If no file remains, the name is empty.
 func packageComments(t *Tree, folder string) (comments []string, inDocGo bool, name string) {
 	for _, s := range t.sources {
 		if s.folder != folder || s.generated || strings.HasSuffix(s.path, "_test.go") ||
@@ -110,7 +112,7 @@ func Names(t *Tree) []Offence {
 func Text(t *Tree) []Offence {
 	var out []Offence
 	for name, text := range t.texts {
-		// This package contains the forbidden text itself, and hashes in go.sum may match by chance.
+		// Skip this package, whose tables contain the forbidden text. Skip go.sum, whose hashes may match by chance.
 		if within(name, "cmd/internal/tidy") || strings.HasSuffix(name, "go.sum") {
 			continue
 		}
@@ -118,8 +120,8 @@ func Text(t *Tree) []Offence {
 			for _, at := range f.text.FindAllIndex(text, -1) {
 				found := bytes.TrimSpace(text[at[0]:at[1]])
 				line := 1 + bytes.Count(text[:at[1]], []byte("\n"))
-				what := fmt.Sprintf("%q: %s", found, f.why)
-				out = append(out, Offence{fmt.Sprintf("%s:%d", name, line), what})
+				message := fmt.Sprintf("%q: %s", found, f.why)
+				out = append(out, Offence{fmt.Sprintf("%s:%d", name, line), message})
 			}
 		}
 	}

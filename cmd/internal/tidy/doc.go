@@ -4,8 +4,12 @@
 //
 // The package leaves style to gofmt, vet and staticcheck. It only parses the sources and builds nothing.
 //
-// How to test it: `go test ./cmd/internal/tidy`. Each check reports all offences at once. ratchet.tsv lists the sizes
-// that exceeded their limit when the rule was introduced. These sizes may only shrink, hence the name ratchet. When one
-// has shrunk, `go test ./cmd/internal/tidy -update` rewrites the file. The tables in policy.go are changed through an
-// ADR, never to make a build pass.
+// Each check is a function, such as Layers or Calls, that takes the repository's files (a Tree) and returns all
+// violations of its rules (offences). The tables are in policy.go. Changing one needs an architecture decision record
+// (ADR) in docs/adr. Never change a table just to make a build pass.
+//
+// ratchet.tsv lists the sizes that already exceeded their limit when the rule was introduced. These sizes may only
+// shrink, hence the name ratchet. When a size has shrunk, `go test ./cmd/internal/tidy -update` rewrites the file.
+//
+// How to test it: `go test ./cmd/internal/tidy`.
 package tidy

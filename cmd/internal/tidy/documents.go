@@ -11,19 +11,22 @@ import (
 )
 
 const (
-	architectureLines = 300
-	dependenciesADR   = "docs/adr/0002-dependencies.md"
-	readmeExample     = "kv/client/example_test.go"
+	architectureLines = 300                             // docs/architecture.md must have fewer lines
+	dependenciesADR   = "docs/adr/0002-dependencies.md" // gives the reason for each dependency
+	readmeExample     = "kv/client/example_test.go"     // runs the README's Go code as a test
 )
 
-// Documents checks the Markdown files: relative links must have a target, each direct dependency needs a reason in
-// dependenciesADR, no two ADRs may have the same number, architecture.md must stay below architectureLines lines, and
-// the README's Go code must be part of an example that runs as a test.
+// Documents checks these rules for the Markdown files:
+//   - The target of each relative link exists.
+//   - No two ADRs have the same number.
+//   - docs/architecture.md has fewer than architectureLines lines.
+//   - dependenciesADR mentions each direct dependency and each tool.
+//   - Each line of Go code in the README is also in readmeExample.
 func Documents(t *Tree) []Offence {
 	out := append(brokenLinks(t), duplicateADRNumbers(t)...)
 	if n := bytes.Count(t.texts["docs/architecture.md"], []byte("\n")); n >= architectureLines {
-		what := fmt.Sprintf("%d lines; it must stay below %d", n, architectureLines)
-		out = append(out, Offence{"docs/architecture.md", what})
+		message := fmt.Sprintf("%d lines; it must stay below %d", n, architectureLines)
+		out = append(out, Offence{"docs/architecture.md", message})
 	}
 	for _, mod := range append(directDeps(t.texts["go.mod"]), toolDeps(t.texts["tools/go.mod"])...) {
 		if !bytes.Contains(t.texts[dependenciesADR], []byte(mod)) {
@@ -74,9 +77,10 @@ func brokenLinks(t *Tree) []Offence {
 	return out
 }
 
+// exists reports whether name is a text file, or a folder that contains one.
 func (t *Tree) exists(name string) bool {
-	for have := range t.texts {
-		if within(have, name) {
+	for file := range t.texts {
+		if within(file, name) {
 			return true
 		}
 	}

@@ -7,13 +7,14 @@ import (
 	"strings"
 )
 
-// Layers checks the imports of each package.
+// Layers checks the imports of each package against the tables in policy.go. It also checks that each package belongs
+// to a layer, and that PURE packages start no goroutines.
 func Layers(t *Tree) []Offence {
 	var out []Offence
 	for _, s := range t.sources {
 		for _, i := range s.imports {
-			for _, what := range checkImport(s, i.path) {
-				out = append(out, Offence{fmt.Sprintf("%s:%d", s.path, i.line), what})
+			for _, message := range checkImport(s, i.path) {
+				out = append(out, Offence{fmt.Sprintf("%s:%d", s.path, i.line), message})
 			}
 		}
 		if slices.Contains(purePackages(), s.folder) && !s.test {
@@ -36,6 +37,7 @@ func layerOf(folder string) *layer {
 	return nil
 }
 
+// checkImport returns a message for each rule that the file s violates by importing the package target.
 func checkImport(s *source, target string) []string {
 	var out []string
 	for _, r := range restrictions() {
@@ -50,26 +52,28 @@ func checkImport(s *source, target string) []string {
 		const instead = "let the caller supply time and randomness, and perform I/O"
 		out = append(out, fmt.Sprintf("is PURE and imports %s: %s", target, instead))
 	}
-	folder, own := moduleFolder(target)
-	if own {
+	folder, inModule := moduleFolder(target)
+	if inModule {
 		out = append(out, checkLayer(s, folder)...)
 	}
 	for _, r := range importRules() {
 		if !within(s.folder, r.from) || s.test {
 			continue
 		}
-		if own && r.only != nil && !withinAny(folder, r.only) && !within(folder, r.from) {
+		if inModule && r.only != nil && !withinAny(folder, r.only) && !within(folder, r.from) {
 			out = append(out, fmt.Sprintf("imports %s: %s", folder, r.why))
 		}
-		foreign := !own && strings.Contains(strings.SplitN(target, "/", 2)[0], ".")
+		// Outside the standard library, the first element of an import path contains a dot.
+		thirdParty := !inModule && strings.Contains(strings.SplitN(target, "/", 2)[0], ".")
 		hasPrefix := func(prefix string) bool { return strings.HasPrefix(target, prefix) }
-		if foreign && r.external != nil && !slices.ContainsFunc(r.external, hasPrefix) {
+		if thirdParty && r.external != nil && !slices.ContainsFunc(r.external, hasPrefix) {
 			out = append(out, fmt.Sprintf("imports %s: %s", target, r.why))
 		}
 	}
 	return out
 }
 
+// checkLayer returns a message if the layers forbid the file s to import the given folder of this module.
 func checkLayer(s *source, folder string) []string {
 	from, to := layerOf(s.folder), layerOf(folder)
 	switch {
@@ -80,7 +84,7 @@ func checkLayer(s *source, folder string) []string {
 	case from.level > to.level:
 		return nil
 	case from.level == to.level:
-		const instead = "declare the interface that you need; kv/member connects the two"
+		const instead = "declare an interface instead, and let kv/member supply the implementation"
 		return []string{fmt.Sprintf("imports its sibling %s: %s", folder, instead)}
 	}
 	return []string{fmt.Sprintf("imports %s from a higher layer", folder)}
@@ -97,15 +101,15 @@ func checkNoGoroutines(t *Tree, s *source) []Offence {
 	return out
 }
 
-// SameCores checks that the product and the simulator both import, directly or not, every package in corePackages. The
-// imports of their own tests count too.
+// SameCores checks that the simulator (chaos/sim) runs the same core code as the product (cmd/vipkv). Both must import
+// every package in corePackages, directly or indirectly. Imports in the test files of these two packages count too.
 func SameCores(t *Tree) []Offence {
 	imports := map[string][]string{}
-	tests := map[string][]string{}
+	testImports := map[string][]string{}
 	for _, s := range t.sources {
 		for _, i := range s.imports {
 			if folder, ok := moduleFolder(i.path); ok && strings.HasSuffix(s.path, "_test.go") {
-				tests[s.folder] = append(tests[s.folder], folder)
+				testImports[s.folder] = append(testImports[s.folder], folder)
 			} else if ok {
 				imports[s.folder] = append(imports[s.folder], folder)
 			}
@@ -114,18 +118,18 @@ func SameCores(t *Tree) []Offence {
 	var out []Offence
 	for _, root := range []string{"cmd/vipkv", "chaos/sim"} {
 		seen := map[string]bool{}
-		todo := append([]string{root}, tests[root]...)
+		todo := append([]string{root}, testImports[root]...)
 		for len(todo) > 0 {
-			at := todo[len(todo)-1]
+			folder := todo[len(todo)-1]
 			todo = todo[:len(todo)-1]
-			if !seen[at] {
-				seen[at] = true
-				todo = append(todo, imports[at]...)
+			if !seen[folder] {
+				seen[folder] = true
+				todo = append(todo, imports[folder]...)
 			}
 		}
 		for _, core := range corePackages() {
 			if !seen[core] {
-				out = append(out, Offence{root, "does not run " + core})
+				out = append(out, Offence{root, "does not import the core package " + core})
 			}
 		}
 	}

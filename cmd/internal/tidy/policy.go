@@ -25,10 +25,10 @@ func layers() []layer {
 
 // importRule restricts the imports of a folder and its subfolders.
 type importRule struct {
-	from     string   // folder
+	from     string   // the folder that the rule applies to
 	only     []string // folders of this module that it may import; nil: no restriction
 	external []string // other modules that it may import, by prefix; nil: no restriction
-	why      string
+	why      string   // the reason for the rule, for the message
 }
 
 func importRules() []importRule {
@@ -56,9 +56,9 @@ func importRules() []importRule {
 
 // restrictedImport is an import that only some folders may use. The restriction also applies to tests.
 type restrictedImport struct {
-	target string // import path or its prefix
-	only   []string
-	why    string
+	target string   // import path or its prefix
+	only   []string // the folders that may import target
+	why    string   // the reason for the restriction, for the message
 }
 
 func restrictions() []restrictedImport {
@@ -72,8 +72,8 @@ func restrictions() []restrictedImport {
 	}
 }
 
-// purePackages lists the PURE packages, which must be deterministic. The caller supplies time and randomness, and
-// performs any disk or network operations that they ask for.
+// purePackages lists the PURE packages, which must be deterministic. Their callers supply time and randomness, and
+// perform all disk and network operations for them.
 func purePackages() []string {
 	return []string{
 		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage",
@@ -97,10 +97,10 @@ const (
 	fileLines      = 500
 	fileLinesHard  = 800
 	functionLines  = 70
-	lineColumns    = 100 // of code; comment lines may have up to lineColumnsMax
-	lineColumnsMax = 120
-	interfaceMax   = 7  // methods of an interface
-	exportedMax    = 60 // exported top-level names of a package
+	lineColumns    = 100 // width of a line of code
+	lineColumnsMax = 120 // width of any line, including comment lines
+	interfaceMax   = 7   // methods of an interface
+	exportedMax    = 60  // exported top-level names of a package
 	parameterMax   = 5
 )
 
@@ -130,7 +130,7 @@ func bannedCalls() []bannedCall {
 	}
 }
 
-// assertionNames matches the functions that may panic. A panic reports a bug, never an ordinary error.
+// assertionNames matches the names of the functions that may panic. A panic reports a bug, never an ordinary error.
 func assertionNames() *regexp.Regexp { return regexp.MustCompile(`^(invariant|must|Must)`) }
 
 // panicFolders lists the folders whose code may panic anywhere, because they contain the test harness.
@@ -150,13 +150,13 @@ func panicsAllowed() map[string]string {
 		"txn/executor.go:NewExecutor":            "a config that Validate refuses is the caller's bug",
 		"proto/wait/wait.go:All":                 "passes a function's panic on to the caller of All",
 		"txn/write.go:lane.outcome":              "passes an evaluation's panic on to the request's handler",
-		"raftstore/replica/core.go:Core.guard":   "repeats a panic that is not a failed read of the log",
-		"raftstore/replica/log.go:raftLog.fail":  "raft cannot return an error from a read: Core.guard catches it",
+		"raftstore/replica/core.go:Core.guard":   "panics again unless a failed read of the log caused the panic",
+		"raftstore/replica/log.go:raftLog.fail":  "raft cannot pass on a read error, so Core.guard recovers the panic",
 	}
 }
 
-// varsAllowed lists exceptions to the ban on package-level variables. The keys have the form "folder name", and the
-// values give the reason.
+// varsAllowed lists exceptions to the ban on package-level variables. Each key is a folder and a variable's name,
+// separated by a space. The values give the reason.
 func varsAllowed() map[string]string {
 	return map[string]string{}
 }
@@ -169,7 +169,7 @@ func badNames() *regexp.Regexp {
 	return regexp.MustCompile(`^(util|utils|common|misc|helper|helpers|base|shared)$`)
 }
 
-// packagesNeedingDoc lists the packages that need a doc.go that answers each of questions().
+// packagesNeedingDoc lists the packages whose doc.go must cover each topic in requiredTopics.
 func packagesNeedingDoc() []string {
 	return []string{
 		"chaos", "encryption",
@@ -180,16 +180,16 @@ func packagesNeedingDoc() []string {
 	}
 }
 
-// question is a topic that a doc.go must cover. It counts as covered if the package comment matches answer.
-type question struct {
-	name   string
-	answer *regexp.Regexp
+// docTopic is a topic that a doc.go must cover. It counts as covered if the package comment matches the pattern.
+type docTopic struct {
+	name    string
+	pattern *regexp.Regexp
 }
 
-func questions() []question {
-	return []question{
-		{"which other packages do the neighbouring work", regexp.MustCompile(`(?s)^Package .*\b[Pp]ackages? [a-z]`)},
-		{"the invariants, I1 and on", regexp.MustCompile(`(?s)[Ii]nvariant.*\bI1\b`)},
+func requiredTopics() []docTopic {
+	return []docTopic{
+		{"which other packages do related work", regexp.MustCompile(`(?s)^Package .*\b[Pp]ackages? [a-z]`)},
+		{"the invariants, numbered I1, I2, ...", regexp.MustCompile(`(?s)[Ii]nvariant.*\bI1\b`)},
 		{"the owners of goroutines and locks", regexp.MustCompile(`(?i)goroutine|lock`)},
 		{"how to test it", regexp.MustCompile(`(?i)how to test it|go test`)},
 	}
@@ -204,7 +204,7 @@ type forbiddenPattern struct {
 func forbiddenText() []forbiddenPattern {
 	return []forbiddenPattern{
 		{regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`), "finish the work, or document that it is missing"},
-		{regexp.MustCompile(`(?m)(^|[\s"'=(:` + "`" + `])/(work|home|root|tmp)/`), "a path of one machine"},
+		{regexp.MustCompile(`(?m)(^|[\s"'=(:` + "`" + `])/(work|home|root|tmp)/`), "a path that exists on only one machine"},
 		{regexp.MustCompile(`(proxy\.golang|sum\.golang|deb\.debian|registry\.npmjs|pypi)\.(org|com)\b`), "a package host"},
 		{regexp.MustCompile(`[Ii]ssues? #?\d+\b`), "describe the fact; issue numbers mean nothing to a reader"},
 	}

@@ -9,8 +9,8 @@ import (
 
 const ratchetHeader = "# Sizes over their limit: kind, place, number. A number may only shrink.\n"
 
-// ParseRatchet parses ratchet.tsv, the table of sizes that may exceed their limit but must not grow. The keys of the
-// result are kind and place, separated by a tab.
+// ParseRatchet parses ratchet.tsv, the table of sizes that may exceed their limit but must not grow. The result maps
+// Size.key to the size that the table allows.
 func ParseRatchet(text string) (map[string]int, error) {
 	rows := map[string]int{}
 	for i, line := range strings.Split(text, "\n") {
@@ -30,7 +30,8 @@ func ParseRatchet(text string) (map[string]int, error) {
 	return rows, nil
 }
 
-// FormatRatchet is the inverse of ParseRatchet, in a fixed order. It leaves out sizes over a hard limit.
+// FormatRatchet returns the content of ratchet.tsv for the given sizes, with sorted rows. It leaves out sizes over a
+// hard limit.
 func FormatRatchet(sizes []Size) string {
 	var rows []string
 	for _, s := range sizes {

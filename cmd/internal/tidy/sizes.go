@@ -12,18 +12,24 @@ import (
 
 // Size is a measurement, such as the length of a function, that exceeds its limit.
 type Size struct {
-	// Kind is one of: file, function, lines (the number of long lines in a folder), columns (the width of a file's longest
-	// line), interface, exported, parameters.
+	// Kind is the quantity that was measured:
+	//   - "file", "function": its number of lines
+	//   - "lines": the number of code lines in a folder that are wider than lineColumns
+	//   - "columns": the width of a file's longest line
+	//   - "interface": its number of methods
+	//   - "exported": the number of exported names in a package
+	//   - "parameters": the number of parameters of a function
 	Kind   string
-	Where  string // a name that stays valid when lines move: file, file:function or folder
+	Where  string // file, file:name or folder; has no line number, so it stays valid when lines move
 	Actual int    // the measured size
 	Limit  int
 	Hard   int // limit that applies even with a row in ratchet.tsv; 0: none
 }
 
+// key identifies the row of s in ratchet.tsv.
 func (s Size) key() string { return s.Kind + "\t" + s.Where }
 
-// Sizes returns all sizes over their limit, in the order of the tree.
+// Sizes returns all sizes that exceed their limit: first those of each file, then those of each folder.
 func Sizes(t *Tree) []Size {
 	var out []Size
 	longLines := map[string]int{}
@@ -97,7 +103,7 @@ func functionSizes(t *Tree, s *source, f *ast.FuncDecl) []Size {
 	return out
 }
 
-// isTable reports whether a function only returns a literal.
+// isTable reports whether a function only returns a composite literal. Such a function may have any length.
 func isTable(f *ast.FuncDecl) bool {
 	if len(f.Body.List) != 1 {
 		return false
@@ -110,6 +116,7 @@ func isTable(f *ast.FuncDecl) bool {
 	return ok
 }
 
+// functionName returns the name of a function, or Type.Method for a method.
 func functionName(f *ast.FuncDecl) string {
 	if f.Recv == nil || len(f.Recv.List) == 0 {
 		return f.Name.Name
@@ -170,8 +177,8 @@ func CheckRatchet(sizes []Size, ratchet map[string]int) []Offence {
 	seen := map[string]bool{}
 	for _, s := range sizes {
 		seen[s.key()] = true
-		if what := s.violation(ratchet); what != "" {
-			out = append(out, Offence{s.Where, s.Kind + ": " + what})
+		if message := s.violation(ratchet); message != "" {
+			out = append(out, Offence{s.Where, s.Kind + ": " + message})
 		}
 	}
 	for key := range ratchet {
@@ -183,19 +190,19 @@ func CheckRatchet(sizes []Size, ratchet map[string]int) []Offence {
 	return out
 }
 
-// violation describes how s violates its limit or its row in ratchet.tsv. It returns "" if ratchet.tsv lists exactly
-// this size.
+// violation describes how s violates its limit or its row in ratchet.tsv. It returns "" if the row has exactly the
+// measured size.
 func (s Size) violation(ratchet map[string]int) string {
-	known, listed := ratchet[s.key()]
+	recorded, listed := ratchet[s.key()]
 	switch {
 	case s.Hard > 0 && s.Actual > s.Hard:
 		return fmt.Sprintf("%d, over the hard limit of %d: split it", s.Actual, s.Hard)
 	case !listed:
 		return fmt.Sprintf("%d, the limit is %d", s.Actual, s.Limit)
-	case s.Actual > known:
-		return fmt.Sprintf("%d, it was %d and may only shrink", s.Actual, known)
-	case s.Actual < known:
-		return fmt.Sprintf("%d, better than the %d in ratchet.tsv: run with -update", s.Actual, known)
+	case s.Actual > recorded:
+		return fmt.Sprintf("%d, it was %d and may only shrink", s.Actual, recorded)
+	case s.Actual < recorded:
+		return fmt.Sprintf("%d, better than the %d in ratchet.tsv: run with -update", s.Actual, recorded)
 	}
 	return ""
 }

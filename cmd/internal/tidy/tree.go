@@ -25,9 +25,9 @@ func (o Offence) String() string { return o.Where + ": " + o.What }
 
 // source is one Go file.
 type source struct {
-	path      string // from the root, with slashes
+	path      string // relative to the repository's root, with slashes
 	folder    string
-	test      bool // a test file, or part of a package for tests
+	test      bool // true for a _test.go file, and for any file of a package such as enginetest
 	generated bool
 	text      []byte
 	file      *ast.File
@@ -85,7 +85,9 @@ func Load(root string) (*Tree, error) {
 	return t, nil
 }
 
+// add adds a file to the tree, and parses it if it is a Go file.
 func (t *Tree) add(name string, text []byte) {
+	// Like git, treat a file as binary if its first 8000 bytes contain a zero byte.
 	if !bytes.Contains(text[:min(len(text), 8000)], []byte{0}) {
 		t.texts[name] = text
 	}
