@@ -13,10 +13,23 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+const rangeListHelp = `List the ranges in key order. The columns:
+
+  START, END  the tenant's name, followed by a key or a stream. START belongs to the range, END
+              to the next one.
+  EPOCH       v increases with each split, and c with each change of the replicas.
+  LEADER      the store that leads the range; s2 is store 2. vipkv node list --json shows the
+              store of each node.
+  REPLICAS    the stores that hold the range. A replica that is not an ordinary voter is shown
+              in parentheses, with its role. An exclamation mark follows one that is not live.
+  APPLIED     the index of the last applied log entry.
+  NOTE        the change that is in progress, or the reason why a needed change is not made.`
+
 func newRange(a *app) *cobra.Command {
 	var limit int
 	list := &cobra.Command{
-		Use: "list", Short: "List ranges in key order", Args: argsBetween(0, 0),
+		Use: "list", Short: "List ranges in key order", Long: rangeListHelp,
+		Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if limit < 0 {
 				return usagef("0 means all", "--limit is negative")
