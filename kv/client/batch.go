@@ -136,7 +136,7 @@ func (item *batchItem) recordOutcome(o *vipkvpb.AppendOutcome) (final bool) {
 // AmbiguousError, unless err proves that no attempt took effect (I2).
 func (item *batchItem) fail(err error) {
 	item.Err = err
-	if item.maybeDone && !isAmbiguous(err) && !rpcerr.Settles(err, item.request) {
+	if item.maybeDone && !isAmbiguous(err) && !rpcerr.ProvesNoEffect(err, item.request) {
 		item.Err = fmt.Errorf("%w: %w", rpcerr.Ambiguous("an earlier attempt got no answer"), err)
 	}
 }

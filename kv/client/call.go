@@ -213,7 +213,7 @@ func (c *Client) handleError(
 	v := classify(err)
 	var typed rpcerr.Error
 	if op.request != nil && errors.As(err, &typed) {
-		v.noEffect = rpcerr.Settles(err, op.request)
+		v.noEffect = rpcerr.ProvesNoEffect(err, op.request)
 	}
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.

@@ -43,7 +43,7 @@
 //
 // One of these errors may follow an earlier attempt at the same write that got no answer. The earlier attempt may have
 // taken effect, so the call returns an AmbiguousError instead. The exception is an error that proves that no attempt
-// took effect (see rpcerr.Settles).
+// took effect (see rpcerr.ProvesNoEffect).
 //
 // Invariants.
 //   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Before

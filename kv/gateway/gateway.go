@@ -108,7 +108,7 @@ func (g *Gateway) commitAcrossRanges(
 ) (*mvcc.Response, error) {
 	answer, refusal := g.cfg.Commits.Commit(ctx, principal(ctx).Tenant(), commit)
 	var unknown *rpcerr.AmbiguousError // set if an attempt before a split may have been executed
-	if refusal != nil && errors.As(routerErr, &unknown) && !rpcerr.Settles(refusal, commit) {
+	if refusal != nil && errors.As(routerErr, &unknown) && !rpcerr.ProvesNoEffect(refusal, commit) {
 		refusal = fmt.Errorf("%w: %v", unknown, refusal)
 	}
 	return &mvcc.Response{Message: answer}, refusal

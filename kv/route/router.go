@@ -165,7 +165,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		maybeWritten = maybeWritten || maybeDone && cmd.Written != nil
 		if !retry {
 			// Settles reports whether err proves that no attempt has taken effect (I2).
-			if maybeWritten && !rpcerr.Settles(err, cmd.Written) {
+			if maybeWritten && !rpcerr.ProvesNoEffect(err, cmd.Written) {
 				err = ambiguous(err)
 			}
 			return nil, err

@@ -680,7 +680,7 @@ func TestRefusalOfThePrimaryKeyCounts(t *testing.T) {
 		r := write(2, "cab", "2") // the primary key is "c", the last one
 		_, err := w.whole.Commit(t.Context(), tenant, given(given(r, "a", 5), "c", 0))
 		var failed *rpcerr.ConditionFailedError
-		if !errors.As(err, &failed) || failed.Index != 1 || rpcerr.Settles(err, r) {
+		if !errors.As(err, &failed) || failed.Index != 1 || rpcerr.ProvesNoEffect(err, r) {
 			t.Errorf("%v", err)
 		}
 		w.checkClean()

@@ -20,7 +20,7 @@ func TestRefusedCommitTakesEffectAfterClientIDExpires(t *testing.T) {
 		_, refusal := w.try(r)
 		time.Sleep(2 * time.Second)
 		w.commit(r) // the earlier attempt arrives
-		if refusal == nil || rpcerr.Settles(refusal, r) {
+		if refusal == nil || rpcerr.ProvesNoEffect(refusal, r) {
 			t.Errorf("%v counts as final, but the key has %q and the stream %q", refusal, w.read("a"), w.bodies("s"))
 		}
 	})
@@ -39,7 +39,7 @@ func TestRefusedCommitTakesEffectAfterFirstStreamForgets(t *testing.T) {
 				_, refusal := w.try(r)
 				time.Sleep(2 * time.Second)
 				w.commit(r) // the earlier attempt arrives
-				if refusal == nil || rpcerr.Settles(refusal, r) {
+				if refusal == nil || rpcerr.ProvesNoEffect(refusal, r) {
 					t.Errorf("%v counts as final, but the streams have %q and %q", refusal, w.bodies("s"), w.bodies("t"))
 				}
 			})

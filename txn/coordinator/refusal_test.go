@@ -74,7 +74,7 @@ func TestCommittedRequestIsNotTooLargeAfterASplit(t *testing.T) {
 		}
 		w.execute(r)
 		w.split("d")
-		if _, err := w.whole.Commit(t.Context(), tenant, r); rpcerr.Settles(err, r) {
+		if _, err := w.whole.Commit(t.Context(), tenant, r); rpcerr.ProvesNoEffect(err, r) {
 			t.Errorf("the retry of a committed request: %v", err)
 		}
 	})

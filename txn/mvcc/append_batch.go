@@ -94,7 +94,7 @@ func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendRespons
 // AfterAmbiguous returns the response for the caller if an earlier attempt of the command got no answer. That attempt
 // may still take effect, so an append of a BatchAppend that was refused now may succeed after all. AfterAmbiguous
 // replaces each such refusal by an AmbiguousError, unless the refusal proves that the earlier attempt fails too
-// (rpcerr.Settles). Responses to other commands are returned unchanged.
+// (rpcerr.ProvesNoEffect). Responses to other commands are returned unchanged.
 func (c *Command) AfterAmbiguous(resp *Response) *Response {
 	r, ok := c.Message.(*vipkvpb.BatchAppendRequest)
 	if !ok {
@@ -104,7 +104,7 @@ func (c *Command) AfterAmbiguous(resp *Response) *Response {
 		Reason: "an earlier attempt got no answer"}}
 	outcomes := slices.Clone(AnswerOf[*vipkvpb.BatchAppendResponse](resp).GetOutcomes())
 	for i, o := range outcomes {
-		if o.Error != nil && !rpcerr.Settles(rpcerr.FromDetail(o.Error), r.Appends[i]) {
+		if o.Error != nil && !rpcerr.ProvesNoEffect(rpcerr.FromDetail(o.Error), r.Appends[i]) {
 			outcomes[i] = &vipkvpb.AppendOutcome{Error: unknown.Detail()}
 		}
 	}

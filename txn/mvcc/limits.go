@@ -186,7 +186,7 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 // coordinator refuses a Commit if these copies are too large in total. The same Commit must also be refused in a single
 // range, so fitsOneEntry returns false for it, which sends it to the coordinator. Otherwise one attempt could succeed,
 // and a retry after a split could fail with a TooLargeError. The client would wrongly conclude from that error that no
-// attempt has taken effect (rpcerr.Settles).
+// attempt has taken effect (rpcerr.ProvesNoEffect).
 func fitsOneEntry(r *vipkvpb.CommitRequest) bool {
 	if n := len(r.Mutations); n > 0 && n*len(r.Mutations[0].Key) > maxBatchBytes {
 		return false

@@ -8,7 +8,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-func TestSettles(t *testing.T) {
+func TestProvesNoEffect(t *testing.T) {
 	failed := func(index uint32) error {
 		return &rpcerr.ConditionFailedError{ConditionFailed: &vipkvpb.ConditionFailed{Index: index}}
 	}
@@ -32,20 +32,20 @@ func TestSettles(t *testing.T) {
 		"an error outside the table":          {errors.New("?"), &vipkvpb.TruncateRequest{}, false},
 		"a kind of write without a case":      {errors.New("?"), struct{}{}, false},
 	} {
-		if got := rpcerr.Settles(c.err, c.request); got != c.want {
+		if got := rpcerr.ProvesNoEffect(c.err, c.request); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
 
-// A conflict settles a Commit if it would settle the append to its stream.
-func TestStreamConflictSettlesACommit(t *testing.T) {
+// A conflict proves that a Commit had no effect if it proves the same for the append to its stream.
+func TestStreamConflictOfACommit(t *testing.T) {
 	r := &vipkvpb.CommitRequest{Appends: []*vipkvpb.AppendRequest{
 		{Stream: []byte("passed"), ExpectLastSeq: new(uint64(3))},
 		{Stream: []byte("may grow"), ExpectLastSeq: new(uint64(7))}}}
 	for stream, want := range map[string]bool{"passed": true, "may grow": false, "unknown": false} {
 		err := &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{Stream: []byte(stream), LastSeq: 5}}
-		if got := rpcerr.Settles(err, r); got != want {
+		if got := rpcerr.ProvesNoEffect(err, r); got != want {
 			t.Errorf("%s: %v", stream, got)
 		}
 	}
