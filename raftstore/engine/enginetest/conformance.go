@@ -21,24 +21,24 @@ func RunConformance(t *testing.T, open func() (*Harness, error)) {
 	}{
 		{"point reads", testGet},
 		{"order of versions", testOrder},
-		{"iterators keep to their bounds", testBounds},
+		{"iterators respect their bounds", testBounds},
 		{"next prefix skips versions", testNextPrefix},
-		{"time bounds never hide a bare key or a wanted version", testTimeBounds},
+		{"time bounds hide no bare key and no version within them", testTimeBounds},
 		{"writes of a batch take effect in order", testBatchOrder},
-		{"malformed keys are refused whole", testMalformed},
+		{"a batch with a malformed key has no effect", testMalformed},
 		{"the caller may reuse its memory", testReuse},
-		{"a view sees nothing later", testView},
+		{"a view sees no later write", testView},
 		{"the reads of a view do not disturb each other", testViewReads},
-		{"an iterator sees nothing later", testIterPinned},
+		{"an iterator sees no later write", testIterPinned},
 		{"ingest replaces a span", testIngest},
-		{"ingest resets a log in the same step", testIngestLocal},
+		{"ingest replaces a Raft log atomically with the span", testIngestLocal},
 		{"local writes of an ingest take effect in order", testIngestLocalOrder},
 		{"a bad ingest has no effect", testBadIngest},
-		{"a crash loses a suffix", testCrash},
-		{"an empty synced batch is a barrier", testBarrier},
-		{"ingest is durable and so is all before it", testIngestCrash},
+		{"a crash loses only the newest unsynced batches", testCrash},
+		{"an empty synced batch makes earlier batches durable", testBarrier},
+		{"an ingest and all earlier batches are durable", testIngestCrash},
 		{"reopening loses nothing", testReopen},
-		{"a closed engine says so", testClosed},
+		{"a closed engine returns ErrClosed", testClosed},
 		{"identity", testIdentity},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -77,7 +77,7 @@ func testOrder(t *testing.T, h *Harness) {
 	} {
 		want = append(want, KV{k, []byte("v")})
 	}
-	for i := range want { // write the keys in another order
+	for i := range want { // shuffle the writes: 5 and len(want) are coprime
 		commit(t, h, batch(want[i*5%len(want)].Key, []byte("v")), false)
 	}
 	expect(t, want, h.Engine)
@@ -111,22 +111,22 @@ func testBounds(t *testing.T, h *Harness) {
 			if lower != nil && upper != nil && keys.Compare(lower, upper) > 0 {
 				continue
 			}
-			checkWindow(t, h.Engine, m.Range(lower, upper), lower, upper)
+			checkBoundedIter(t, h.Engine, m.Range(lower, upper), lower, upper)
 		}
 	}
 }
 
-// checkWindow checks an iterator with the bounds lower and upper against m, the expected keys. It seeks to every key
-// from both sides, and steps back and forth there.
-func checkWindow(t *testing.T, r storage.Reader, m Model, lower, upper []byte) {
+// checkBoundedIter checks an iterator with the bounds lower and upper against m, the expected keys. It calls SeekGE and
+// SeekLT for every key, and moves back and forth after each seek.
+func checkBoundedIter(t *testing.T, r storage.Reader, m Model, lower, upper []byte) {
 	t.Helper()
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	noError(t, err)
-	expectAt := func(what string, ok bool, i int) {
+	expectAt := func(move string, ok bool, i int) {
 		t.Helper()
 		k, _ := it.Item()
 		if in := i >= 0 && i < len(m); ok != in || in && !bytes.Equal(k, m[i].Key) {
-			t.Errorf("[%x,%x) %s: %v %x, want item %d of %d", lower, upper, what, ok, k, i, len(m))
+			t.Errorf("[%x,%x) %s: %v %x, want item %d of %d", lower, upper, move, ok, k, i, len(m))
 		}
 	}
 	probes := [][]byte{bare(""), bare("aa"), version("c", 9), bare("zz")}
@@ -187,8 +187,8 @@ func currentKey(it storage.Iter) []byte {
 func testTimeBounds(t *testing.T, h *Harness) {
 	const newest = uint64(keys.NewestVersion)
 	value := bytes.Repeat([]byte("v"), 1000)
-	// timed returns key number i, with timestamp 1000+i: a version if i < 300, otherwise a transaction's mark
-	// (keys.Mark).
+	// timed returns key number i, with timestamp 1000+i. The key is a version if i < 300. Otherwise it is a mark, which
+	// records the outcome of a transaction (keys.Mark).
 	timed := func(i uint64) []byte {
 		if i < 300 {
 			return version(fmt.Sprintf("k%03d", i), 1000+i)
@@ -278,7 +278,7 @@ func testReuse(t *testing.T, h *Harness) {
 	var b storage.Batch
 	b.Set(k, v)
 	commit(t, h, &b, false)
-	k[1], v[0] = 'x', 'x'
+	k[1], v[0] = 'x', 'x' // overwrite all memory that the engine has seen or returned
 	b.Reset()
 	b.Set(bare("q"), []byte("q"))
 	got, err := h.Engine.Get(bare("a"))
@@ -290,10 +290,11 @@ func testReuse(t *testing.T, h *Harness) {
 func testView(t *testing.T, h *Harness) {
 	before := Model{}.Apply(batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")))
 	commit(t, h, batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")), false)
-	flushed, unflushed := h.Engine.NewView(), h.Engine.NewView()
-	expect(t, before, flushed)
+	// The three views show the same state. Only the first is read before the flush.
+	readEarly, readLate := h.Engine.NewView(), h.Engine.NewView()
+	expect(t, before, readEarly)
 	noError(t, h.FlushOrCompact())
-	late := h.Engine.NewView()
+	afterFlush := h.Engine.NewView()
 	var b storage.Batch
 	b.Set(bare("a"), []byte("2"))
 	b.Delete(bare("m"))
@@ -301,17 +302,17 @@ func testView(t *testing.T, h *Harness) {
 	local := batch(keys.Local(7, 'a'), []byte("2"))
 	noError(t, h.Ingest(dataSpan("", ""), []KV{{bare("b"), []byte("3")}}, local))
 	noError(t, h.FlushOrCompact())
-	for _, v := range []storage.View{flushed, unflushed, late} {
+	for _, v := range []storage.View{readEarly, readLate, afterFlush} {
 		expect(t, before, v)
 		if got, err := v.Get(bare("a")); err != nil || string(got) != "1" {
 			t.Errorf("view: a is %q, %v", got, err)
 		}
 		if _, err := v.Get(bare("b")); !errors.Is(err, storage.ErrNotFound) {
-			t.Errorf("view: b is there: %v", err)
+			t.Errorf("view: get b: %v; want not found", err)
 		}
 		noError(t, v.Close())
 		if _, err := v.Get(bare("a")); err == nil {
-			t.Error("a closed view answers")
+			t.Error("Get succeeded on a closed view")
 		}
 	}
 	expect(t, Model{{keys.Local(7, 'a'), []byte("2")}, {bare("b"), []byte("3")}}, h.Engine)
@@ -323,13 +324,15 @@ func testViewReads(t *testing.T, h *Harness) {
 	commit(t, h, b, false)
 	noError(t, h.FlushOrCompact())
 	v := h.Engine.NewView()
-	window := func(lower, upper []byte) { checkWindow(t, v, all.Range(lower, upper), lower, upper) }
-	window(bare("b"), bare("c"))
-	window(bare("a"), bare("b")) // the earlier bounds no longer apply
+	checkBounds := func(lower, upper []byte) {
+		checkBoundedIter(t, v, all.Range(lower, upper), lower, upper)
+	}
+	checkBounds(bare("b"), bare("c"))
+	checkBounds(bare("a"), bare("b")) // the earlier bounds no longer apply
 	it, err := v.NewIter(storage.IterOptions{})
 	noError(t, err)
 	it.SeekGE(bare("b"))
-	window(bare("c"), bare("d"))
+	checkBounds(bare("c"), bare("d"))
 	_, err = v.Get(bare("a"))
 	noError(t, err)
 	if !bytes.Equal(currentKey(it), bare("b")) {
@@ -365,7 +368,7 @@ func testReopen(t *testing.T, h *Harness) {
 }
 
 func testClosed(t *testing.T, h *Harness) {
-	e := h.Engine
+	e := h.Engine // Reopen closes this engine
 	v := e.NewView()
 	noError(t, v.Close())
 	noError(t, h.Reopen())
@@ -396,7 +399,7 @@ func testIdentity(t *testing.T, h *Harness) {
 	k := keys.Store("ident")
 	v, err := h.Engine.Get(k)
 	noError(t, err)
-	v[len(v)-1]++
+	v[len(v)-1]++ // the last byte of the format version
 	commit(t, h, batch(k, v), true)
 	if _, err := engine.ReadIdentity(h.Engine); !errors.Is(err, engine.ErrNewerFormat) {
 		t.Errorf("newer store: %v", err)

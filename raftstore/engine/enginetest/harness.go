@@ -17,9 +17,9 @@ type Harness struct {
 	Dir    string    // an existing directory in FS
 	// Reopen closes the engine and opens it again.
 	Reopen func() error
-	// Crash simulates a power loss, opens the engine again, and sets Engine and FS. All synced batches survive. keep
-	// (>= 0) selects how many unsynced batches survive too. An implementation may ignore keep, or reduce it if there
-	// are fewer unsynced batches.
+	// Crash simulates a power loss, opens the engine again, and sets Engine and FS. All synced batches survive. keep,
+	// which is at least 0, is the number of unsynced batches that survive too. An implementation may ignore keep, or
+	// reduce it if there are fewer unsynced batches.
 	Crash func(keep int) error
 	// FlushOrCompact makes the engine flush or compact its data. It does nothing for an engine without files.
 	FlushOrCompact func() error
@@ -29,7 +29,7 @@ type Harness struct {
 	tables int // the number of calls of Table
 }
 
-// Table writes a table with kvs, which must be sorted, and returns its path.
+// Table writes a table with kvs, which must be sorted, and returns its path. File names repeat after 26 calls.
 func (h *Harness) Table(kvs []KV) (string, error) {
 	h.tables++
 	path := h.FS.PathJoin(h.Dir, "table-"+string(rune('a'+h.tables%26)))
@@ -49,7 +49,7 @@ func (h *Harness) Table(kvs []KV) (string, error) {
 	return path, err
 }
 
-// Ingest replaces the data in span by kvs, in two tables, and applies local in the same step.
+// Ingest atomically replaces the data in span by kvs and applies the batch local. It splits kvs over two tables.
 func (h *Harness) Ingest(span engine.Span, kvs []KV, local *storage.Batch) error {
 	in := engine.Ingest{Excise: span, Local: local}
 	half := len(kvs) / 2
@@ -63,6 +63,7 @@ func (h *Harness) Ingest(span engine.Span, kvs []KV, local *storage.Batch) error
 	return h.Engine.IngestAndExcise(context.Background(), in)
 }
 
+// dataSpan returns the engine span for the data keys in [start, end). An empty end means the end of all data.
 func dataSpan(start, end string) engine.Span {
 	lower, upper := keys.DataSpan([]byte(start), []byte(end))
 	return engine.Span{Start: lower, End: upper}
@@ -73,7 +74,9 @@ func logSpan(id proto.RangeID, from, to uint64) (start, end []byte) {
 }
 
 // bare returns the engine key for k without a timestamp.
-func bare(k string) []byte               { return keys.Data([]byte(k)) }
+func bare(k string) []byte { return keys.Data([]byte(k)) }
+
+// version returns the engine key for k with the timestamp ts.
 func version(k string, ts uint64) []byte { return keys.Version([]byte(k), proto.Timestamp(ts)) }
 
 // batch returns a batch of Set operations. Its arguments are alternating keys and values.

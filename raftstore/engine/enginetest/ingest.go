@@ -35,12 +35,13 @@ func testIngest(t *testing.T, h *Harness) {
 	noError(t, err)
 	for _, n := range names {
 		if len(n) > 5 && n[:5] == "table" {
-			t.Errorf("table file %s is still there", n)
+			t.Errorf("the ingest did not remove the table file %s", n)
 		}
 	}
 }
 
-// testIngestLocal installs a range snapshot: the user span, the range's local state and the reset of its log.
+// testIngestLocal simulates a range snapshot: one ingest replaces the data of range 5, its local state and its Raft
+// log. The logs of ranges 4 and 6 must not change.
 func testIngestLocal(t *testing.T, h *Harness) {
 	var m Model
 	for i := uint64(1); i <= 20; i++ {
@@ -62,7 +63,7 @@ func testIngestLocal(t *testing.T, h *Harness) {
 	local.Set(keys.Local(5, keys.KindApplied), []byte("new"))
 	local.Set(keys.Local(5, keys.KindTruncated), []byte("new"))
 	local.Set(keys.Store("beside"), []byte("new"))
-	var all storage.Batch
+	var all storage.Batch // the expected effect of the ingest
 	all.DeleteRange(bare("x"), bare("y"))
 	all.Set(version("x", 7), []byte("new"))
 	all.Append(&local)
@@ -129,12 +130,12 @@ func testBadIngest(t *testing.T, h *Harness) {
 	}{
 		{"no span", nil, engine.Ingest{Tables: []string{inside}}, engine.ErrBadIngest},
 		{"span with a suffix", nil, engine.Ingest{Excise: suffixed}, engine.ErrBadIngest},
-		{"span upside down", nil, engine.Ingest{Excise: inverted}, engine.ErrBadIngest},
+		{"span ends before its start", nil, engine.Ingest{Excise: inverted}, engine.ErrBadIngest},
 		{"table outside", nil, engine.Ingest{Tables: []string{inside, outside}, Excise: span}, engine.ErrBadIngest},
 		{"tables overlap", nil, engine.Ingest{Tables: []string{inside, overlap}, Excise: span}, engine.ErrBadIngest},
 		{"local straddles", nil, engine.Ingest{Excise: span, Local: &straddle}, engine.ErrBadIngest},
 		{"local within", nil, engine.Ingest{Excise: span, Local: &within}, engine.ErrBadIngest},
-		{"no table", nil, engine.Ingest{Tables: []string{h.FS.PathJoin(h.Dir, "none")}, Excise: span}, os.ErrNotExist},
+		{"no file", nil, engine.Ingest{Tables: []string{h.FS.PathJoin(h.Dir, "none")}, Excise: span}, os.ErrNotExist},
 		{"torn table", nil, engine.Ingest{Tables: []string{torn}, Excise: span}, engine.ErrCorrupt},
 		{"cancelled", cancelled, engine.Ingest{Tables: []string{inside}, Excise: span}, context.Canceled},
 	} {

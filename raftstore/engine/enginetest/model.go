@@ -15,6 +15,7 @@ type KV struct{ Key, Value []byte }
 // Model is the simplest possible engine: a sorted list.
 type Model []KV
 
+// find returns the position of key, or the position at which key would be inserted. It also reports whether m has key.
 func (m Model) find(key []byte) (int, bool) {
 	return slices.BinarySearchFunc(m, key, func(kv KV, k []byte) int { return keys.Compare(kv.Key, k) })
 }
@@ -89,13 +90,13 @@ func (m Model) diffIter(it storage.Iter) string {
 	return ""
 }
 
-// History holds the states that an engine went through, and tells which of them are durable.
+// History holds the states that an engine went through, and records which of them are durable.
 type History struct {
 	States  []Model // States[0] is the state when the engine was opened
 	Durable int     // index of the newest durable state
 }
 
-// Add appends the next state.
+// Add appends the next state. durable says whether the engine has synced that state.
 func (h *History) Add(m Model, durable bool) {
 	h.States = append(h.States, m)
 	if durable {
@@ -111,8 +112,8 @@ func (h *History) Latest() Model {
 	return h.States[len(h.States)-1]
 }
 
-// RecoveredState returns the newest state that equals the content of r. It returns an error if r equals neither the
-// newest durable state nor a later one.
+// RecoveredState checks r, an engine that was opened after a crash. It returns the newest state that equals the content
+// of r. It returns an error if r equals neither the newest durable state nor a later one.
 func (h *History) RecoveredState(r storage.Reader) (Model, error) {
 	if len(h.States) == 0 {
 		h.States = []Model{nil}
@@ -128,6 +129,6 @@ func (h *History) RecoveredState(r storage.Reader) (Model, error) {
 		}
 		why = diff
 	}
-	return nil, fmt.Errorf("state after a crash matches neither durable step %d nor a later one: %s",
+	return nil, fmt.Errorf("state after a crash matches neither durable state %d nor a later one: %s",
 		h.Durable, why)
 }

@@ -24,7 +24,7 @@ func RunModel(t *rapid.T, open func() (*Harness, error)) {
 		"ingest": m.ingest,
 		"view":   m.view,
 		"scan":   m.scan,
-		"churn":  func(t *rapid.T) { check(t, m.h.FlushOrCompact()) },
+		"flush":  func(t *rapid.T) { check(t, m.h.FlushOrCompact()) },
 		"reopen": m.reopen,
 		"crash":  m.crash,
 		"":       m.invariant,
@@ -88,7 +88,7 @@ func genBatch(key *rapid.Generator[[]byte]) *rapid.Generator[*storage.Batch] {
 			case 1:
 				b.DeleteRange(k, key.Draw(t, "end"))
 			default:
-				// Some values are large, to fill memtables and to make batches too big for one.
+				// Some values are large, to fill memtables and to make batches that exceed a memtable.
 				n := rapid.SampledFrom([]int{0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 40_000, 140_000}).Draw(t, "size")
 				b.Set(k, bytes.Repeat([]byte{byte(rapid.IntRange('a', 'z').Draw(t, "value"))}, n))
 			}
@@ -109,7 +109,7 @@ func (m *machine) ingest(t *rapid.T) {
 		to = "\xff\xff"
 	}
 	span := dataSpan(from, to)
-	var whole storage.Batch
+	var whole storage.Batch // the expected effect of the ingest
 	whole.DeleteRange(span.Start, span.End)
 	var kvs []KV
 	for _, kv := range (Model{}).Apply(genBatch(genKey()).Draw(t, "tables")) {
@@ -118,6 +118,7 @@ func (m *machine) ingest(t *rapid.T) {
 			whole.Set(kv.Key, kv.Value)
 		}
 	}
+	// Ingest.Local must not touch the span, so its keys are drawn from below the span.
 	outside := genKey().Filter(func(k []byte) bool { return keys.Compare(k, span.Start) < 0 })
 	if span.Start[1] == 0 { // the span starts at the first data key, so draw only non-data keys
 		outside = outside.Filter(func(k []byte) bool { return k[0] < span.Start[0] })
@@ -140,7 +141,7 @@ func (m *machine) view(t *rapid.T) {
 	m.views = slices.Delete(m.views, i, i+1)
 }
 
-// scan moves an iterator at random between random bounds.
+// scan opens an iterator with random bounds, makes random moves, and compares each position with the model.
 func (m *machine) scan(t *rapid.T) {
 	var o storage.IterOptions
 	if rapid.Bool().Draw(t, "bounded") {
@@ -152,7 +153,7 @@ func (m *machine) scan(t *rapid.T) {
 	want := m.history.Latest().Range(o.Lower, o.Upper)
 	it, err := m.h.Engine.NewIter(o)
 	check(t, err)
-	at := -1 // no item
+	at := -1 // the expected position in want; -1: not at an item
 	for range rapid.IntRange(1, 12).Draw(t, "moves") {
 		var ok bool
 		move := rapid.SampledFrom([]string{"ge", "lt", "next", "prev", "prefix"}).Draw(t, "move")
@@ -184,7 +185,7 @@ func (m *machine) scan(t *rapid.T) {
 }
 
 // positionAfter returns the expected position of an iterator over n items after a move from pos to target. The result
-// is -1 if pos is invalid, because an exhausted iterator does not move.
+// is target, or -1 if pos is invalid, because an exhausted iterator does not move.
 func positionAfter(pos, n, target int) int {
 	if pos < 0 || pos >= n {
 		return -1
