@@ -14,12 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Ballast is the name of a file that only reserves disk space.
+// Ballast is the name of the file that keeps disk space in reserve (see ballast).
 const Ballast = "BALLAST"
 
 const (
-	// ballastBytes is the size of the ballast on all but small disks. It is the size of all memtables, which Pebble may
-	// have to flush when it starts.
+	// ballastBytes is the size of the ballast, unless that would exceed an eighth of the disk. It equals the total size
+	// of the memtables, because Pebble may have to flush all of them during recovery.
 	ballastBytes = memTablesMax * defaultMemTableBytes
 	// noSpacePause is the delay before a compaction fails for lack of space. Without it Pebble would spin, because it
 	// restarts a failed compaction at once.
@@ -80,14 +80,16 @@ func (b *ballast) restore() error {
 		return fmt.Errorf("make the ballast: %w", err)
 	}
 	if err := errors.Join(b.fill(f), f.Close()); err != nil {
-		b.releases.Add(1) // a write may have failed because the incomplete file took the last space
+		// The incomplete file may have taken the last space and made a concurrent write fail. Count its removal as a
+		// release, so that ballast.retry repeats that write.
+		b.releases.Add(1)
 		return fmt.Errorf("make the ballast: %w", errors.Join(err, b.fs.Remove(b.path())))
 	}
 	b.exists = true
 	return nil
 }
 
-// fill reserves the space of the file. It writes the whole file where the system cannot preallocate.
+// fill reserves the space of the file. If the system cannot preallocate, fill writes zeros instead.
 func (b *ballast) fill(f File) error {
 	if runtime.GOOS == "linux" && f.Preallocate(0, int64(b.size)) == nil {
 		return nil
@@ -101,9 +103,11 @@ func (b *ballast) fill(f File) error {
 	return f.Sync()
 }
 
-// compactionReserve returns the free space that compactions must leave: the size of the ballast, or a quarter of it
-// while the ballast exists. The result must be far below the free space at which a store starts to refuse new data, so
-// that compactions continue on such a store. Only compactions free the space of deleted data.
+// compactionReserve returns the free space that compactions must leave: a quarter of the ballast's size while the
+// ballast exists, and its full size otherwise.
+//
+// A store refuses new data when its free space falls below a threshold. Compactions must continue on such a store,
+// because only they free the space of deleted data. So the reserve must be far below that threshold.
 func (b *ballast) compactionReserve() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -113,15 +117,15 @@ func (b *ballast) compactionReserve() uint64 {
 	return b.size
 }
 
-// lowOnSpace reports whether less than a tenth of the disk is free, or too little for the ballast.
+// lowOnSpace reports whether less than a tenth of the disk is free, or less than restore needs to create the ballast.
 func (b *ballast) lowOnSpace() bool {
 	free, ok := b.freeBytes()
 	return ok && free < max(b.diskBytes/10, 4*b.size)
 }
 
 // spaceLoop maintains the disk space until the engine closes or fails. It creates the ballast when there is room.
-// While space is scarce, it also flushes the memtable: deletions free space only when they are in a table, and a
-// store that takes no new data might not fill its memtable for hours.
+// While space is scarce, it also flushes the memtable. A deletion can free space only after it has been flushed to a
+// table, and a store that refuses new data might take hours to fill its memtable.
 func (e *pebbleEngine) spaceLoop() {
 	b := e.ballast
 	defer close(b.loopDone)
@@ -130,7 +134,7 @@ func (e *pebbleEngine) spaceLoop() {
 	}
 	t := time.NewTicker(e.opts.SpaceInterval)
 	defer t.Stop()
-	for flushed := int64(0); ; {
+	for writtenAtFlush := int64(0); ; {
 		if err := b.restore(); err != nil {
 			b.log.Warn("cannot reserve disk space", "error", err)
 		}
@@ -141,8 +145,8 @@ func (e *pebbleEngine) spaceLoop() {
 			return
 		case <-t.C:
 		}
-		if written := e.walBytesWritten(); b.lowOnSpace() && written != flushed {
-			flushed = written
+		if written := e.walBytesWritten(); b.lowOnSpace() && written != writtenAtFlush {
+			writtenAtFlush = written
 			if err := e.flush(); err != nil {
 				b.log.Warn("cannot flush the memtable while disk space is scarce", "error", err)
 			}
@@ -172,8 +176,8 @@ func (b *ballast) retry(op func() error) error {
 	return err
 }
 
-// release deletes the ballast. It returns true if there is new space: either it has deleted the ballast, or another
-// call has done so since the caller read seenReleases from b.releases.
+// release deletes the ballast. seenReleases is the value of b.releases before the caller's failed operation. release
+// reports whether space has been freed since then, by this call or by a concurrent one.
 func (b *ballast) release(seenReleases uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -194,7 +198,8 @@ func (b *ballast) release(seenReleases uint64) bool {
 const spaceCheckBytes = 1 << 20
 
 // compactionFile is the output of a compaction. Its writes fail before the disk is full, which leaves the last space to
-// the log and to flushes. A compaction can be repeated later, while a write to the log or a flush cannot.
+// the write-ahead log and to flushes. A failed compaction can be repeated later, whereas a failed flush or log write
+// fails the engine.
 type compactionFile struct {
 	vfs.File
 	fence          *fence
@@ -212,7 +217,7 @@ func (f *compactionFile) Write(p []byte) (int, error) {
 	return f.File.Write(p)
 }
 
-// checkSpace returns ENOSPC, after a pause, if a compaction must not use more space.
+// checkSpace returns ENOSPC, after a pause, if the free space is below compactionReserve.
 func (f *fence) checkSpace() error {
 	if free, ok := f.ballast.freeBytes(); !ok || free >= f.ballast.compactionReserve() {
 		return nil

@@ -31,8 +31,8 @@ func newComparer() *pebble.Comparer {
 	}
 }
 
-// abbreviate returns the first 8 bytes of the prefix as a number, which sorts as the prefixes do. It must not contain
-// bytes of the suffix.
+// abbreviate returns the first 8 bytes of the prefix as a number, so that the numbers sort in the order of the
+// prefixes. Bytes of the suffix are left out, because they would break that order.
 func abbreviate(k []byte) uint64 {
 	var first [8]byte
 	copy(first[:], k[:keys.Split(k)])
@@ -51,14 +51,14 @@ func body(k []byte) (b []byte, ok bool) {
 // separator appends a short key s with a <= s < b to dst. The bodies of keys (see body) sort in the same order as their
 // prefixes. So a separator of the two bodies, with a sentinel appended, also separates the keys.
 func separator(dst, a, b []byte) []byte {
-	ab, aok := body(a)
-	bb, bok := body(b)
-	if !aok || !bok || len(ab) == 0 || len(bb) == 0 || bytes.Equal(ab, bb) {
+	aBody, aOK := body(a)
+	bBody, bOK := body(b)
+	if !aOK || !bOK || len(aBody) == 0 || len(bBody) == 0 || bytes.Equal(aBody, bBody) {
 		return append(dst, a...)
 	}
 	n := len(dst)
-	dst = pebble.DefaultComparer.Separator(dst, ab, bb)
-	if bytes.Equal(dst[n:], ab) {
+	dst = pebble.DefaultComparer.Separator(dst, aBody, bBody)
+	if bytes.Equal(dst[n:], aBody) {
 		return append(dst[:n], a...)
 	}
 	return append(dst, keys.Sentinel)
@@ -69,13 +69,13 @@ func successor(dst, a []byte) []byte {
 	if len(a) == 0 {
 		return append(dst, keys.Sentinel)
 	}
-	ab, ok := body(a)
+	aBody, ok := body(a)
 	if !ok {
 		return append(dst, a...)
 	}
 	n := len(dst)
-	dst = pebble.DefaultComparer.Successor(dst, ab)
-	if bytes.Equal(dst[n:], ab) {
+	dst = pebble.DefaultComparer.Successor(dst, aBody)
+	if bytes.Equal(dst[n:], aBody) {
 		return append(dst[:n], a...)
 	}
 	return append(dst, keys.Sentinel)
@@ -84,6 +84,7 @@ func successor(dst, a []byte) []byte {
 // immediateSuccessor appends the smallest prefix greater than prefix a to dst: a with one more sentinel.
 func immediateSuccessor(dst, a []byte) []byte { return append(append(dst, a...), keys.Sentinel) }
 
+// validateKey returns ErrBadKey unless the prefix of k ends with keys.Sentinel.
 func validateKey(k []byte) error {
 	if _, ok := body(k); !ok {
 		return fmt.Errorf("%w: %d bytes", ErrBadKey, len(k))
@@ -94,13 +95,13 @@ func validateKey(k []byte) error {
 // redactedKey prints a key without the bytes that a user has chosen, because Pebble writes keys into logs and errors.
 type redactedKey []byte
 
-// shownBytes is the length of the printed part of a data key: the first byte and the tenant.
+// shownBytes is the length of the printed part of a data key: the leading byte and the 4 bytes of the tenant's id.
 const shownBytes = 5
 
 func (k redactedKey) Format(s fmt.State, _ rune) {
 	n := keys.Split(k)
-	user, _, err := keys.ParseData(k)
-	if err != nil || len(user) < shownBytes {
+	replicated, _, err := keys.ParseData(k)
+	if err != nil || len(replicated) < shownBytes { // not a key of a user: print its start
 		fmt.Fprintf(s, "%x", []byte(k[:min(len(k), 2*shownBytes)]))
 		return
 	}

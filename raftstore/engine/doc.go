@@ -7,16 +7,18 @@
 //
 // An engine key consists of a prefix and an optional timestamp suffix (package keys). The engine knows only this
 // structure and the sort order; packages replica and mvcc give the keys their meaning. Values arrive already encrypted.
-// Writes stall only when all 4 memtables are full.
+// Pebble is configured with at most 4 memtables, and writes stall only when all of them are full.
 //
 // As in Pebble, a table is an SSTable, to ingest is to add finished tables to the store, and to excise is to remove all
-// keys in a span. A view is a point-in-time reader. A range's local records are its Raft log and state, which are
-// stored outside the span of its data.
+// keys in a span. A view is a point-in-time reader. A range is a span of keys that Raft replicates as a unit. Its local
+// records are its Raft log and state, which are stored outside the span of its data. A range snapshot is a copy of a
+// range that one store sends to another.
 //
 // How it is used:
 //
-//  1. Package raftstore gathers the new Raft log entries, or the applied writes, of many ranges in a storage.Batch and
-//     calls Commit. It asks for a sync if the batch has log entries or votes.
+//  1. Package raftstore collects writes of many ranges in one storage.Batch and calls Commit. The writes are either new
+//     Raft log entries or the effects of applied entries. The caller asks for a sync if the batch has log entries or
+//     votes.
 //  2. Commit checks the keys and passes a Pebble batch to DB.Apply. Concurrent calls share a sync of the write-ahead
 //     log.
 //  3. Reads go through Get, NewIter or NewView. NextPrefix skips a key's other versions. IterOptions.MinTS and MaxTS
@@ -30,15 +32,16 @@
 //     at or after the last synced batch.
 //   - I2. A batch is atomic: reads and crashes see all of it or nothing. An ingest, with its excise and its local
 //     records, is atomic too.
-//   - I3. An ingest is durable when IngestAndExcise returns, and so are all batches committed before the call. A
-//     batch that is committed during the call without a sync may be lost although the ingest survives.
+//   - I3. An ingest is durable when IngestAndExcise returns, and so are all batches committed before the call. If
+//     another goroutine commits a batch without a sync during the call, a crash may lose that batch and keep the
+//     ingest.
 //   - I4. A view or iterator never changes: it sees no later commit and no later excise. It pins the memtables (up to
 //     4) and the files that it reads from until it is closed.
 //   - I5. The first failed write, sync, flush or compaction fails the engine permanently, and so does any corruption
 //     that the engine finds. Then OnFatal is called once, every call returns that error, no write is acknowledged, and
-//     the disk does not change any more (see fence). Lack of space gets special treatment. A compaction that stops for
-//     lack of space does not fail the engine, and is tried again later. When a write finds no space, the engine deletes
-//     its ballast, a file that keeps space in reserve, and tries the write once more (see ballast).
+//     the disk does not change any more (see fence). There are two exceptions for a full disk. First, a compaction that
+//     stops for lack of space does not fail the engine, and is tried again later. Second, when a write finds no space,
+//     the engine deletes its ballast, a file that keeps space in reserve, and tries the write once more (see ballast).
 //   - I6. An iterator with MinTS and MaxTS never skips a key that has no timestamp. It skips a tombstone only if it
 //     also skips the version that the tombstone deletes.
 //   - I7. The tables that a caller ingests contain only Set entries. The table that the engine builds for Ingest.Local
@@ -51,7 +54,7 @@
 // crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as
 // ErrCorrupt.
 //
-// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines, and one that runs spaceLoop, run from
+// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines and the goroutine of spaceLoop live from
 // OpenPebble to Close. The lock pebbleEngine.closeMu is held for reading by every call, and for writing by Close. The
 // lock pebbleEngine.swapMu is held for reading while a reader is created, and for writing during the atomic step of an
 // ingest. An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of

@@ -13,17 +13,17 @@ type Engine interface {
 	// Reader reads the latest state. An iterator does not see writes made after NewIter.
 	storage.Reader
 	// Commit applies b atomically. If sync is set, b and every batch committed before it are durable on return; an
-	// empty batch can be used just to sync. After an error b may have taken effect or not. A malformed batch never
-	// takes effect.
+	// empty batch can be used just to sync. After an error, it is unknown whether b has taken effect. A malformed batch
+	// never takes effect.
 	Commit(b *storage.Batch, sync bool) error
 	// NewView returns a reader of the current state, which sees no later commit and no later ingest. NewView never
-	// fails, but on a closed or failed engine the view's methods do. A view pins the memtables and files that existed
-	// when it was created, so a view that stays open for minutes may hold several times Options.MemTableBytes of
-	// memory.
+	// fails, but on a closed or failed engine the view's reads return an error. A view pins the memtables and files
+	// that existed when it was created, so a view that stays open for minutes may hold several times
+	// Options.MemTableBytes of memory.
 	NewView() storage.View
 	// IngestAndExcise first makes every earlier batch durable. Then, in one atomic and durable step, it removes all keys
-	// in in.Excise and adds in.Tables and in.Local. On success it has removed the table files. Reads that start during
-	// that step wait for it. A malformed ingest has no effect.
+	// in in.Excise and adds in.Tables and in.Local. On success, the files in.Tables have been removed. Reads that start
+	// during the atomic step wait for its end. A malformed ingest has no effect.
 	IngestAndExcise(ctx context.Context, in Ingest) error
 	// Compact rewrites the tables of a span, so that deleted data there leaves the disk. While it runs, it needs space for
 	// another copy of the remaining data in the span. It returns early when ctx ends.
@@ -49,8 +49,8 @@ type Ingest struct {
 	Tables []string
 	// Excise is the span from which all keys are removed first. Start must be less than End.
 	Excise Span
-	// Local is a small batch with a range's local records and the reset of its log. It can be nil. All its keys and spans
-	// must lie outside Excise. Its writes take effect in order, like those of a committed batch.
+	// Local is a small batch that writes a range's local records and deletes its old Raft log. It can be nil. All its
+	// keys and spans must lie outside Excise. Its writes take effect in order, like those of a committed batch.
 	Local *storage.Batch
 }
 
@@ -59,6 +59,6 @@ type Metrics struct {
 	DiskBytes      uint64 // all files of the engine
 	DiskFreeBytes  uint64 // free space of the file system; 0: not reported
 	DiskTotalBytes uint64 // size of the file system; 0: not reported
-	TableBytes     uint64 // live tables
+	TableBytes     uint64 // the tables of the current state, without obsolete ones
 	Ingests        uint64 // the number of ingests
 }

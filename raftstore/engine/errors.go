@@ -12,8 +12,8 @@ import (
 var (
 	// ErrClosed is returned by an engine after Close, and by the in-memory engine after a simulated crash.
 	ErrClosed = errors.New("engine is closed")
-	// ErrFailed is returned by every call after the first fatal error (I5), together with that error. The engine
-	// acknowledges no more writes. The caller must close the store and open it again.
+	// ErrFailed is returned by every call after the first fatal error (I5). The returned error also wraps the fatal
+	// error. The engine acknowledges no more writes. The caller must close the store and open it again.
 	ErrFailed = errors.New("engine has failed")
 	// ErrCorrupt means that bytes on disk differ from the bytes that were written.
 	ErrCorrupt = errors.New("store is corrupt")
@@ -33,7 +33,8 @@ var (
 	ErrBadKey = errors.New("malformed engine key")
 )
 
-// NewerFormatError means that a store's format (Found) is newer than the newest that this release reads (Supported).
+// NewerFormatError means that this release cannot read a store. Found is the store's format, and Supported is the
+// newest format that this release reads.
 type NewerFormatError struct{ Found, Supported uint32 }
 
 func (e *NewerFormatError) Error() string {
@@ -44,7 +45,7 @@ func (e *NewerFormatError) Error() string {
 // Is makes errors.Is(e, ErrNewerFormat) true.
 func (e *NewerFormatError) Is(target error) bool { return target == ErrNewerFormat }
 
-// classify adds ErrCorrupt or ErrDiskFull to an error from Pebble or the file system.
+// classify wraps an error from Pebble or the file system in ErrCorrupt or ErrDiskFull, if one of them applies.
 func classify(err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrCorrupt), errors.Is(err, ErrDiskFull):

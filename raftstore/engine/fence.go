@@ -7,18 +7,19 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// fence is the file system that Pebble uses. At the first write, sync or create that fails, it freezes the disk (I5):
-// it records the error as the engine's failure, and this operation and all later changes seem to succeed without
-// touching the disk.
+// fence wraps the file system that Pebble uses. When a write, sync or create fails, the fence records the error as the
+// engine's failure and freezes the disk (I5). It reports success to Pebble for the failed operation. It also reports
+// success for all later changes, but discards them.
 //
 // So the disk stays as if the process had died at that moment, and recovery can handle that. Pebble itself cannot
 // handle the error: when a write of its log or manifest fails, it exits or panics while it holds locks. With the fence,
 // Pebble sees no error and keeps running, without effect, until it is closed. The engine acknowledges none of these
 // discarded writes: the fence records the failure before the operation returns, and the engine checks for a failure
-// before each answer.
+// before it acknowledges a write.
 //
-// An operation other than a sync that fails for lack of space is tried once more after the ballast has been deleted. A
-// compaction that checkSpace stops is not a failure of the engine: it has changed nothing, and Pebble tries it again.
+// If an operation fails for lack of space, the fence deletes the ballast and tries once more, unless the operation is a
+// sync. If checkSpace stops a compaction, the engine does not fail: the compaction has changed nothing, and Pebble
+// tries it again.
 type fence struct {
 	vfs.FS
 	fail    *failure
@@ -26,17 +27,17 @@ type fence struct {
 	closing <-chan struct{} // pebbleEngine.closing
 }
 
-// compactionCategory is the category with which Pebble creates the output of a compaction. On a frozen disk, creating
-// such a file fails, which stops useless compactions. Creating any other file seems to succeed. In particular a flush
-// must not fail, because writers may wait for it.
+// compactionCategory is the category that Pebble passes to Create for the output of a compaction. On a frozen disk,
+// Create fails for this category, which stops useless compactions. For any other category it returns a voidFile. In
+// particular a flush must not fail, because writers may be waiting for it.
 const compactionCategory = "pebble-compaction"
 
 func (f *fence) Unwrap() vfs.FS { return f.FS }
 
 func (f *fence) frozen() bool { return f.fail.get() != nil }
 
-// change runs an operation that changes the disk, unless the disk is frozen, and records its error. It always returns
-// nil.
+// change runs an operation that changes the disk, unless the disk is frozen, and records an error as the engine's
+// failure. change always returns nil, which hides the error from Pebble.
 func (f *fence) change(op func() error) error {
 	if f.fail.get() == nil {
 		if err := op(); err != nil {
@@ -101,7 +102,8 @@ func (f *fence) OpenDir(name string) (vfs.File, error) {
 	return &fencedFile{File: d, fence: f}, nil
 }
 
-// Link returns its error to Pebble and does not record it: if the files are on two file systems, Pebble copies instead.
+// Link returns its error to Pebble and does not freeze the disk. A link fails between two file systems, and Pebble then
+// copies the file instead.
 func (f *fence) Link(oldname, newname string) error {
 	if f.frozen() {
 		return nil
@@ -115,7 +117,7 @@ func (f *fence) Rename(oldname, newname string) error {
 	})
 }
 
-// Remove returns its error to Pebble and does not record it: an obsolete file does no harm.
+// Remove returns its error to Pebble and does not freeze the disk, because a leftover file does no harm.
 func (f *fence) Remove(name string) error {
 	if f.frozen() {
 		return nil
@@ -136,7 +138,7 @@ func (f *fence) MkdirAll(dir string, perm os.FileMode) error {
 	})
 }
 
-// fencedFile is a file or directory on the real disk.
+// fencedFile is a file or directory on the real disk. Its writes and syncs go through the fence.
 type fencedFile struct {
 	vfs.File
 	fence *fence
@@ -160,7 +162,7 @@ func (f *fencedFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), f.fence.change(func() error { return f.fence.ballast.retry(write) })
 }
 
-// Preallocate returns its error to Pebble and does not record it: it is only a hint.
+// Preallocate returns its error to Pebble and does not freeze the disk, because preallocation is only a hint.
 func (f *fencedFile) Preallocate(off, length int64) error {
 	if f.fence.frozen() {
 		return nil

@@ -50,8 +50,9 @@ func CreateFile(fs FS, path string) (File, error) {
 type CrashableFS struct {
 	*vfs.MemFS
 
-	// cloneMu keeps CrashClone from running concurrently with Link and ReuseForWrite. Those two read-lock MemFS's clone
-	// lock recursively, and would deadlock if CrashClone requested the write lock in between.
+	// cloneMu keeps CrashClone from running concurrently with Link and ReuseForWrite. Each of these two methods takes
+	// an internal read lock of MemFS twice. It would deadlock if CrashClone requested the write lock between the two
+	// acquisitions.
 	cloneMu sync.Mutex
 }
 
@@ -93,17 +94,17 @@ const (
 	FaultRename                     // rename
 )
 
-// FaultRule tells InjectFS which operations must fail. It selects them by counting, not at random, so it is
+// FaultRule selects the operations that InjectFS makes fail. It selects them by counting, not at random, so it is
 // deterministic.
 type FaultRule struct {
 	Ops  FaultOp
 	Path string // matches paths that contain it; a rename or link is matched by its old path
 	// Skip is the number of matching operations that succeed first.
 	Skip int
-	// Count is the number of matching operations that fail after that. 0: all.
+	// Count is the number of matching operations that fail after the skipped ones. 0 means all of them.
 	Count int
-	// Active, unless nil, tells whether the rule applies now. Operations do not count while it returns false. It must be
-	// safe for concurrent use.
+	// Active, if not nil, reports whether the rule applies now. While it returns false, operations succeed and are not
+	// counted. Active must be safe for concurrent use.
 	Active func() bool
 	// Err is the error that the operations return, for instance syscall.ENOSPC or syscall.EIO.
 	Err error
@@ -115,8 +116,8 @@ func InjectFS(fs FS, rule FaultRule) FS {
 	return &injectFS{FS: errorfs.Wrap(fs, i), inj: i}
 }
 
-// injectFS wraps Pebble's errorfs.FS to inject faults into files opened by ReuseForWrite, which errorfs does not do.
-// Without it, no fault would reach the write-ahead log after its first rotation.
+// injectFS extends Pebble's errorfs.FS, which injects no faults into files opened by ReuseForWrite. Pebble recycles its
+// write-ahead log files with that method. So without injectFS, no fault would reach the log after its first rotation.
 type injectFS struct {
 	*errorfs.FS
 	inj errorfs.Injector
@@ -143,6 +144,7 @@ func (a *pathInjector) MaybeError(op errorfs.Op) error {
 	return a.Injector.MaybeError(op)
 }
 
+// injector applies a FaultRule.
 type injector struct {
 	rule FaultRule // immutable
 

@@ -25,10 +25,10 @@ const FormatVersion uint32 = 1
 const Marker = "VIPKV"
 
 const (
-	lockName   = "LOCK"
-	markerTemp = Marker + ".tmp"
-	markerText = "This directory is a VIPKV store. Do not change or remove anything in it.\nformat %d\n"
-	markerMax  = 4096 // bytes
+	lockName       = "LOCK"
+	markerTemp     = Marker + ".tmp"
+	markerText     = "This directory is a VIPKV store. Do not change or remove anything in it.\nformat %d\n"
+	markerBytesMax = 4096 // the rest of a longer marker is not read
 )
 
 // Identity records which cluster and node a store belongs to.
@@ -84,8 +84,9 @@ func ReadIdentity(r storage.Reader) (Identity, error) {
 	return id, nil
 }
 
-// CheckDir reports whether OpenPebble can open or create a store in dir. It changes nothing. It returns nil for a store
-// and for an empty or missing directory, else ErrForeignDir, a *NewerFormatError, ErrCorrupt or ErrLocked.
+// CheckDir checks whether OpenPebble can open or create a store in dir. It changes nothing. It returns nil for a store
+// and for an empty or missing directory. Otherwise the error may match ErrForeignDir, a *NewerFormatError, ErrCorrupt
+// or ErrLocked.
 func CheckDir(fs FS, dir string) error {
 	if err := checkMarker(fs, dir); err != nil {
 		return fmt.Errorf("check store %s: %w", dir, err)
@@ -112,8 +113,9 @@ func IsStore(fs FS, dir string) (bool, error) {
 	return err == nil, err
 }
 
-// lockDir locks the lock file. If another process holds the lock, Pebble returns an errno from fcntl. If this process
-// holds it, Pebble returns an error that can be recognised only by its text. An *os.PathError means that the file could
+// lockDir locks the directory's lock file, and returns ErrLocked if the lock is taken. That case is hard to recognise.
+// If another process holds the lock, Pebble returns an errno from fcntl. If this process holds it, Pebble returns an
+// error that can be recognised only by its text. An *os.PathError, even with such an errno, means that the file could
 // not be created.
 func lockDir(fs FS, dir string) (*pebble.Lock, error) {
 	l, err := pebble.LockDirectory(dir, fs)
@@ -137,7 +139,7 @@ func checkMarker(fs FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	marked, foreign := false, ""
+	marked, foreign := false, "" // foreign is the smallest of the other names, for the error
 	for _, n := range names {
 		switch n {
 		case Marker:
@@ -164,7 +166,7 @@ func readMarker(fs FS, path string) error {
 	if err != nil {
 		return err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, markerMax))
+	text, err := io.ReadAll(io.LimitReader(f, markerBytesMax))
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}

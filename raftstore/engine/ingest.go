@@ -25,15 +25,15 @@ type plan struct {
 	local  []localRun
 }
 
-// localRun is the net effect of Ingest.Local on the keys below the excised span, or on those above it. Each run becomes
-// one table.
+// localRun is the net effect of Ingest.Local on the keys below the excised span, or on those above it. Each localRun is
+// written to one table.
 type localRun struct {
 	dels  []Span // the spans to delete first; sorted and disjoint
 	items []item // the keys to set or delete after that; sorted
 }
 
-// planIngest checks an ingest. If readItems is true, it also reads the items of the tables. Both engines use it, so
-// they refuse the same ingests.
+// planIngest validates an ingest and returns its plan. If readItems is true, it also reads the items of the tables.
+// Both engines call planIngest, so they refuse the same ingests.
 func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, error) {
 	var p plan
 	start, end := in.Excise.Start, in.Excise.End
@@ -68,8 +68,8 @@ func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, er
 	return p, err
 }
 
-// planLocal splits in.Local at the excised span into one run for each side. One table with both sides would overlap the
-// other ingested tables, which Pebble refuses.
+// planLocal splits in.Local at the excised span into one localRun for each side. A single table for both sides would
+// cover the excised span, and so overlap the other ingested tables. Pebble refuses overlapping tables.
 func planLocal(in Ingest) ([]localRun, error) {
 	if in.Local == nil || in.Local.SizeBytes() == 0 {
 		return nil, nil
@@ -90,8 +90,8 @@ func planLocal(in Ingest) ([]localRun, error) {
 		switch {
 		case keys.Compare(op.Key, in.Excise.End) >= 0:
 			side = &above
-		case op.Kind == storage.OpDeleteRange && keys.Compare(end, in.Excise.Start) <= 0:
-		case op.Kind != storage.OpDeleteRange && keys.Compare(op.Key, in.Excise.Start) < 0:
+		case op.Kind == storage.OpDeleteRange && keys.Compare(end, in.Excise.Start) <= 0: // below
+		case op.Kind != storage.OpDeleteRange && keys.Compare(op.Key, in.Excise.Start) < 0: // below
 		default:
 			return nil, fmt.Errorf("%w: Ingest.Local overlaps the excised span", ErrBadIngest)
 		}
@@ -139,7 +139,7 @@ func flatten(b *storage.Batch) localRun {
 	}
 	run.items = last
 	slices.SortFunc(run.dels, func(a, b Span) int { return keys.Compare(a.Start, b.Start) })
-	var joined []Span
+	var joined []Span // run.dels, with overlapping and adjacent spans merged
 	for _, s := range run.dels {
 		if n := len(joined); n > 0 && keys.Compare(s.Start, joined[n-1].End) <= 0 {
 			if keys.Compare(s.End, joined[n-1].End) > 0 {
@@ -154,8 +154,8 @@ func flatten(b *storage.Batch) localRun {
 }
 
 // IngestAndExcise implements Engine (I3). Pebble links the tables into the store's directory. Then it writes a single
-// record, to its log or its manifest, that covers the excise, the caller's tables and the tables built for
-// Ingest.Local. That makes the ingest atomic.
+// record to its log or its manifest. That record covers the excise, the caller's tables and the tables built for
+// Ingest.Local, which makes the ingest atomic.
 func (e *pebbleEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
 	if err := e.enter(); err != nil {
 		return err
@@ -174,6 +174,8 @@ func (e *pebbleEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
 	return nil
 }
 
+// ingest executes a plan. If the engine fails meanwhile, ingest may return nil; the caller reports the failure (see
+// pebbleEngine.result).
 func (e *pebbleEngine) ingest(ctx context.Context, p plan) (err error) {
 	paths := make([]string, 0, len(p.tables)+len(p.local))
 	for _, t := range p.tables {
@@ -218,7 +220,7 @@ func removeFiles(fs FS, paths []string) error {
 	return all
 }
 
-// writeLocal writes the table of one run.
+// writeLocal writes the table for one localRun.
 func writeLocal(fs FS, path string, run localRun) (err error) {
 	f, err := CreateFile(fs, path)
 	if err != nil {

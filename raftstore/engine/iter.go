@@ -9,19 +9,20 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// pebbleIter is a storage.Iter. Each move also reads the value. So a block that cannot be read ends the iteration, and
-// never looks like an empty value.
+// pebbleIter is a storage.Iter. Each move reads the value at once, because Item cannot return an error. So an
+// unreadable value ends the iteration, instead of looking like an empty value.
 type pebbleIter struct {
 	it      *pebble.Iterator
-	lender  *pebbleView // the view that has lent its base iterator; nil for a clone
-	valid   bool
-	value   []byte
-	err     error
-	upper   []byte // the upper bound
-	seekBuf []byte // memory for the key that NextPrefix seeks
+	lender  *pebbleView // the view from which Pebble's iterator is borrowed, or nil
+	valid   bool        // the iterator is at an item
+	value   []byte      // the value of that item
+	err     error       // the error from reading a value; Close returns it
+	upper   []byte      // the upper bound
+	seekBuf []byte      // memory for the key that NextPrefix seeks
 }
 
-// finishMove completes a move: it reads the value of the item to which Pebble's iterator has moved.
+// finishMove completes a move: it reads the value of the item to which Pebble's iterator has moved. ok is the result of
+// Pebble's move.
 func (i *pebbleIter) finishMove(ok bool) bool {
 	i.valid, i.value = ok && i.err == nil, nil
 	if i.valid {
@@ -59,7 +60,7 @@ func (i *pebbleIter) Item() (key, value []byte) {
 }
 
 func (i *pebbleIter) Close() error {
-	if i.it == nil { // closed already; the view may have lent its base again
+	if i.it == nil { // already closed; a borrowed iterator may have a new user by now
 		return nil
 	}
 	var err error
@@ -80,12 +81,12 @@ func allKeys() pebble.KeyRange {
 	return pebble.KeyRange{Start: []byte{keys.Sentinel}, End: []byte{0xff, keys.Sentinel}}
 }
 
-// pebbleView is a storage.View. It holds an iterator, which pins the current memtables and files (I4). NewIter lends
-// out or clones this iterator (pebbleView.open).
+// pebbleView is a storage.View. It holds a Pebble iterator, base, which pins the current memtables and files (I4). Each
+// read of the view either borrows base or uses a clone of it (see pebbleView.open).
 //
-// Pebble's snapshots are not suitable. A plain snapshot sees later excises. An eventually-file-only snapshot does not
-// see them, and even releases the memtables after a while. But it takes Pebble's central lock when it is created and
-// closed, which would delay every read, and Pebble 2.1.7 panics when such a snapshot is closed during an excise.
+// Pebble's snapshots are not suitable. A plain snapshot sees later excises. Pebble's EventuallyFileOnlySnapshot does
+// not see them, but has two other problems. It takes Pebble's central lock when it is created and closed, which would
+// delay every read. And Pebble 2.1.7 panics when such a snapshot is closed during an excise.
 type pebbleView struct {
 	e    *pebbleEngine
 	base *pebble.Iterator // nil after Close, or if the engine was closed or had failed at NewView
@@ -108,7 +109,8 @@ func (e *pebbleEngine) NewView() storage.View {
 	return v
 }
 
-// enter is pebbleEngine.enter for a call of the view. It also fails if the view is closed.
+// enter begins a call of the view. It fails if the view is closed, or if the engine is closed or has failed. Otherwise
+// the engine stays open until the caller calls pebbleEngine.leave.
 func (v *pebbleView) enter() error {
 	if err := v.e.enter(); err != nil {
 		return err
@@ -155,8 +157,9 @@ func (v *pebbleView) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	return &i, nil
 }
 
-// open returns an iterator over the view. It lends out base, unless base is in use or has met an error, or o asks for
-// a filter of timestamps. So reads that use one view in turn share the open tables and loaded blocks.
+// open returns an iterator over the view. If possible it lends out base, so that consecutive reads reuse the open
+// tables and loaded blocks. It clones base instead if base is in use, if base has an error, or if o asks for a
+// timestamp filter.
 func (v *pebbleView) open(o storage.IterOptions) (pebbleIter, error) {
 	if !v.lent && o.MaxTS == 0 && v.base.Error() == nil {
 		v.lent = true

@@ -11,17 +11,17 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// MemDisk is the disk of an in-memory engine, and outlives the engine. It holds a checkpoint and a log as bytes with
-// checksums, and knows which part of the log is synced, so that a crash can lose or tear the rest. It can be full,
-// fail, and corrupt stored bits (Rot). A step is one atomic write: a commit or an ingest. A MemDisk has no goroutine
-// and no randomness: the same calls give the same bytes.
+// MemDisk is the disk of an in-memory engine, and outlives the engine. It holds a checkpoint and a log of the steps
+// since then, as bytes with checksums. A step is one atomic write: a commit or an ingest. The disk knows which part of
+// the log is synced, so that a crash can lose or tear the rest. It can also be full (SetRoom), fail (FailAfter), and
+// corrupt stored bits (Rot). A MemDisk has no goroutine and no randomness: the same calls give the same bytes.
 type MemDisk struct {
 	mu      sync.RWMutex
 	stored  memLog
 	live    *btree.BTreeG[item] // the current state of the open engine
-	shared  *btree.BTreeG[item] // a clone of the live tree for readers; nil after a write
+	shared  *btree.BTreeG[item] // a clone of live that readers share; each write resets it to nil
 	engine  *memEngine          // the open engine, or nil
-	ingests uint64
+	ingests uint64              // the number of ingests, for Metrics
 
 	freeBytes       int   // the free space in bytes; negative: no limit
 	injectedErr     error // the error of the operation that FailAfter has chosen
@@ -29,7 +29,7 @@ type MemDisk struct {
 }
 
 const (
-	memDegree = 6 // kept small, because the first write after NewView copies tree nodes
+	memDegree = 6 // the B-tree's degree; small, because a write after NewView copies tree nodes
 	// A checkpoint replaces the log once the log has stepsMax steps or logBytesMax bytes.
 	stepsMax    = 1024
 	logBytesMax = 4 << 20
@@ -91,8 +91,8 @@ func (d *MemDisk) crashLocked(keepBytes int, reordered bool) {
 
 func (d *MemDisk) detachEngineLocked() { d.engine, d.live, d.shared = nil, nil, nil }
 
-// SetRoom sets the free space in bytes. Negative: no limit. A write that does not fit fails with ErrDiskFull, which is
-// then the engine's fatal error (I5). OpenMem fails with ErrDiskFull if the free space is 0.
+// SetRoom sets the free space in bytes. Negative: no limit. A write that does not fit fails with ErrDiskFull, which
+// becomes the engine's fatal error (I5). OpenMem fails with ErrDiskFull if the free space is 0.
 func (d *MemDisk) SetRoom(bytes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -133,8 +133,8 @@ type memEngine struct {
 }
 
 // OpenMem opens an engine on d. It returns ErrLocked if another engine is open on d, ErrCorrupt if bytes on the disk
-// are damaged, and ErrDiskFull if the disk has no free space. It uses only the field FS of o, which holds the tables
-// to ingest. The default is an empty file system in memory.
+// are damaged, and ErrDiskFull if the disk has no free space. Of the options, it uses only o.FS, which holds the tables
+// to ingest. The default for o.FS is an empty file system in memory.
 func OpenMem(d *MemDisk, o Options) (Engine, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -207,7 +207,8 @@ func (e *memEngine) failLocked(err error) error {
 	return e.failed
 }
 
-// writeLocked appends b to the log. If the write fails, half of b's record (a frame) is left in the log.
+// writeLocked appends b to the log as one frame, and applies b to the live tree. If the write fails, half of the frame
+// is left in the log.
 func (d *MemDisk) writeLocked(b *storage.Batch) error {
 	size := frameHeader + b.SizeBytes()
 	err := d.injectFaultLocked()
@@ -225,12 +226,12 @@ func (d *MemDisk) writeLocked(b *storage.Batch) error {
 	if d.freeBytes >= 0 {
 		d.freeBytes = max(0, d.freeBytes-size)
 	}
-	own, decodeErr := f.batch()
+	framed, decodeErr := f.batch()
 	if decodeErr != nil {
 		return decodeErr
 	}
 	d.shared = nil
-	applyBatch(d.live, &own)
+	applyBatch(d.live, &framed)
 	return err
 }
 

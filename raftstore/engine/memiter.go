@@ -9,19 +9,20 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// memIter iterates over a tree that does not change. A btree offers callbacks and no cursor, so memIter reads ahead:
-// items holds the next items in the direction of the last move, and their number doubles with each refill.
+// memIter iterates over a tree that does not change. Package btree has no cursor, only traversals with a callback. So
+// memIter reads ahead into a buffer. After a seek it reads one item, and each refill of the buffer reads twice as many,
+// up to readAheadMax.
 type memIter struct {
 	tree         *btree.BTreeG[item]
 	lower, upper []byte
 
-	items     []item
-	pos       int // items[pos] is the current one
-	valid     bool
-	reverse   bool
-	more      bool // there may be items beyond the last one
-	readAhead int  // size of the next refill
-	seekBuf   []byte
+	items     []item // the buffer, in the direction of the last move
+	pos       int    // items[pos] is the current one
+	valid     bool   // the iterator is at an item
+	reverse   bool   // items is in descending order
+	more      bool   // the tree may have more items after the end of the buffer
+	readAhead int    // size of the next refill
+	seekBuf   []byte // memory for the key that NextPrefix seeks
 }
 
 const readAheadMax = 64

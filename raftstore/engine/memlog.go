@@ -10,16 +10,16 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// frame holds one batch as bytes on a MemDisk: a commit, an ingest, or a block of a checkpoint. Its bytes never change;
-// damage replaces the frame.
+// frame holds one batch as bytes on a MemDisk: a commit, an ingest, or a block of a checkpoint. A frame is immutable,
+// because the tree refers to its bytes. To simulate damage, the disk replaces the frame with a damaged copy.
 //
 //	batch length (4) | CRC-32C of the next two fields (4) | durable bytes of the log at the time of the write (8) | batch
 //
-// The third field distinguishes corruption from a write torn by a crash: if a later frame records that a bad frame was
-// already durable, the bad frame was damaged afterwards.
+// The third field distinguishes corruption from a write torn by a crash. A crash can tear only frames that are not
+// durable yet. So if a later frame records that a bad frame was already durable, the bad frame is corrupt.
 type frame []byte
 
-const frameHeader = 16
+const frameHeader = 16 // the bytes before the batch
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) } // crc32 caches it
 
@@ -50,8 +50,8 @@ type memLog struct {
 	base        []frame // the checkpoint, which is durable
 	log         []frame
 	synced      int // log[:synced] is durable
-	bytes       int // the size of log
-	syncedBytes int // the size of log[:synced]
+	bytes       int // the size of log in bytes
+	syncedBytes int // the size of log[:synced] in bytes
 }
 
 // append adds a step to the log, without a sync.
@@ -105,7 +105,7 @@ func (l *memLog) recover(t *btree.BTreeG[item]) error {
 			return fmt.Errorf("block %d of the checkpoint: %w", i, err)
 		}
 	}
-	at := 0
+	at := 0 // the offset of f in the log, in bytes
 	for i, f := range l.log {
 		if f.intact() {
 			if err := replay(t, f); err != nil {
@@ -166,8 +166,8 @@ func (l *memLog) tear(keepBytes int, reordered bool) {
 	l.sync() // all bytes that survived the crash are durable
 }
 
-// rot flips a bit in the checkpoint or in the log. In the log it chooses only among the frames that were already synced
-// when the last synced frame was written. Recovery could not tell damage in a newer frame from a torn write. pick(n)
+// rot flips a bit in the checkpoint or in the log. In the log it chooses only among the frames that the last synced
+// frame records as durable. If it damaged a newer frame, recovery would mistake the damage for a torn write. pick(n)
 // chooses a number below n.
 func (l *memLog) rot(pick func(n int) int) bool {
 	durableBytes := 0

@@ -20,11 +20,12 @@ type Options struct {
 	// CacheBytes is the size of the cache of uncompressed blocks. A larger cache saves reads and takes memory. Default 64
 	// MiB.
 	CacheBytes int64
-	// MemTableBytes is the size of one memtable, of which there are at most 4. With a larger one, more Raft log entries
-	// are truncated before they have to be flushed, but memory use and recovery time grow. Default 16 MiB.
+	// MemTableBytes is the size of one memtable, of which there are at most 4. With a larger memtable, more Raft log
+	// entries are deleted while they are still in memory, and so are never flushed. But memory use and recovery time
+	// grow. Default 16 MiB.
 	MemTableBytes uint64
 	// WALBytesPerSync is the number of bytes of the write-ahead log after which Pebble starts a sync in the background.
-	// That makes the latency of the next real sync more even. Default 512 KiB.
+	// A sync that a commit waits for then has less to write, so its latency varies less. Default 512 KiB.
 	WALBytesPerSync int
 	// MaxOpenFiles bounds open table files. Default 1000.
 	MaxOpenFiles int
@@ -85,7 +86,7 @@ func (o Options) withDefaults() Options {
 // for those of a TableWriter.
 func tableOptions(fs FS) *pebble.Options {
 	o := &pebble.Options{
-		FS:                      fs, // never nil: Pebble would start a goroutine to watch the default one
+		FS:                      fs, // with nil, Pebble would start a goroutine to monitor the disk
 		Comparer:                newComparer(),
 		FormatMajorVersion:      pebble.FormatNewest,
 		BlockPropertyCollectors: []func() pebble.BlockPropertyCollector{newTimeCollector},
@@ -93,24 +94,25 @@ func tableOptions(fs FS) *pebble.Options {
 	for i := range o.Levels {
 		o.Levels[i].BlockSize = 32 << 10
 		o.Levels[i].IndexBlockSize = 256 << 10
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // of prefixes, about 1 % false positives
+		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // bits per key prefix: 1 % false positives
 	}
 	return o
 }
 
-// pebbleOptions returns the options of a store. Pebble stops all writes at L0StopWritesThreshold, so that threshold is
-// set too high to be reached in practice. Level 0 then absorbs bursts of writes.
+// pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p := tableOptions(&fence{FS: e.opts.FS, fail: &e.fail, ballast: e.ballast, closing: e.closing})
 	p.CacheSize = e.opts.CacheBytes
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax
 	// A compaction out of level 0 rewrites most of the next level, so wait until three memtables have been flushed.
-	// Each adds a sublevel, and Pebble compares twice the number of sublevels with this threshold.
+	// Each flush adds a sublevel to level 0, and Pebble counts each sublevel as 2, hence 6.
 	p.L0CompactionThreshold = 6
 	// Disable read-triggered compactions. The store reads keys before it writes them, so a write load would keep
 	// triggering such compactions.
 	p.Experimental.ReadSamplingMultiplier = -1
+	// Pebble stops all writes when level 0 reaches this threshold. The value is too high to be reached in practice, so
+	// that level 0 absorbs bursts of writes.
 	p.L0StopWritesThreshold = 1000
 	p.LBaseMaxBytes = 64 << 20
 	p.TargetFileSizes[0] = 4 << 20
@@ -150,7 +152,7 @@ func (l *pebbleLogger) Errorf(format string, args ...any) {
 
 func (l *pebbleLogger) Fatalf(format string, args ...any) {
 	for _, a := range args {
-		if err, ok := a.(error); ok { // wraps err, so that errors.Is finds it
+		if err, ok := a.(error); ok { // wrap err, so that errors.Is finds it
 			text, _, _ := strings.Cut(format, "%")
 			l.fail.set(fmt.Errorf("%s%w", text, err))
 			return

@@ -21,8 +21,8 @@ const (
 	// retryPause is the delay before Pebble retries a flush or compaction after the engine has failed. Without it
 	// Pebble would spin.
 	retryPause = 100 * time.Millisecond
-	// closeGrace bounds the time for which Close waits for calls in progress on a failed engine. It checks for them every
-	// closePoll.
+	// closeGrace is how long Close waits for calls in progress on a failed engine. Meanwhile Close checks every
+	// closePoll whether the calls have ended.
 	closeGrace = time.Second
 	closePoll  = 5 * time.Millisecond
 )
@@ -112,7 +112,7 @@ func (e *pebbleEngine) open() (err error) {
 
 // rotateFirstWAL replaces the write-ahead log of a new store. Pebble writes the first log of a directory in its oldest
 // format. That format does not record how much of the log was synced, so damage in the middle would be mistaken for a
-// write torn by a crash.
+// write torn by a crash. A flush makes Pebble start a new log, in the current format.
 func (e *pebbleEngine) rotateFirstWAL() error { return e.db.Flush() }
 
 // openDB opens Pebble. Pebble panics on some corrupt files; openDB returns ErrCorrupt instead.
@@ -125,6 +125,7 @@ func openDB(dir string, p *pebble.Options) (db *pebble.DB, err error) {
 	return pebble.Open(dir, p)
 }
 
+// closeDB closes Pebble, and converts a panic to an error.
 func closeDB(db *pebble.DB) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -151,7 +152,7 @@ func (e *pebbleEngine) enter() error {
 func (e *pebbleEngine) leave() { e.closeMu.RUnlock() }
 
 // enterRead is like enter, but also takes swapMu for reading. leaveRead releases both. On a failed engine it does not
-// wait for an ingest, which may never end.
+// wait for an ingest to release swapMu, because the ingest may never end.
 func (e *pebbleEngine) enterRead() error {
 	if err := e.enter(); err != nil {
 		return err
@@ -192,8 +193,9 @@ func (e *pebbleEngine) result(err error) error {
 	return classify(err)
 }
 
-// backgroundError handles the error of a flush or compaction. Pebble calls it with its lock held, and then retries at
-// once, without limit.
+// backgroundError handles the error of a flush or compaction. Pebble calls it with Pebble's central lock held. When it
+// returns, Pebble retries the operation at once, any number of times. So after a fatal error backgroundError pauses for
+// retryPause.
 func (e *pebbleEngine) backgroundError(err error) {
 	if errors.Is(err, pebble.ErrCancelledCompaction) { // an excise cancelled it; Pebble retries
 		return
@@ -226,12 +228,12 @@ func (e *pebbleEngine) Commit(b *storage.Batch, sync bool) error {
 	return e.result(e.runDetached(func() error { return e.apply(pb, true) }))
 }
 
-// runDetached runs f, a Pebble call that waits for the disk, on a new goroutine. It returns when f ends or the engine
-// fails: after a failure Pebble may wait for ever for a flush that cannot succeed, and the caller must get its error
-// nevertheless. Since f may outlive the call, it must not use memory that the caller may reuse.
+// runDetached runs f, a Pebble call that waits for the disk, on a new goroutine. runDetached returns when f ends or the
+// engine fails. After a failure, f may wait for ever for a flush that cannot succeed, and the caller must still get an
+// error. Since f may outlive the call, f must not use memory that the caller may reuse.
 //
-// A commit without a sync does not use runDetached, because a goroutine for each would cost too much. Such a commit
-// waits for the disk only when all memtables are full.
+// A commit without a sync does not use runDetached, because a goroutine for each such commit would cost too much. Such
+// a commit waits for the disk only when all memtables are full.
 func (e *pebbleEngine) runDetached(f func() error) error {
 	done := make(chan error, 1)
 	e.detachedCalls.Add(1)
@@ -273,6 +275,8 @@ func (e *pebbleEngine) encode(b *storage.Batch) (*pebble.Batch, error) {
 	return pb, nil
 }
 
+// apply commits pb. If the engine fails meanwhile, apply may return nil; the caller reports the failure (see
+// pebbleEngine.result).
 func (e *pebbleEngine) apply(pb *pebble.Batch, sync bool) error {
 	o := pebble.NoSync
 	if sync {
@@ -285,7 +289,7 @@ func (e *pebbleEngine) apply(pb *pebble.Batch, sync bool) error {
 		return nil
 	}
 	if err := e.db.Apply(pb, o); err != nil || e.fail.get() != nil {
-		return err // Pebble may still hold pb
+		return err // do not close pb: Pebble may still use it
 	}
 	return pb.Close()
 }
@@ -351,8 +355,8 @@ func (e *pebbleEngine) Metrics() Metrics {
 	return m
 }
 
-// Close implements Engine. On a failed engine it returns the failure. If a call is also stuck inside Pebble, Close
-// gives up: Pebble stays open, and the directory stays locked until the process ends.
+// Close implements Engine. On a failed engine it returns the failure. If the engine has failed and a call is stuck
+// inside Pebble, Close gives up: Pebble stays open, and the directory stays locked until the process ends.
 func (e *pebbleEngine) Close() error {
 	if e.closed.Swap(true) {
 		return ErrClosed

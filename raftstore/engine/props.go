@@ -21,9 +21,10 @@ func newTimeCollector() pebble.BlockPropertyCollector {
 	return sstable.NewBlockIntervalCollector(timeProperty, timeMapper{}, nil)
 }
 
-// timeMapper gives each key its interval for timeProperty. A version gets its timestamp. A key without a suffix gets
-// the interval of all timestamps, so that its block is never skipped. Tombstones are treated like other entries,
-// because a tombstone must be skipped if and only if the version that it hides is skipped (I6).
+// timeMapper gives each key its interval for timeProperty. A key with a suffix gets the interval that holds only its
+// timestamp. A key without a suffix gets the interval of all timestamps, so that its block is never skipped. Tombstones
+// are treated like other entries, because a tombstone must be skipped if and only if the version that it hides is
+// skipped (I6).
 type timeMapper struct{}
 
 func (timeMapper) MapPointKey(key pebble.InternalKey, _ []byte) (sstable.BlockInterval, error) {
@@ -36,7 +37,7 @@ func (timeMapper) MapPointKey(key pebble.InternalKey, _ []byte) (sstable.BlockIn
 }
 
 func (timeMapper) MapRangeKeys(sstable.Span) (sstable.BlockInterval, error) {
-	return sstable.BlockInterval{Lower: 0, Upper: math.MaxUint64}, nil // there are no range keys
+	return sstable.BlockInterval{Lower: 0, Upper: math.MaxUint64}, nil // unused: no range keys exist
 }
 
 // clampTime limits ts, so that ts+1, the exclusive upper bound of an interval, does not overflow.

@@ -25,16 +25,16 @@ func NewSmallFS(fs FS, total uint64) *SmallFS {
 	return &SmallFS{FS: fs, total: total, reserved: map[string]uint64{}}
 }
 
-// Fill simulates another program that fills the disk until only the given number of bytes is free. It replaces the
-// effect of earlier calls.
-func (s *SmallFS) Fill(free uint64) error {
+// Fill simulates another program that fills the disk until only freeBytes are left. It replaces the effect of earlier
+// calls.
+func (s *SmallFS) Fill(freeBytes uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.filled = 0
 	if err := s.measureLocked(); err != nil {
 		return err
 	}
-	s.filled = s.total - min(s.total, s.used+free)
+	s.filled = s.total - min(s.total, s.used+freeBytes)
 	return nil
 }
 
@@ -55,7 +55,7 @@ func (s *SmallFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{TotalBytes: s.total, UsedBytes: used, AvailBytes: s.total - used}, err
 }
 
-// measureLocked adds up the sizes of all files.
+// measureLocked sets s.used to the total size of all files.
 func (s *SmallFS) measureLocked() (err error) {
 	s.used, err = s.sizeLocked("/")
 	return err
@@ -84,7 +84,8 @@ func (s *SmallFS) sizeLocked(path string) (uint64, error) {
 	return sum, nil
 }
 
-// take reserves space for a write, or returns ENOSPC.
+// take accounts for a write of the given size, or returns ENOSPC. s.used may be too high, because removals do not lower
+// it. So take measures the files again before it fails.
 func (s *SmallFS) take(bytes int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,6 +139,7 @@ func (s *SmallFS) Rename(oldname, newname string) error {
 	return s.FS.Rename(oldname, newname)
 }
 
+// reserve sets the preallocated size of a file.
 func (s *SmallFS) reserve(path string, bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,6 +149,7 @@ func (s *SmallFS) reserve(path string, bytes uint64) {
 	}
 }
 
+// unreserve forgets the preallocated size of a file, and returns that size.
 func (s *SmallFS) unreserve(path string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +163,7 @@ type smallFile struct {
 	File
 	fs       *SmallFS
 	path     string
-	written  uint64
+	written  uint64 // bytes written so far
 	reserved uint64 // the size reserved by Preallocate: writes up to it need no more space
 }
 

@@ -17,8 +17,8 @@ import (
 type TableWriter struct {
 	w    *sstable.Writer
 	out  *tableOutput
-	err  error
-	done bool
+	err  error // the first error of Set
+	done bool  // Finish or Abort was called
 }
 
 // NewTableWriter returns a TableWriter that writes to w. If w has a method Sync() error, Finish calls it, because a
@@ -40,7 +40,7 @@ func (t *TableWriter) Set(key, value []byte) error {
 		t.err = validateKey(key)
 	}
 	if t.err == nil && t.w.Raw().ComparePrev(key) <= 0 {
-		t.err = fmt.Errorf("table: key is not greater than the one before")
+		t.err = errors.New("table: key is not greater than the previous key")
 	}
 	if t.err == nil {
 		t.err = classify(t.w.Set(key, value))
@@ -67,7 +67,7 @@ func (t *TableWriter) Finish() (int64, error) {
 	return t.out.size, nil
 }
 
-// Abort frees the writer and leaves an incomplete table. After Finish or Abort it does nothing.
+// Abort frees the writer; the output is then not a valid table. After Finish or Abort it does nothing.
 func (t *TableWriter) Abort() {
 	if t.done {
 		return
