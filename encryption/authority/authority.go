@@ -52,8 +52,8 @@ type Member struct {
 	Cluster [16]byte
 	Node    proto.NodeID
 	Store   proto.StoreID
-	// CertificateNumber is the sequence number of the node's member certificate, from 1. A certificate with a higher
-	// number makes the earlier ones invalid.
+	// CertificateNumber is the sequence number of the node's member certificate, from 1. Once the node has a
+	// certificate with a higher number, the other nodes refuse its earlier certificates.
 	CertificateNumber uint64
 }
 
@@ -61,6 +61,7 @@ func (m Member) String() string {
 	return fmt.Sprintf("node %d (store %d) of cluster %x", m.Node, m.Store, m.Cluster)
 }
 
+// url encodes m as the URI in a member certificate. The part "issue" holds CertificateNumber.
 func (m Member) url() *url.URL {
 	return &url.URL{Scheme: memberScheme, Host: hex.EncodeToString(m.Cluster[:]),
 		Path: fmt.Sprintf("/node/%d/store/%d/issue/%d", m.Node, m.Store, m.CertificateNumber)}
@@ -91,7 +92,7 @@ func New() (*Authority, error) {
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("read the authority's certificate back: %w", err)
+		return nil, fmt.Errorf("parse the authority's new certificate: %w", err)
 	}
 	return &Authority{key: key, cert: cert}, nil
 }
@@ -103,8 +104,9 @@ func authorityTemplate() *x509.Certificate {
 	return t
 }
 
-// Endorse signs an intermediate certificate for another authority's key. If a server includes that certificate in its
-// chain, clients that trust this authority also accept server certificates that the other authority has signed.
+// Endorse signs an intermediate certificate for another authority's key. Clients that trust only this authority then
+// also accept a server certificate signed by the other authority, provided that the server includes the intermediate
+// certificate in its chain.
 func (a *Authority) Endorse(other *Authority) (der []byte, err error) {
 	t := authorityTemplate()
 	t.MaxPathLenZero = true
@@ -159,7 +161,7 @@ func (a *Authority) SignMember(publicKey []byte, m Member) (der []byte, err erro
 }
 
 // SignServer signs a certificate for a node's client port. It covers the given host names and IP addresses, and expires
-// at now+ServerLifetime. The caller passes the cluster's time. The validity starts in 1970, so that clients accept it
+// at now+ServerLifetime. now is the cluster's time. The validity starts in 1970, so that clients accept the certificate
 // even if the cluster's time is ahead of their clocks.
 func (a *Authority) SignServer(
 	publicKey []byte, names []string, now time.Time,
@@ -192,9 +194,9 @@ func (a *Authority) sign(t *x509.Certificate, publicKey []byte) ([]byte, error) 
 	return der, nil
 }
 
-// MemberOf returns the member that a certificate names, after checking that root signed it. MemberOf does not check the
-// validity period. The error wraps ErrNotMember if another authority signed the certificate, or if it is not a member
-// certificate.
+// MemberOf returns the member that a certificate names, after checking that the certificate was signed by root, the
+// authority's certificate. MemberOf does not check the validity period. The error wraps ErrNotMember if another
+// authority signed the certificate, or if it is not a member certificate.
 func MemberOf(certificate, root *x509.Certificate) (Member, error) {
 	if err := certificate.CheckSignatureFrom(root); err != nil {
 		return Member{}, fmt.Errorf("%w: it was signed by another authority: %w", ErrNotMember, err)
