@@ -18,7 +18,8 @@ const (
 )
 
 // Codec holds the resources that the domains of a process share: zstd encoders and decoders, one per CPU, and buffers.
-// Each value is compressed on its own, so no tenant's bytes influence another tenant's. Safe for concurrent use.
+// Each value is compressed on its own, so its compressed size reveals nothing about other values. Safe for concurrent
+// use.
 type Codec struct {
 	encoder *zstd.Encoder
 	decoder *zstd.Decoder
@@ -52,7 +53,7 @@ func NewCodec() (*Codec, error) {
 
 func (c *Codec) get() *scratch { return c.scratch.Get().(*scratch) }
 
-// put returns s to the pool. It clears plaintext and drops large buffers.
+// put returns s to the pool. It first zeroes the plaintext in s, and drops that buffer if it is large.
 func (c *Codec) put(s *scratch) {
 	clear(s.compressed)
 	if cap(s.compressed) > 128<<10 {
@@ -62,9 +63,9 @@ func (c *Codec) put(s *scratch) {
 	c.scratch.Put(s)
 }
 
-// compress returns plaintext compressed, in a buffer of s. The second result reports whether to use the compressed
-// form, which must be at least a sixteenth shorter.
-func (c *Codec) compress(s *scratch, plaintext []byte) ([]byte, bool) {
+// compress compresses plaintext into a buffer of s. If ok is false, the caller must use plaintext instead: its size is
+// outside the limits for compression, or compression saves less than a sixteenth.
+func (c *Codec) compress(s *scratch, plaintext []byte) (compressed []byte, ok bool) {
 	if len(plaintext) < compressBytesMin || len(plaintext) > MaxInflated {
 		return nil, false
 	}

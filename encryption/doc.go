@@ -3,25 +3,25 @@
 // with another key.
 //
 // The keys form a hierarchy: a root key wraps key-encryption keys (KEK), a KEK wraps data encryption keys (DEK), and
-// subkeys derived from a DEK encrypt the values. Each tenant has its own set of keys, called its domain. The cluster's
-// own records belong to tenant 0, whose domain is called the system domain.
+// subkeys derived from a DEK encrypt the values. In error messages, "data key" means DEK. Each tenant has its own set
+// of keys, called its domain. The cluster's own records belong to tenant 0, whose domain is called the system domain.
 //
-// Package txn/mvcc seals every value here before it is proposed, and there is no way to store a value unsealed.
-// Database keys, stream names, timestamps and sizes are not encrypted. Two attacks are not detected: putting back an
-// older record of a database key, together with that record's expiry and start timestamp; and replacing a whole store
-// with an older copy.
+// Package txn/mvcc seals every value before the value is proposed to Raft, and there is no way to store a value
+// unsealed. Database keys, stream names, timestamps and sizes are not encrypted. Two rollback attacks are not detected.
+// An attacker can put back an older value of a database key, together with that value's metadata (Meta). An attacker
+// can also replace a whole store with an older copy.
 //
 // The life of one value:
 //
-//  1. Keyring.Domain returns the tenant's Domain: from its cache, or by loading the tenant's wrapped keys and calling
-//     Unlock, which asks the KeyService to unwrap the KEK and unwraps the DEKs with the KEK.
+//  1. Keyring.Domain returns the tenant's Domain from its cache. On a miss, it loads the tenant's wrapped keys and
+//     calls Unlock. Unlock asks the KeyService, which holds the root keys, to unwrap the KEK. Then Unlock unwraps the
+//     DEKs with the KEK.
 //  2. On the range's leader, Domain.Seal compresses the value if that saves space, and encrypts it with AES-256-GCM
-//     under the current subkey and a random nonce. The subkey is derived from the DEK with HKDF and a random salt,
-//     called the prefix. The associated data (see below) are authenticated but not encrypted. They bind the value to
-//     its domain, database key, expiry and start timestamp. The start timestamp is that of the transaction that wrote
-//     the value.
+//     under the current subkey and a random nonce. The subkey is derived from the DEK with HKDF and a random salt. The
+//     associated data (AAD, see below) are authenticated but not encrypted. They bind the value to its domain, its
+//     database key, its expiry, and the start timestamp of the transaction that wrote it.
 //  3. The envelope is proposed, stored, copied and backed up.
-//  4. On the replica that serves a read, Domain.Open takes the DEK id and the prefix from the header, and derives the
+//  4. On the replica that serves a read, Domain.Open takes the DEK id and the salt from the header, and derives the
 //     subkey or finds it in the cache. Then it authenticates, decrypts and decompresses the value.
 //
 // An envelope of version 1 is 48 bytes longer than the (compressed) value in it. Offset, length and content of its
@@ -32,10 +32,10 @@
 //	 2   1  flags: 0x01 compressed with zstd; 0x08 the start timestamp is authenticated (always set)
 //	 3   1  schema of the associated data: 1
 //	 4   4  id of the DEK, big endian, never 0
-//	 8  12  prefix: the salt of the subkey
+//	 8  12  salt of the subkey
 //	20  12  nonce
 //	32   n  ciphertext
-//	   16  tag
+//	   16  authentication tag, after the ciphertext
 //
 // The associated data are these fields, each preceded by its length in 4 bytes: "VIPKVENC1", domain id (8 bytes),
 // database key, start timestamp (8 bytes), expiry (8 bytes), and the header (bytes 0 to 19 of the envelope).
@@ -45,20 +45,22 @@
 //     input as plaintext.
 //   - I2. Open returns bytes only after the tag has been verified. Otherwise it returns an *IntegrityError.
 //   - I3. A subkey seals at most Options.SealsPerSubkey values, for at most Options.SubkeyAge. Each new subkey gets a
-//     random prefix, so no two processes seal with the same subkey.
+//     random salt, so no two processes seal with the same subkey.
 //   - I4. Two tenants never share a DEK or a KEK. A wrapped DEK or KEK is bound to its domain and its id, and cannot be
 //     unwrapped with another domain or id.
 //   - I5. Open decompresses a value to at most MaxInflated bytes.
 //   - I6. No lock is held while calling KeyringConfig.Load or the key service.
 //   - I7. If the key service refuses to unwrap a tenant's KEK, the tenant's cached keys are dropped at once. If the
-//     service is unreachable, they are dropped after KeyringConfig.HardTTL. Only that tenant's requests fail.
+//     service is unreachable, they are dropped after KeyringConfig.HardTTL. Requests of tenants whose keys are still
+//     cached are not affected.
 //
 // The keyfile is a file on each node that holds the root keys by id. The cluster records which root key is active. The
-// active root key wraps new KEKs, and a DEK derived from it seals new values of the system domain. The other root keys
-// are needed only to read the KEKs and values that were encrypted while they were active.
+// active root key wraps new KEKs, and the system domain seals new values with a DEK that is derived from the active
+// root key. The other root keys are needed only to read the KEKs and values that were encrypted while they were active.
 //
-// To replace a root key, first add a new key to every node's keyfile (AddRootKey). Then make the new key active, which
-// re-encrypts the KEKs (Rewrap) and the values of the system domain. Finally remove the old key (RemoveRootKey).
+// To replace a root key, first add a new key to every node's keyfile (AddRootKey). Then make the new key active, so
+// that the cluster wraps the KEKs again (Rewrap) and seals the values of the system domain again. Finally remove the
+// old key (RemoveRootKey).
 //
 // Goroutines and locks. A Domain has one mutex, for its cache of subkeys. Keyring.mu guards the cache of domains. Each
 // load of a tenant's keys runs in its own goroutine, which ends within KeyringConfig.LoadTimeout. Keyring.Run refreshes

@@ -45,6 +45,7 @@ type Options struct {
 	CachedSubkeys int
 }
 
+// maxSeals is the default and the maximum of Options.SealsPerSubkey.
 const maxSeals = 1 << 28
 
 func (o Options) withDefaults() (Options, error) {
@@ -77,7 +78,7 @@ type Domain struct {
 	opts Options
 
 	active  atomic.Uint32          // id of the DEK that seals; changed under mu
-	sealing atomic.Pointer[subkey] // the subkey that seals; nil before the first Seal and after Close
+	sealing atomic.Pointer[subkey] // the subkey that seals; nil until Seal derives one
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -100,13 +101,13 @@ func (s *secrets) wipe() {
 
 // subkeyID holds the fields of an envelope's header from which its subkey is derived.
 type subkeyID struct {
-	suite  byte
-	dek    uint32
-	prefix [prefixLength]byte
+	suite byte
+	dek   uint32
+	salt  [saltLength]byte
 }
 
-// subkey is a key that is derived from a DEK and encrypts values. If it was derived only to open existing envelopes,
-// header, sealingSince and seals are zero.
+// subkey is a key that is derived from a DEK and encrypts values. The fields header, sealingSince and seals are used
+// for sealing; they are zero in a subkey that was derived only to open envelopes.
 type subkey struct {
 	id           subkeyID
 	aead         cipher.AEAD
@@ -160,13 +161,13 @@ func (s *secrets) add(dek DEK) error {
 	return nil
 }
 
-// ID returns the id that the domain's envelopes are bound to.
+// ID returns the domain's id, which is part of the associated data of each envelope.
 func (d *Domain) ID() uint64 { return d.id }
 
-// ActiveDEK returns the id of the data key that seals new values.
+// ActiveDEK returns the id of the DEK that seals new values.
 func (d *Domain) ActiveDEK() uint32 { return d.active.Load() }
 
-// activate selects the data key that seals new values from now on.
+// activate selects the DEK that seals new values from now on.
 func (d *Domain) activate(dek uint32) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -182,7 +183,7 @@ func (d *Domain) activate(dek uint32) error {
 	return nil
 }
 
-// Close clears the keys. Later calls of Seal and Open fail with ErrClosed; concurrent ones may still succeed.
+// Close zeroes the keys. Later calls of Seal and Open fail with ErrClosed; concurrent ones may still succeed.
 func (d *Domain) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -192,8 +193,8 @@ func (d *Domain) Close() {
 	d.sealing.Store(nil)
 }
 
-// sealingKey returns the subkey for one call of Seal, and counts the call. It first replaces the subkey if the subkey
-// is too old or has sealed too many values (I3).
+// sealingKey returns the subkey for one call of Seal, and counts the call against the subkey's limit. If the current
+// subkey is too old or has reached that limit, sealingKey first replaces it (I3).
 func (d *Domain) sealingKey() (*subkey, error) {
 	now := d.opts.Now()
 	for {
@@ -219,13 +220,13 @@ func (d *Domain) rotateSubkey(old *subkey, now time.Time) error {
 		return nil
 	}
 	id := subkeyID{suite: sealSuite, dek: d.active.Load()}
-	rand.Read(id.prefix[:])
+	rand.Read(id.salt[:])
 	k, err := d.deriveLocked(id)
 	if err != nil {
 		return err
 	}
 	k.sealingSince = now
-	h := header{suite: id.suite, flags: flagStartTS, dek: id.dek, prefix: id.prefix}
+	h := header{suite: id.suite, flags: flagStartTS, dek: id.dek, salt: id.salt}
 	h.encode(&k.header)
 	d.cacheLocked(k)
 	d.sealing.Store(k)
@@ -272,7 +273,7 @@ func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
 	info := append([]byte(subkeyInfo), id.suite)
 	info = binary.BigEndian.AppendUint64(info, d.id)
 	info = binary.BigEndian.AppendUint32(info, id.dek)
-	aead, err := deriveAEAD(d.mu.keys.keys[id.dek][:], id.prefix[:], string(info))
+	aead, err := deriveAEAD(d.mu.keys.keys[id.dek][:], id.salt[:], string(info))
 	if err != nil {
 		return nil, fmt.Errorf("derive subkey of data key %d: %w", id.dek, err)
 	}

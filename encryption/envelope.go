@@ -16,7 +16,7 @@ const (
 	flagsOffset  = 2
 	aadSchema    = 1
 	headerLength = 20 // without the nonce
-	prefixLength = 12
+	saltLength   = 12
 	nonceLength  = 12
 	tagLength    = 16
 )
@@ -24,23 +24,24 @@ const (
 // Overhead is the number of bytes that an envelope adds to the (compressed) value in it.
 const Overhead = headerLength + nonceLength + tagLength
 
+// aadLabel is the first field of the associated data of an envelope.
 const aadLabel = "VIPKVENC1"
 
-// Meta identifies a value. It must be the same for Seal and Open.
+// Meta holds a value's database key, expiry and start timestamp. Open must get the same Meta as Seal.
 type Meta = storage.Meta
 
 // header is bytes 0 to 19 of an envelope, parsed.
 type header struct {
-	suite  byte
-	flags  byte
-	dek    uint32
-	prefix [prefixLength]byte
+	suite byte
+	flags byte
+	dek   uint32
+	salt  [saltLength]byte
 }
 
 func (h *header) encode(b *[headerLength]byte) {
 	b[0], b[1], b[flagsOffset], b[3] = envelopeV1, h.suite, h.flags, aadSchema
 	binary.BigEndian.PutUint32(b[4:], h.dek)
-	copy(b[8:], h.prefix[:])
+	copy(b[8:], h.salt[:])
 }
 
 // parseHeader parses and validates the header of an envelope (I1). reason says why the header is invalid, and is empty
@@ -65,7 +66,7 @@ func parseHeader(envelope []byte) (h header, reason string) {
 	if h.dek = binary.BigEndian.Uint32(envelope[4:]); h.dek == 0 {
 		return h, "the data key id is 0"
 	}
-	copy(h.prefix[:], envelope[8:headerLength])
+	copy(h.salt[:], envelope[8:headerLength])
 	return h, ""
 }
 
@@ -85,8 +86,8 @@ func appendField[T ~string | ~[]byte](dst []byte, field T) []byte {
 	return append(dst, field...)
 }
 
-// Seal appends the envelope of plaintext to dst and returns the result. The memory behind dst must not overlap
-// plaintext or m.Key. Seal fails only when the domain is closed.
+// Seal appends the envelope of plaintext to dst and returns the result. The capacity of dst must not overlap plaintext
+// or m.Key. Seal fails only when the domain is closed.
 func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
 	key, err := d.sealingKey()
 	if err != nil {
@@ -105,7 +106,7 @@ func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
 	return key.aead.Seal(dst, nil, plaintext, s.aad), nil
 }
 
-// Open appends the value in the envelope to dst and returns the result. The memory behind dst must not overlap the
+// Open appends the value in the envelope to dst and returns the result. The capacity of dst must not overlap the
 // envelope or m.Key. Open returns an *IntegrityError if the envelope was modified, or was sealed for another domain or
 // with another Meta.
 func (d *Domain) Open(dst []byte, m Meta, envelope []byte) ([]byte, error) {
@@ -113,7 +114,7 @@ func (d *Domain) Open(dst []byte, m Meta, envelope []byte) ([]byte, error) {
 	if reason != "" {
 		return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: reason}
 	}
-	key, err := d.openingKey(subkeyID{suite: h.suite, dek: h.dek, prefix: h.prefix})
+	key, err := d.openingKey(subkeyID{suite: h.suite, dek: h.dek, salt: h.salt})
 	if err != nil {
 		return nil, err
 	}

@@ -228,27 +228,27 @@ func TestSubkeyRotation(t *testing.T) {
 	})
 	m := Meta{Key: []byte("k")}
 	var envelopes [][]byte
-	perPrefix := make(map[string]int)
+	perSalt := make(map[string]int)
 	seal := func() string {
 		e := mustSeal(t, d, m, []byte{byte(len(envelopes))})
 		envelopes = append(envelopes, e)
-		perPrefix[string(e[8:20])]++
+		perSalt[string(e[8:20])]++
 		return string(e[8:20])
 	}
 	for range 95 {
 		seal()
 	}
-	if len(perPrefix) != 10 {
-		t.Fatalf("95 values under %d prefixes", len(perPrefix))
+	if len(perSalt) != 10 {
+		t.Fatalf("95 values under %d salts", len(perSalt))
 	}
 	last := seal()
 	now = now.Add(time.Minute)
 	if seal() == last {
-		t.Error("the prefix outlived its time")
+		t.Error("the salt outlived its time")
 	}
-	for prefix, n := range perPrefix {
+	for salt, n := range perSalt {
 		if n > 10 {
-			t.Errorf("%d values under prefix %x", n, prefix)
+			t.Errorf("%d values under salt %x", n, salt)
 		}
 	}
 	for i, e := range envelopes {
@@ -266,7 +266,7 @@ func TestConcurrentSeals(t *testing.T) {
 	const workers, each, limit = 8, 400, 64
 	d := newTestDomain(t, testDomain, Options{SealsPerSubkey: limit})
 	var mu sync.Mutex
-	perPrefix, nonces := make(map[string]int), make(map[string]bool)
+	perSalt, nonces := make(map[string]int), make(map[string]bool)
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
@@ -276,16 +276,16 @@ func TestConcurrentSeals(t *testing.T) {
 					t.Error(err)
 				}
 				mu.Lock()
-				perPrefix[string(e[8:20])]++
+				perSalt[string(e[8:20])]++
 				nonces[string(e[8:32])] = true
 				mu.Unlock()
 			}
 		})
 	}
 	wg.Wait()
-	for prefix, n := range perPrefix {
+	for salt, n := range perSalt {
 		if n > limit {
-			t.Errorf("%d values under prefix %x", n, prefix)
+			t.Errorf("%d values under salt %x", n, salt)
 		}
 	}
 	if !NullCipher && len(nonces) != workers*each {
@@ -340,7 +340,7 @@ func sealRaw(t *testing.T, d *Domain, m Meta, content []byte) []byte {
 		t.Fatal(err)
 	}
 	var b [headerLength]byte
-	h := header{suite: sealSuite, flags: flagStartTS | flagZstd, dek: key.id.dek, prefix: key.id.prefix}
+	h := header{suite: sealSuite, flags: flagStartTS | flagZstd, dek: key.id.dek, salt: key.id.salt}
 	h.encode(&b)
 	return key.aead.Seal(b[:], nil, content, appendAAD(nil, d.id, m, b[:]))
 }

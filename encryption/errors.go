@@ -9,7 +9,7 @@ import (
 )
 
 // ErrIntegrity matches every *IntegrityError.
-var ErrIntegrity = errors.New("the envelope does not authenticate")
+var ErrIntegrity = errors.New("the envelope failed authentication")
 
 // ErrClosed is returned by a closed Domain or Keyring. The returned error is also a *rpcerr.KeyUnavailableError.
 var ErrClosed = errors.New("the key domain is closed")
@@ -21,17 +21,17 @@ var (
 	ErrUnreachable = errors.New("the key service cannot be reached")
 	// ErrDenied: the service refuses to use the key. Cached keys are dropped.
 	ErrDenied = errors.New("the key service denies the use of the key")
-	// ErrBadBlob: none of the service's root keys can unwrap the given key.
-	ErrBadBlob = errors.New("the wrapped key does not open")
+	// ErrBadBlob: a wrapped key (a blob) cannot be unwrapped, for example because none of the service's root keys fits.
+	ErrBadBlob = errors.New("the wrapped key cannot be unwrapped")
 )
 
 // IntegrityError means that an envelope was changed, or was sealed for another domain or with another Meta. It matches
 // ErrIntegrity and *rpcerr.IntegrityError. Callers must report it and must not retry, unless UnknownDEK is true.
 type IntegrityError struct {
 	Domain uint64
-	DEK    uint32 // the id in the header; 0 without a valid header
-	// UnknownDEK means that the domain has no DEK with that id. Another node may have made it since the keys were
-	// loaded: call Keyring.Reload once, then try again.
+	DEK    uint32 // the DEK id in the header; 0 if the header is invalid
+	// UnknownDEK means that the domain has no DEK with that id. Another node may have created the DEK after this node
+	// loaded the keys. The caller should call Keyring.Reload once, and then try again.
 	UnknownDEK bool
 	Reason     string // constant text; never contains bytes of the value
 }
@@ -49,6 +49,8 @@ func closedError() error {
 	return fmt.Errorf("%w: %w", ErrClosed, keyUnavailable("it was unloaded; try again", false))
 }
 
+// keyUnavailable returns the error for clients. Its message is "the tenant's key is not available: " followed by
+// reason. revoked means that a retry does not help.
 func keyUnavailable(reason string, revoked bool) error {
 	return &rpcerr.KeyUnavailableError{
 		KeyUnavailable: &vipkvpb.KeyUnavailable{Reason: reason, Revoked: revoked},

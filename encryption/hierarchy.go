@@ -22,16 +22,17 @@ const (
 	stateActive      = "active"
 	stateDecryptOnly = "decrypt-only"
 
-	// systemDomainID cannot collide with the id of another domain, because those ids are at least 2^63.
+	// systemDomainID is the id of the system domain. It cannot collide with the id of another domain, because
+	// NewTenantKeys sets the top bit of all other ids.
 	systemDomainID = 1
 
 	kekWrapInfo = "vipkv/kek/wrap/v1" // the HKDF info string for wrapping a DEK with a KEK
 	checkLength = 8                   // bytes in the result of checkValue
 )
 
-// NewTenantKeys makes a tenant's keys: a random domain id, one KEK, and one DEK wrapped by the KEK. root is the id of
-// the service's root key that wraps the KEK; empty means the service's default. The caller must store the keys before
-// it seals any value.
+// NewTenantKeys makes a tenant's keys: a random domain id, one KEK, and one DEK wrapped by the KEK. root names the root
+// key of ks that wraps the KEK; empty means the default root key. The caller must store the keys before it seals any
+// value.
 func NewTenantKeys(
 	ctx context.Context, ks KeyService, root string, tenant proto.TenantID, now time.Time,
 ) (*internalpb.TenantKeys, error) {
@@ -59,8 +60,8 @@ func NewTenantKeys(
 	return tk, nil
 }
 
-// Rewrap returns a copy of tk in which all KEKs are wrapped by the given root key. If they already are, it returns tk
-// itself.
+// Rewrap returns a copy of tk in which all KEKs are wrapped by the given root key. If that root key already wraps all
+// KEKs, Rewrap returns tk itself.
 func Rewrap(
 	ctx context.Context, ks KeyService, root string, tk *internalpb.TenantKeys,
 ) (*internalpb.TenantKeys, error) {
@@ -87,7 +88,8 @@ func Rewrap(
 }
 
 // RotateDEK returns a copy of tk with a new DEK, which is the active one. From then on, the older DEKs are used only to
-// open existing values. Store the copy before using it: other nodes learn of the new DEK when they load the keys again.
+// open existing values. The caller must store the copy before it seals with the new DEK, because other nodes get the
+// DEK only by loading the stored keys.
 func RotateDEK(
 	ctx context.Context, ks KeyService, tk *internalpb.TenantKeys, now time.Time,
 ) (*internalpb.TenantKeys, error) {
@@ -115,16 +117,16 @@ func RotateDEK(
 	return out, nil
 }
 
-// newDEK generates an active DEK and wraps it with kek. wrapper is the stored form of kek.
+// newDEK generates an active DEK and wraps it with kek. storedKEK is the stored record of kek, and supplies its id.
 func newDEK(
-	domain uint64, id uint32, wrapper *internalpb.WrappedKek, kek []byte, now time.Time,
+	domain uint64, id uint32, storedKEK *internalpb.WrappedKek, kek []byte, now time.Time,
 ) (*internalpb.WrappedDek, error) {
 	key := make([]byte, KeyLength)
 	rand.Read(key)
 	defer clear(key)
 	dek := &internalpb.WrappedDek{
-		Id: id, Suite: suiteGCM, KekId: wrapper.Id, Check: checkValue(key), CreatedMs: now.UnixMilli(),
-		State: stateActive,
+		Id: id, Suite: suiteGCM, KekId: storedKEK.Id, Check: checkValue(key),
+		CreatedMs: now.UnixMilli(), State: stateActive,
 	}
 	wrapped, err := wrapKey(kek, kekWrapInfo, dekAAD(domain, dek), key)
 	if err != nil {
@@ -254,9 +256,9 @@ func checkValue(key []byte) []byte {
 	return mac.Sum(nil)[:checkLength]
 }
 
-// SystemDomain returns the domain of tenant 0. Each of its DEKs is derived from the root key with the same number: DEK
-// 2 from k2. So a cluster can start and read its own records without a key service. Until UseRootKey is called, the
-// domain seals with the DEK derived from the root key that Keyfile.Active returns.
+// SystemDomain returns the domain of tenant 0. Its DEKs are not stored, but derived from the root keys: DEK 1 from root
+// key k1, DEK 2 from k2, and so on. So a cluster needs only the keyfile to start and to read its own records. Until
+// UseRootKey is called, the domain seals with the DEK derived from the root key that Keyfile.Active returns.
 func SystemDomain(k *Keyfile, o Options) (*Domain, error) {
 	deks := make([]DEK, len(k.roots))
 	for i, root := range k.roots {

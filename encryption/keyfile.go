@@ -24,12 +24,13 @@ const keyfileVersion = 1
 // are derived from it. Immutable; safe for concurrent use.
 type Keyfile struct {
 	roots []rootKey // in the order of the file
-	// active is the id of the root key that a new cluster uses. From then on the cluster keeps its own record of the
+	// active is the id of the root key that a new cluster starts with. A running cluster keeps its own record of the
 	// active root key, which may differ from this field.
 	active string
 	pepper []byte // see Pepper; if nil, the pepper is derived from the first root key
 }
 
+// rootKey is a root key with its secret bytes.
 type rootKey struct {
 	id     string
 	number uint32 // 2 for the id k2
@@ -42,12 +43,14 @@ type RootKey struct {
 	Fingerprint string // 16 hexadecimal digits
 }
 
+// keyfileJSON is the format of the keyfile on disk.
 type keyfileJSON struct {
 	Version int              `json:"version"`
 	Keys    []keyfileKeyJSON `json:"keys"`
 	Active  string           `json:"active"`
-	// Pepper is the result of Keyfile.Pepper. It is absent at first, because it can be derived from the first root key.
-	// RemoveRootKey stores it here, so that it survives the removal of that key.
+	// Pepper is the key for hashing credentials (see Keyfile.Pepper). A new file omits it, because it is derived from
+	// the first root key. RemoveRootKey stores the pepper here, so that the pepper survives the removal of that root
+	// key.
 	Pepper []byte `json:"pepper,omitempty"`
 }
 
@@ -136,7 +139,8 @@ func RemoveRootKey(path, id string) error {
 	return err
 }
 
-// editKeyfile changes a keyfile and returns its new content. A crash leaves either the old file or the new one.
+// editKeyfile changes a keyfile and returns its new content. The function edit gets the old content twice: as a
+// keyfileJSON to modify, and as a Keyfile to read. A crash leaves either the old file or the new one.
 func editKeyfile(path string, edit func(*keyfileJSON, *Keyfile) error) (*Keyfile, error) {
 	fail := func(err error) (*Keyfile, error) {
 		return nil, fmt.Errorf("keyfile %s: %w", path, err)
@@ -275,9 +279,9 @@ func (k *Keyfile) root(id string) *rootKey {
 	return nil
 }
 
-// Pepper returns the key, KeyLength bytes long, with which the secrets of credentials are hashed before they are
-// stored. It stays the same when root keys are replaced, because a change would invalidate all credentials. It cannot
-// decrypt any stored value.
+// Pepper returns the key for hashing credentials, KeyLength bytes long. The cluster stores only a keyed hash of each
+// credential's secret. The pepper stays the same when root keys are replaced, because a change would invalidate all
+// credentials. The pepper cannot decrypt any stored value.
 func (k *Keyfile) Pepper() []byte {
 	if len(k.pepper) > 0 {
 		return bytes.Clone(k.pepper)
@@ -285,13 +289,14 @@ func (k *Keyfile) Pepper() []byte {
 	return k.derive(0, "vipkv/keyfile/api-key-pepper/v1")
 }
 
-// JoinSecrets returns the keys that sign join tokens, KeyLength bytes each. There is one per root key; the first is
-// derived from the root key that Active returns. A token is valid if any of them has signed it.
+// JoinSecrets returns the keys that sign join tokens, KeyLength bytes each. A new node presents such a token to join
+// the cluster. There is one key per root key; the first is derived from the root key that Active returns. A token is
+// valid if any of the keys has signed it.
 func (k *Keyfile) JoinSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/join-token/v1") }
 
 // PeerSecrets returns the secrets with which nodes prove to each other that they have the keyfile, KeyLength bytes
-// each. A node needs this proof besides its certificate. There is one secret per root key. One secret in common is
-// enough, so nodes still accept each other while a new root key is being distributed.
+// each. A node needs this proof besides its certificate. There is one secret per root key. Two nodes need only one
+// secret in common, so nodes still accept each other while a new root key is being distributed.
 func (k *Keyfile) PeerSecrets() [][]byte { return k.deriveAll("vipkv/keyfile/peer-secret/v1") }
 
 // deriveAll derives a secret from each root key. The secret derived from k.active comes first.
@@ -331,9 +336,9 @@ func (k *Keyfile) Has(fingerprint string) bool {
 	})
 }
 
-// derive derives a secret from k.roots[root]. The HKDF info string names the purpose of the secret.
-func (k *Keyfile) derive(root int, info string) []byte {
-	key, err := hkdf.Key(sha256.New, k.roots[root].key, nil, info, KeyLength)
+// derive derives a secret from k.roots[i]. The HKDF info string names the purpose of the secret.
+func (k *Keyfile) derive(i int, info string) []byte {
+	key, err := hkdf.Key(sha256.New, k.roots[i].key, nil, info, KeyLength)
 	if err != nil {
 		panic(fmt.Sprintf("invariant: HKDF-SHA256 failed to derive %d bytes: %v", KeyLength, err))
 	}

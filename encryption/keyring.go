@@ -37,15 +37,17 @@ type KeyringConfig struct {
 	Domain Options
 
 	// RefreshAge, SoftTTL and HardTTL are age limits for cached keys. Keys older than RefreshAge are reloaded in the
-	// background. Once they are older than SoftTTL, one caller waits for the reload, and falls back to the cached keys
-	// if the reload fails. Keys older than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
+	// background. Once they are older than SoftTTL, the next caller reloads them and waits for the result, while other
+	// callers still use the cached keys. If the reload fails, the waiting caller uses the cached keys too. Keys older
+	// than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
 	RefreshAge, SoftTTL, HardTTL time.Duration
-	// RetryDelay is the pause between a failed load and the next attempt. Meanwhile callers get the error. If usable
-	// keys are still cached, callers get those instead, and the pause is ten times as long. Default: 2 seconds.
+	// RetryDelay is the pause between a failed load and the next attempt. During the pause, callers get the error of
+	// the failed load. If usable keys are still cached, callers get the keys instead, and the pause is ten times as
+	// long. Default: 2 seconds.
 	RetryDelay time.Duration
 	// LoadTimeout bounds one load, including the unwrapping of the keys. Default: 5 seconds.
 	LoadTimeout time.Duration
-	// TenantsMax is how many tenants' keys are cached, up to about 30 KiB each. Default: 8,192.
+	// TenantsMax is the maximum number of tenants in the cache. Each takes up to about 30 KiB. Default: 8,192.
 	TenantsMax int
 	// RefreshQueue is how many background refreshes may wait. When the queue is full, the refresh is skipped, and the
 	// tenant's next request queues it again. Default: 256.
@@ -93,7 +95,7 @@ type Keyring struct {
 		closed      bool
 		entries     map[proto.TenantID]*keyringEntry
 		tick        uint64 // counts uses, to find the least recently used entry
-		forgetCount uint64 // counts calls of Forget; a load that overlaps one is not cached
+		forgetCount uint64 // counts calls of Forget; fetch caches no keys if this changes meanwhile
 	}
 }
 
@@ -102,7 +104,7 @@ type keyringEntry struct {
 	domain   *Domain                // nil if no load has succeeded or the keys were dropped
 	keys     *internalpb.TenantKeys // the wrapped keys from which the domain was made
 	loadedAt time.Time              // when the last successful load began
-	err      error                  // of the last load, nil if it succeeded
+	err      error                  // the error of the last load; nil if it succeeded
 	retryAt  time.Time              // no new load before this time
 	queued   bool                   // the tenant is queued in Keyring.refresh, or Run is loading it
 	lastUsed uint64                 // Keyring.mu.tick at the last use
@@ -133,8 +135,8 @@ func (k *Keyring) Run(ctx context.Context) error {
 	}
 }
 
-// Domain returns the tenant's domain. If the keys are missing or too old, it waits for at most LoadTimeout. Errors are
-// *rpcerr.KeyUnavailableError, *rpcerr.TenantStateError, or the context's error.
+// Domain returns the tenant's domain. If the keys are not cached or are too old, Domain loads them, which takes at most
+// KeyringConfig.LoadTimeout. Errors are *rpcerr.KeyUnavailableError, *rpcerr.TenantStateError, or the context's error.
 func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	if tenant == proto.SystemTenant {
 		return k.cfg.System, nil
@@ -151,7 +153,7 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 }
 
 // Reload loads the tenant's keys regardless of the age of the cached ones. Call it when another node may have made a
-// new DEK (IntegrityError.UnknownDEK). To limit the rate of loads, Reload just calls Domain in two cases: within
+// new DEK (IntegrityError.UnknownDEK). To limit the rate of loads, Reload behaves like Domain in two cases: within
 // KeyringConfig.RetryDelay of a successful load, and during the pause after a failed load.
 func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	now := k.cfg.Domain.Now()
@@ -194,7 +196,7 @@ func (k *Keyring) Close() {
 }
 
 // cached returns the tenant's cached domain, or the error of its last load. If mustLoad is true, the caller must load
-// the keys, and fall back to d if the load fails and d is not nil.
+// the keys. d is then either nil or an old domain that the caller may use if the load fails.
 func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad bool) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()
@@ -214,7 +216,8 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad 
 	}
 	switch backingOff := now.Before(e.retryAt); {
 	case e.domain == nil:
-		// If e.retryAt is in the future but e.err is nil, another caller has started a load. Wait for that load.
+		// Load the keys, except during the pause after a failed load. If e.retryAt is in the future but e.err is nil,
+		// no load has failed: another caller has started one (see the next case), and this caller joins it.
 		return nil, e.err, !backingOff || e.err == nil
 	case now.Sub(e.loadedAt) >= k.cfg.SoftTTL && !backingOff:
 		e.retryAt = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
@@ -323,13 +326,13 @@ func (k *Keyring) entryLocked(tenant proto.TenantID) *keyringEntry {
 
 // evictLocked evicts the least recently used of a sample of entries. Its domain is not closed: callers may be using it.
 func (k *Keyring) evictLocked() {
-	var oldest proto.TenantID
-	sample := 0
+	var oldest proto.TenantID // 0: none yet; tenant 0 is never in the cache
+	compared := 0
 	for t, e := range k.mu.entries {
 		if oldest == 0 || e.lastUsed < k.mu.entries[oldest].lastUsed {
 			oldest = t
 		}
-		if sample++; sample == evictionSample {
+		if compared++; compared == evictionSample {
 			break
 		}
 	}
@@ -344,8 +347,9 @@ func isRevoked(err error) bool {
 }
 
 // loadError converts an error of KeyringConfig.Load into the error for callers. Load reads the range that stores the
-// tenants' records, so err may be NotLeader or Throttled for that range. A client would take such an error to be about
-// its own range. To prevent this, loadError puts a KeyUnavailableError first in the error chain.
+// tenants' records, so err may be a NotLeaderError or ThrottledError of that range. A client would wrongly apply such
+// an error to the range of its own request. To prevent this, loadError puts a KeyUnavailableError first in the error
+// chain.
 func loadError(err error) error {
 	var state *rpcerr.TenantStateError
 	if errors.As(err, &state) {
@@ -360,7 +364,7 @@ func serviceError(err error) error {
 	case errors.Is(err, ErrDenied):
 		return fmt.Errorf("%w: %w", keyUnavailable("the key service denies its use", true), err)
 	case errors.Is(err, ErrBadBlob):
-		return fmt.Errorf("%w: %w", keyUnavailable("the stored key does not open", false), err)
+		return fmt.Errorf("%w: %w", keyUnavailable("it cannot be unwrapped", false), err)
 	default:
 		return fmt.Errorf("%w: %w", keyUnavailable("the key service cannot be reached", false), err)
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// KeyState says whether a key service would use a root key.
+// KeyState says whether a root key of a key service can be used.
 type KeyState int
 
 // The states of a root key.
@@ -20,19 +20,23 @@ const (
 )
 
 // KeyService wraps KEKs with root keys that never leave the service. Every error matches ErrUnreachable, ErrDenied or
-// ErrBadBlob, or is a context error. The parameter ref names a root key of the service; empty means the default. The
-// parameter ec is the encryption context: name-value pairs that are authenticated with the wrapped key. Unwrap succeeds
-// only with the same pairs that were passed to Wrap.
+// ErrBadBlob, or is a context error.
+//
+// The parameter ref names a root key of the service; empty means the default. A service may keep several versions of a
+// root key. In a Keyfile, each root key has only one version, which is named by the key's id.
+//
+// The parameter ec is the encryption context: name-value pairs that are authenticated with the wrapped key. Unwrap
+// succeeds only with the same pairs that were passed to Wrap.
 type KeyService interface {
-	// Name returns the value for WrappedKek.service, such as "keyfile".
+	// Name returns the name of the service, such as "keyfile". It is stored with each KEK that the service has wrapped.
 	Name() string
 	// Status returns the state of a root key and the version that Wrap would use.
 	Status(ctx context.Context, ref string) (KeyState, string, error)
-	// Wrap encrypts plain with the newest version of the root key, and returns that version.
+	// Wrap encrypts plain with the newest version of the root key. It returns the ciphertext and that version.
 	Wrap(
 		ctx context.Context, ref string, plain []byte, ec map[string]string,
 	) (blob []byte, version string, err error)
-	// Unwrap is the inverse of Wrap. It tries w.Version first.
+	// Unwrap is the inverse of Wrap. It tries the version w.Version first, and may then try others.
 	Unwrap(ctx context.Context, ref string, w Wrapped, ec map[string]string) ([]byte, error)
 }
 
@@ -101,7 +105,8 @@ func trueFirst(first bool) int {
 	return 1
 }
 
-// contextAAD encodes the encryption context: label, number of pairs, and the pairs sorted by name.
+// contextAAD encodes the encryption context as associated data: a fixed label, number of pairs, and the pairs sorted by
+// name.
 func contextAAD(ec map[string]string) []byte {
 	aad := appendField(nil, "VIPKVWRAP1")
 	aad = binary.BigEndian.AppendUint32(aad, uint32(len(ec)))
@@ -111,8 +116,8 @@ func contextAAD(ec map[string]string) []byte {
 	return aad
 }
 
-// wrapKey encrypts plain, which is a key, with a key derived from secret and info. The result is a 12-byte nonce, the
-// ciphertext and a 16-byte tag.
+// wrapKey encrypts the key plain. The wrapping key is derived from secret and info with HKDF. The result is a 12-byte
+// nonce, the ciphertext and a 16-byte tag.
 func wrapKey(secret []byte, info string, aad, plain []byte) ([]byte, error) {
 	aead, err := deriveAEAD(secret, nil, info)
 	if err != nil {
@@ -128,7 +133,7 @@ func unwrapKey(secret []byte, info string, aad, sealed []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(sealed) < aead.Overhead() {
-		return nil, errors.New("too short")
+		return nil, errors.New("the wrapped key is too short")
 	}
 	return aead.Open(nil, nil, sealed, aad)
 }

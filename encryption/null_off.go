@@ -12,6 +12,7 @@ import (
 // and none in a normal build.
 const NullCipher = false
 
+// sealSuite is the cipher suite of new envelopes.
 const sealSuite = suiteGCM
 
 // otherSuite returns the cipher of a suite other than AES-256-GCM. This build has none, so it always fails.

@@ -16,9 +16,10 @@ const NullCipher = true
 
 const (
 	suiteNull = 0x7F
-	sealSuite = suiteNull
+	sealSuite = suiteNull // the cipher suite of new envelopes
 )
 
+// otherSuite returns the cipher of a suite other than AES-256-GCM. This build has one: the null cipher.
 func otherSuite(suite byte) (cipher.AEAD, error) {
 	if suite != suiteNull {
 		return nil, errors.New("unknown suite")

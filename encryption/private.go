@@ -13,9 +13,9 @@ import (
 // privateBytesMax bounds the size of a file of secrets.
 const privateBytesMax = 64 << 10
 
-// ReadPrivate reads a file of secrets. It must be a regular file, not a symbolic link. Only its owner may have
+// ReadPrivate reads a file of secrets. The file must be a regular file, not a symbolic link. Only its owner may have
 // access, and the owner must be this process's user or root. If a condition is not met, the error says how to fix the
-// file. If the file is missing, the error is os.ErrNotExist.
+// file. If the file is missing, the error matches os.ErrNotExist.
 func ReadPrivate(path string) (content []byte, err error) {
 	// The checks use the open file, so no other file can take its place between a check and the read. O_NONBLOCK keeps
 	// the opening of a named pipe from blocking.
