@@ -2,5 +2,6 @@
 
 package fault
 
-// mutants lists the mutants of this build. A build with mutants replaces this file (package chaos/mutants).
+// mutants lists the mutants of this build. When package chaos/mutants builds a binary with mutants, it replaces this
+// file.
 func mutants() []string { return nil }

@@ -24,7 +24,7 @@ func Enable(name string) error {
 	return nil
 }
 
-// On reports whether a mutant is on. Only code from package chaos/mutants calls it.
+// On reports whether the named mutant is on. Only the code that package chaos/mutants patches in calls it.
 func On(name string) bool {
 	v, _ := enabled.Load().(string)
 	return v != "" && v == name

@@ -16,6 +16,12 @@ type ProbeRow struct {
 //     (package raftstore/support).
 //   - A tombstone records that a replica was removed from a store.
 //   - An intent is a transaction's provisional write, and a prewrite is the command that writes intents.
+//   - A coordinator runs a transaction over several ranges. It commits in one round of replication, or in two.
+//   - A range snapshot is Raft's state transfer: a copy of a range's data that is sent to a replica.
+//   - A closed timestamp is a leader's promise that no more writes will commit at or below that timestamp.
+//   - A latch is an in-memory lock on keys, held for the duration of one command.
+//   - A stream is an append-only sequence of records. Its head is the key that holds its state.
+//   - The oracle issues timestamps. An operator is a sequence of steps that moves a range.
 func Probes() []ProbeRow {
 	return []ProbeRow{
 		{"split-waits-for-right", "a split waits for log writes of its right-hand side"},
@@ -28,7 +34,7 @@ func Probes() []ProbeRow {
 		{"split-instead-of-snapshot", "a replica just created by a split refuses a range snapshot"},
 		{"snapshot-overlaps", "a range snapshot's span overlaps another range of the store"},
 		{"snapshot-ignored", "Raft ignores a range snapshot that was received"},
-		{"snapshot-into-data", "a range snapshot replaces a replica that has data"},
+		{"snapshot-into-data", "a range snapshot replaces the existing data of a replica"},
 		{"log-cut-under-follower", "a leader truncates entries that a follower still needs"},
 		{"log-suffix-replaced", "entries that were not committed are replaced by others"},
 		{"log-read-from-engine", "log entries miss the cache and are read from the engine"},
@@ -47,7 +53,7 @@ func Probes() []ProbeRow {
 		{"election-opened", "a leaderless range's designated follower campaigns before the others"},
 		{"vote-after-promise", "a vote request was held until the promise to the old leader ended"},
 		{"support-ran-out", "a store withdraws its support because heartbeats have stopped"},
-		{"support-given-up", "a store withdraws its support because its heartbeat answers are lost"},
+		{"support-given-up", "a store withdraws support because its replies to heartbeats are lost"},
 		{"unsupported-leader-ignored", "a follower ignores a leader that its store no longer supports"},
 		{"promise-released", "a former leader releases a follower from its promise"},
 		{"transfer-for-lease", "a leader retries a failed transfer, so that the range regains a lease"},
@@ -63,7 +69,7 @@ func Probes() []ProbeRow {
 		{"latch-abandoned", "a command gives up while it waits for a latch"},
 		{"request-recorded", "a retried write is answered with its recorded outcome"},
 		{"request-id-renewed", "a client replaces a request id that is too old or too new"},
-		{"request-id-kept", "a client keeps a refused id because its write may have been executed"},
+		{"request-id-kept", "a client keeps a refused request id: the write may have been executed"},
 		{"record-known", "an append finds that all its records are already in the stream"},
 		{"record-known-by-hash", "an append's duplicate record was truncated or is in another range"},
 		{"writes-in-a-chain", "writes to the same key share a log entry"},
@@ -74,15 +80,15 @@ func Probes() []ProbeRow {
 		{"prewrite-too-late", "a prewrite is refused because its transaction may have expired"},
 		{"transaction-again", "a transaction restarts after a conflict with another transaction"},
 		{"two-rounds-after-all", "a one-round commit runs out of time and needs a second round"},
-		{"transaction-kept-alive", "a transaction is not aborted because it has sent a heartbeat"},
+		{"transaction-kept-alive", "a transaction's heartbeat saves it from being aborted"},
 		{"transaction-pushed", "a read skips an intent whose transaction must commit after the read"},
 		{"transaction-recovered", "recovery ends a transaction on behalf of its coordinator"},
 		{"transaction-completed", "recovery commits a transaction on behalf of its coordinator"},
 		{"committed-after-all", "a coordinator learns late that its transaction has committed"},
 		{"operator-timed-out", "a scheduling operator of the placement driver timed out"},
 		{"operator-cancelled", "a scheduling operator of the placement driver was cancelled"},
-		{"call-relayed", "a node makes a call through a third node"},
-		{"oracle-clock-behind", "the oracle's clock is behind its last timestamp"},
+		{"call-relayed", "a node calls another node through a third node"},
+		{"oracle-clock-behind", "the oracle's clock is behind the last timestamp that it issued"},
 		{"oracle-save-late", "the oracle has used up the timestamps below its persisted upper bound"},
 	}
 }

@@ -8,18 +8,19 @@ type Quirk string
 // QuirkRow is a row of the list of quirks.
 type QuirkRow struct {
 	Name        Quirk
-	Description string
+	Description string  // the unusual behaviour when the quirk fires
 	Probability float64 // the probability that an active quirk fires when the code reaches it
 }
 
-// Quirks lists all quirks. The comment of Probes explains some terms in the descriptions.
+// Quirks lists all quirks. The comment of Probes explains most terms in the descriptions. In addition, a wave is a set
+// of writes that a busy store delays and starts together, so that they share log entries (package txn).
 func Quirks() []QuirkRow {
 	return []QuirkRow{
 		{"apply-one", "an apply batch is limited to one entry", 0.25},
 		{"append-apart", "the log writes of two ranges are not batched together", 0.25},
 		{"sync-anyway", "a log write is synced although it need not be", 0.25},
-		{"delay-commit", "a leader holds back a commit index as if its range were busy", 0.25},
-		{"drop-cache", "an applied entry leaves the entry cache at once", 0.25},
+		{"delay-commit", "a leader delays sending its commit index as if the range were busy", 0.25},
+		{"drop-cache", "an applied entry is evicted from the entry cache at once", 0.25},
 		{"truncate-eagerly", "a leader truncates the log as far as it may", 0.25},
 		{"refuse-reservation", "a range snapshot is refused", 0.25},
 		{"snapshot-unavailable", "creating a range snapshot fails temporarily", 0.25},
@@ -33,7 +34,7 @@ func Quirks() []QuirkRow {
 		{"small-batches", "a transaction counts as large, and writes its intents one by one", 0.25},
 		{"settle-in-steps", "a request to check, commit or abort intents handles only some keys", 0.25},
 		{"wait-for-wave", "a step of a transaction waits for a wave as if its store were busy", 0.5},
-		{"command-again", "a coordinator's command arrives twice, and once more later", 0.5},
+		{"command-again", "a coordinator's command is delivered twice, and a third time later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 		{"lock-hot-reads", "a transaction locks the keys that it read, even contended ones", 0.75},
 	}

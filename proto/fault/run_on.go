@@ -24,7 +24,7 @@ var run struct {
 // activeQuirk is the state of a quirk during a run. Each quirk has its own random source, so that it fires
 // independently of other quirks.
 type activeQuirk struct {
-	r           *rand.Rand
+	random      *rand.Rand
 	probability float64
 }
 
@@ -46,7 +46,7 @@ func source(seed uint64, purpose string) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, h.Sum64()))
 }
 
-// Begin starts a run with these active quirks, and resets all counters.
+// Begin starts a run with the given active quirks, and resets all counters. seed determines when the quirks fire.
 func Begin(seed uint64, active []Quirk) {
 	run.Lock()
 	defer run.Unlock()
@@ -76,22 +76,22 @@ func Reached(p Probe) {
 	run.Unlock()
 }
 
-// Sometimes calls Reached if holds is true.
-func Sometimes(p Probe, holds bool) {
-	if holds {
+// Sometimes calls Reached if condition is true.
+func Sometimes(p Probe, condition bool) {
+	if condition {
 		Reached(p)
 	}
 }
 
 // Buggify reports whether the quirk fires this time, in which case the caller takes its unusual path. The name comes
 // from FoundationDB's BUGGIFY macro.
-func Buggify(b Quirk) bool {
+func Buggify(q Quirk) bool {
 	run.Lock()
 	defer run.Unlock()
-	a := run.active[b]
-	if a == nil || a.r.Float64() >= a.probability {
+	a := run.active[q]
+	if a == nil || a.random.Float64() >= a.probability {
 		return false
 	}
-	run.fired[b]++
+	run.fired[q]++
 	return true
 }

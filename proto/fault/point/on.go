@@ -9,9 +9,9 @@ import (
 
 // trap is a request to kill the process at a point.
 type trap struct {
-	name   Name
-	hits   int         // counts down; the process is killed at 0
-	active func() bool // see KillAt
+	name     Name
+	hitsLeft int         // the process is killed when this reaches 0
+	active   func() bool // see KillAt
 }
 
 // traps holds the trap of the latest call of KillAt, if any.
@@ -25,10 +25,10 @@ var traps struct {
 func KillAt(name Name, n int, active func() bool) {
 	traps.Lock()
 	defer traps.Unlock()
-	traps.set = &trap{name: name, hits: n, active: active}
+	traps.set = &trap{name: name, hitsLeft: n, active: active}
 }
 
-// Hit kills the process if KillAt asked for it.
+// Hit records that the code has reached the named point. It kills the process if this is the hit that KillAt selected.
 func Hit(name Name) {
 	traps.Lock()
 	defer traps.Unlock()
@@ -36,11 +36,11 @@ func Hit(name Name) {
 	if t == nil || t.name != name || t.active != nil && !t.active() {
 		return
 	}
-	if t.hits--; t.hits > 0 {
+	if t.hitsLeft--; t.hitsLeft > 0 {
 		return
 	}
 	if p, err := os.FindProcess(os.Getpid()); err == nil {
-		_ = p.Kill() // an error can no longer be reported
+		_ = p.Kill() // Hit has no way to report an error
 	}
 	select {} // wait for the signal: no code after this point may run
 }

@@ -1,15 +1,15 @@
-// Package point defines places in the product's code at which a test can kill the process, as SIGKILL does. In a
-// build without the tag `chaos` Hit does nothing and is compiled away, like all of package fault.
+// Package point defines fault points: places in production code at which a test can kill the process, as SIGKILL does.
+// In a build without the tag `chaos` Hit does nothing and is compiled away, like all of package fault.
 package point
 
-// Name is the name of a place.
+// Name is the name of a point.
 type Name string
 
-// The places. Each is reached after a Put or an Append was carried out, and before its answer is sent.
+// The points. Each is reached after a Put or an Append has been executed, and before its answer is sent.
 const (
 	AnswerPut    Name = "answer-put"
 	AnswerAppend Name = "answer-append"
 )
 
-// All lists all places.
+// All lists all points.
 func All() []Name { return []Name{AnswerPut, AnswerAppend} }
