@@ -5,9 +5,10 @@
 // Rule describes one method and the roles that may call it.
 //
 // The life of a request:
-//  1. Package admission looks up the method's Rule, authenticates the caller, and calls Rule.Check.
-//  2. The gateway turns the request into a command, and refuses the command unless the principal owns all of its keys
-//     (Principal.Owns). The range's leader trusts the gateway and does not repeat the check.
+//  1. Package kv/gateway/admission looks up the method's Rule, authenticates the caller, and calls Rule.Check.
+//  2. The gateway, on the node that received the request, turns the request into a command for a range. It refuses the
+//     command unless the principal owns all of the command's keys (Principal.Owns). The range's leader trusts the
+//     gateway and does not repeat the check.
 //
 // Invariants.
 //   - I1. A call is denied unless Rules lists its method under its full name, including the leading slash.
@@ -16,7 +17,8 @@
 //   - I4. A principal with RoleTenant belongs to a tenant other than 0. A principal with RoleAdmin belongs to tenant 0,
 //     the system tenant, and has no access to data.
 //
-// The keys in this package are replicated keys, which begin with the tenant's id (see package keys).
+// The keys in this package are database keys in their replicated form, which begins with the tenant's id (see package
+// keys).
 //
 // How to test it: go test ./proto/authz; TestRules lists the rules of all methods.
 package authz

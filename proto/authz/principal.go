@@ -29,7 +29,7 @@ func (r Role) String() string {
 	return "none"
 }
 
-// ParseRole parses the role of a stored credential: "tenant" or "admin" (I4).
+// ParseRole parses the role of a stored credential: "tenant" or "admin".
 func ParseRole(s string) (Role, error) {
 	switch s {
 	case "tenant":
@@ -47,7 +47,7 @@ type Principal struct {
 }
 
 // NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
-// a tenant other than 0; RoleAdmin belongs to tenant 0.
+// a tenant other than 0; RoleAdmin needs tenant 0 (I4).
 func NewPrincipal(tenant proto.TenantID, role Role) (Principal, error) {
 	switch role {
 	case RoleTenant:
@@ -72,7 +72,7 @@ func (p Principal) Role() Role { return p.role }
 
 func (p Principal) String() string { return fmt.Sprintf("%s of tenant %d", p.role, p.tenant) }
 
-// DeniedError means that the principal lacks the permission. Nothing was done. Its gRPC code is PermissionDenied.
+// DeniedError means that the principal may not make a call. The call had no effect. Its gRPC code is PermissionDenied.
 type DeniedError struct {
 	Method string
 	Reason string

@@ -17,10 +17,10 @@ type Rule struct {
 	roles     Role // bit set of the roles that may call the method
 }
 
-// Rules returns the rules of the methods on the client port, keyed by their full names, such as "/vipkv.v1.KV/Get".
-// Tenants may call the KV and Streams services, and administrators may call the Admin service. Both may open pipes. A
-// method counts as a write unless its .proto file gives it the option NO_SIDE_EFFECTS. Looking up an unknown method
-// yields the zero Rule, which denies the call (I1).
+// Rules returns the rules of all methods that a node offers to clients, keyed by full method name, such as
+// "/vipkv.v1.KV/Get". Tenants may call the KV and Streams services, and administrators may call the Admin service. Both
+// may open pipes. A method counts as a write unless its .proto file gives it the option NO_SIDE_EFFECTS. Looking up an
+// unknown method yields the zero Rule, which denies the call (I1).
 func Rules() map[string]Rule {
 	const both = RoleTenant | RoleAdmin
 	rules := map[string]Rule{
@@ -49,7 +49,8 @@ func Rules() map[string]Rule {
 	return rules
 }
 
-// Check returns a *DeniedError unless the principal may call the method of the rule.
+// Check returns a *DeniedError unless the principal may call the method that r describes. The parameter method is used
+// only in the error.
 func (r Rule) Check(p Principal, method string) error {
 	reason := ""
 	switch {
