@@ -9,8 +9,8 @@ import (
 // wrong one, for example after a change of leader. The type parameter To identifies a destination. The zero value is
 // ready to use.
 type Attempts[To any] struct {
-	mu   sync.Mutex
-	open map[*To]context.CancelFunc // keyed by pointer, so that each call has its own entry
+	mu       sync.Mutex
+	inFlight map[*To]context.CancelFunc // keyed by pointer, so that each call has its own entry
 }
 
 // Begin registers a call with its destination and the function that cancels it. The caller must call done when the call
@@ -18,22 +18,22 @@ type Attempts[To any] struct {
 func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.open == nil {
-		a.open = map[*To]context.CancelFunc{}
+	if a.inFlight == nil {
+		a.inFlight = map[*To]context.CancelFunc{}
 	}
-	a.open[&to] = cancel
+	a.inFlight[&to] = cancel
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		delete(a.open, &to)
+		delete(a.inFlight, &to)
 	}
 }
 
-// CancelIf calls obsolete with the destination of each call in progress, and cancels the call if the result is true.
+// CancelIf cancels each call in flight for which obsolete(destination) is true.
 func (a *Attempts[To]) CancelIf(obsolete func(To) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for to, cancel := range a.open {
+	for to, cancel := range a.inFlight {
 		if obsolete(*to) {
 			cancel()
 		}

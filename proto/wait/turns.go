@@ -14,7 +14,7 @@ type Turns[User comparable] struct {
 
 	mu     sync.Mutex
 	max    int             // the limit of running tasks for each user
-	queues map[User]*queue // users with running tasks
+	queues map[User]*queue // has an entry for each user with running tasks
 }
 
 // queue is the semaphore of one user.
@@ -64,11 +64,11 @@ func (t *Turns[User]) leave(q *queue, turn chan struct{}) bool {
 }
 
 // Release ends a turn and passes it to the next waiting task. It reports whether tasks of the user were waiting.
-func (t *Turns[User]) Release(u User) (waited bool) {
+func (t *Turns[User]) Release(u User) (hadWaiters bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := t.queues[u]
-	waited = len(q.waiting) > 0
+	hadWaiters = len(q.waiting) > 0
 	for q.running--; len(q.waiting) > 0 && q.running < t.max; q.running++ {
 		close(q.waiting[0])
 		q.waiting = q.waiting[1:]
@@ -76,7 +76,7 @@ func (t *Turns[User]) Release(u User) (waited bool) {
 	if q.running == 0 {
 		delete(t.queues, u)
 	}
-	return waited
+	return hadWaiters
 }
 
 // SetMax changes how many tasks each user may run at a time. max must be at least 1. A higher limit wakes waiting tasks

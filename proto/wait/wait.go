@@ -11,8 +11,8 @@ import (
 type Scheduler interface {
 	// Sleep blocks for d and returns nil. If ctx ends first, Sleep returns the context's error.
 	Sleep(ctx context.Context, d time.Duration) error
-	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error. If
-	// both are possible at once, ready wins and the result is nil.
+	// Await blocks until it can receive from ready, and returns nil. If ctx ends first, it returns the context's error.
+	// If both have happened, Await prefers ready and returns nil.
 	Await(ctx context.Context, ready <-chan struct{}) error
 	// WithTimeout is context.WithTimeout on the scheduler's clock.
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
@@ -71,9 +71,9 @@ func (Real) Go(f func()) {
 }
 
 // growStack declares a 10 KiB array, which makes the runtime grow the goroutine's stack to 16 KiB.
-// That is enough to evaluate a command. Growing the stack once, while it is empty, is cheap.
-// Without growStack, the runtime would double the stack several times during deep calls, and adjust
-// every frame each time. The parameter and the result keep the compiler from removing the array.
+// That is enough for the usual work of such a goroutine: evaluating a database command. Growing the stack once, while
+// it is empty, is cheap. Without growStack, the runtime would double the stack several times during deep calls, and
+// adjust every frame each time. The parameter and the result keep the compiler from removing the array.
 //
 //go:noinline
 func growStack(i int) byte {
@@ -95,7 +95,7 @@ func OrReal(s Scheduler) Scheduler {
 func EnsureTimeout(
 	ctx context.Context, s Scheduler, d time.Duration,
 ) (context.Context, context.CancelFunc) {
-	if _, real := s.(Real); real {
+	if _, isReal := s.(Real); isReal {
 		if at, ok := ctx.Deadline(); ok && time.Until(at) <= d {
 			return ctx, func() {}
 		}
@@ -103,8 +103,8 @@ func EnsureTimeout(
 	return s.WithTimeout(ctx, d)
 }
 
-// All runs all fs concurrently and returns when all have returned. If one of them panics, All panics with the same
-// value, so that the caller can recover.
+// All runs the functions fs concurrently and waits for them to return. If one of them panics, All repeats the panic on
+// the caller's goroutine, so that the caller can recover.
 func All(s Scheduler, fs ...func()) {
 	if len(fs) == 1 {
 		fs[0]()
