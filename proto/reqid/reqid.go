@@ -19,10 +19,11 @@ import (
 // Length of a request id in bytes.
 const Length = 16
 
-// A request id is accepted if it was issued between now - WindowMillis and now + AheadMillis, where now is the
-// cluster's time. The outcome of a write is recorded in the MVCC version that the write created. So old versions must
-// be kept for as long as a retry with the same id can be accepted. HistoryMillis is the default time for which they are
-// kept.
+// By default, a request id is accepted if it was issued between now - WindowMillis and now + AheadMillis. The value of
+// now is the cluster's time, which comes from its timestamp oracle.
+//
+// The outcome of a write is recorded in the MVCC version that the write created. So an old version must be kept for as
+// long as a retry of that write can be accepted. HistoryMillis is the default time for which old versions are kept.
 const (
 	WindowMillis  = 10 * 60 * 1000
 	AheadMillis   = 1000
@@ -34,8 +35,8 @@ const (
 type Window struct{ AgeMillis, AheadMillis int64 }
 
 // WindowWithin returns the window for a cluster that keeps versions for historyMillis. The maximum age of an id is two
-// thirds of the history, capped at WindowMillis. An id may lie in the future by a fifteenth of the history, capped at
-// AheadMillis. The rest of historyMillis is a margin for commands in flight.
+// thirds of the history, capped at WindowMillis. The maximum lead of an id over the cluster's time is a fifteenth of
+// the history, capped at AheadMillis. The rest of historyMillis is a margin for commands in flight.
 func WindowWithin(historyMillis int64) Window {
 	return Window{min(WindowMillis, historyMillis*2/3), min(AheadMillis, historyMillis/15)}
 }
@@ -51,8 +52,8 @@ const (
 	variantAt, variantMask, variant  = 8, 0xC0, 0x80
 )
 
-// New makes an id that was issued at ms, in milliseconds since 1970. The id's 74 random bits come from the second
-// argument. ms is clamped to the range that an id can hold.
+// New makes an id that was issued at ms, in milliseconds since 1970. The id's 74 random bits are taken from the
+// parameter random. The time is clamped to the range that an id can hold.
 func New(ms int64, random [Length]byte) ID {
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], uint64(min(max(ms, 0), maxMillis))<<16)
@@ -74,22 +75,23 @@ func Parse(b []byte) (ID, error) {
 	return ID(b), nil
 }
 
-func malformed(what string) error {
+func malformed(problem string) error {
 	const want = "it must be a UUID of version 7, as 16 bytes, or be left out"
-	return rpcerr.Invalid("request_id.id", what+"; "+want)
+	return rpcerr.Invalid("request_id.id", problem+"; "+want)
 }
 
 // Millis returns the time at which the id was issued, in milliseconds since 1970.
 func (id ID) Millis() int64 { return int64(binary.BigEndian.Uint64(id[:8]) >> 16) }
 
-// Check returns a *rpcerr.RequestOutsideWindowError if the id's time lies outside the default window around nowMs.
-// nowMs is the cluster's time, in milliseconds since 1970.
+// Check returns a *rpcerr.RequestOutsideWindowError if the id's issue time lies outside the default window around
+// nowMs. nowMs is the cluster's time, in milliseconds since 1970.
 func (id ID) Check(nowMs int64) error {
 	return WindowWithin(HistoryMillis).Check(id.Millis(), nowMs)
 }
 
-// CheckClientID is like ID.Check, but checks a client id: the id that an application attaches to a stream record to
-// prevent duplicates. madeMs is the time at which the client id was created. The error has ClientId set.
+// CheckClientID is like ID.Check, but checks the time of a client id. A client id is the id that an application
+// attaches to a stream record to prevent duplicates. madeMs is the time at which the client id was created. The error
+// has ClientId set.
 func CheckClientID(madeMs, nowMs int64) error {
 	err := WindowWithin(HistoryMillis).Check(madeMs, nowMs)
 	var outside *rpcerr.RequestOutsideWindowError
@@ -99,22 +101,22 @@ func CheckClientID(madeMs, nowMs int64) error {
 	return err
 }
 
-// Check is like ID.Check, but uses the window w. issuedMs is the id's time.
+// Check is like ID.Check, but uses the window w. issuedMs is the time at which the id was issued.
 func (w Window) Check(issuedMs, nowMs int64) error {
 	if issuedMs >= nowMs-w.AgeMillis && issuedMs <= nowMs+w.AheadMillis {
 		return nil
 	}
-	return w.refuse(issuedMs, nowMs)
+	return w.outsideError(issuedMs, nowMs)
 }
 
-// OutsideWindow builds the error for an id that is too old. issued is the id's time, nowMs is the cluster's time, and
-// ageMax is the maximum age. All arguments are in milliseconds.
-func OutsideWindow(issued, nowMs, ageMax int64) error {
-	return Window{ageMax, AheadMillis}.refuse(issued, nowMs)
+// OutsideWindow builds the error for an id that is too old. issuedMs is the id's issue time, nowMs is the cluster's
+// time, and ageMaxMs is the maximum age of an id.
+func OutsideWindow(issuedMs, nowMs, ageMaxMs int64) error {
+	return Window{ageMaxMs, AheadMillis}.outsideError(issuedMs, nowMs)
 }
 
-func (w Window) refuse(issued, nowMs int64) error {
+func (w Window) outsideError(issuedMs, nowMs int64) error {
 	return &rpcerr.RequestOutsideWindowError{RequestOutsideWindow: &vipkvpb.RequestOutsideWindow{
-		NowMs: nowMs, IssuedMs: issued, AgeMaxMs: w.AgeMillis, AheadMaxMs: w.AheadMillis,
+		NowMs: nowMs, IssuedMs: issuedMs, AgeMaxMs: w.AgeMillis, AheadMaxMs: w.AheadMillis,
 	}}
 }
