@@ -10,8 +10,9 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// Overlay is a Reader that shows another Reader as if some batches had been applied to it. It lets a command see the
-// writes of the earlier commands in the same log entry. It is not safe for concurrent use.
+// Overlay is a Reader that shows another Reader, its base, as if some batches had been applied to the base. When
+// several commands share one Raft log entry, an Overlay lets each of them see the writes of the earlier ones. It is not
+// safe for concurrent use.
 type Overlay struct {
 	base    Reader
 	changes *btree.BTreeG[overlayChange]
@@ -21,7 +22,7 @@ type Overlay struct {
 type overlayChange struct {
 	key, value []byte
 	deleted    bool
-	inBase     bool // the base may have the key, so its deletion must be written
+	inBase     bool // the base may have the key, so a delete must be recorded in changes
 }
 
 // NewOverlay returns an overlay without changes.
@@ -33,9 +34,11 @@ func NewOverlay(base Reader) *Overlay {
 // ErrRangeDelete is returned by Apply for a batch with a range delete.
 var ErrRangeDelete = errors.New("an overlay does not support range deletes")
 
-// Apply adds the writes of b to the overlay, which keeps references to b's memory. If b sets a key that exists in the
-// base and that the overlay has not deleted, no later batch may delete this key. The overlay assumes such a key to be
-// new, so it would drop both writes, and the value in the base would reappear.
+// Apply adds the writes of b to the overlay, which keeps references to b's memory.
+//
+// If the first write of a key is a Set, the overlay assumes that the base does not have the key. A later Delete then
+// only cancels the Set. So the caller must not first set and then delete a key that exists in the base: the value in
+// the base would reappear.
 func (o *Overlay) Apply(b *Batch) error {
 	for op := range b.Ops {
 		before, changed := o.changes.Get(overlayChange{key: op.Key})
@@ -111,7 +114,7 @@ func (i *overlayIter) SeekGE(key []byte) bool {
 	}
 	i.reverse = false
 	i.baseOK = i.base.SeekGE(key)
-	i.changeFrom(key)
+	i.seekChangeGE(key)
 	return i.selectCurrent()
 }
 
@@ -121,12 +124,12 @@ func (i *overlayIter) SeekLT(key []byte) bool {
 	}
 	i.reverse = true
 	i.baseOK = i.base.SeekLT(key)
-	i.changeBefore(key)
+	i.seekChangeLT(key)
 	return i.selectCurrent()
 }
 
-// changeFrom finds the first change at or after key.
-func (i *overlayIter) changeFrom(key []byte) {
+// seekChangeGE moves the change cursor to the first change at or after key.
+func (i *overlayIter) seekChangeGE(key []byte) {
 	i.changeOK = false
 	i.changes.AscendGreaterOrEqual(overlayChange{key: key}, func(c overlayChange) bool {
 		i.change, i.changeOK = c, i.upper == nil || keys.Compare(c.key, i.upper) < 0
@@ -134,8 +137,8 @@ func (i *overlayIter) changeFrom(key []byte) {
 	})
 }
 
-// changeBefore finds the last change before key.
-func (i *overlayIter) changeBefore(key []byte) {
+// seekChangeLT moves the change cursor to the last change before key.
+func (i *overlayIter) seekChangeLT(key []byte) {
 	i.changeOK = false
 	i.changes.DescendLessOrEqual(overlayChange{key: key}, func(c overlayChange) bool {
 		if keys.Compare(c.key, key) == 0 {
@@ -150,7 +153,7 @@ func (i *overlayIter) changeBefore(key []byte) {
 // iteration. It skips deleted keys, and returns false if both cursors are exhausted.
 func (i *overlayIter) selectCurrent() bool {
 	for i.changeOK {
-		order := -1
+		order := -1 // negative if the change comes first, positive if the base's item does
 		if i.baseOK {
 			k, _ := i.base.Item()
 			if order = keys.Compare(i.change.key, k); i.reverse {
@@ -183,7 +186,7 @@ func (i *overlayIter) stepBase() {
 
 func (i *overlayIter) stepChange() {
 	if i.reverse {
-		i.changeBefore(i.change.key)
+		i.seekChangeLT(i.change.key)
 		return
 	}
 	at := i.change.key
@@ -230,6 +233,7 @@ func (i *overlayIter) NextPrefix() bool {
 		return false
 	}
 	k, _ := i.Item()
+	// The prefix followed by a zero byte is the smallest key after all versions of the current key.
 	return i.SeekGE(append(bytes.Clone(k[:keys.Split(k)]), 0))
 }
 

@@ -1,8 +1,9 @@
 // Package storage defines how packages pass a store's data to each other: a Batch of writes, and a Reader of one
 // consistent state. It is PURE: it uses no I/O, clocks or goroutines.
 //
-// Package mvcc evaluates commands into a Batch, the Raft log carries the batch, the replica adds its local records, and
-// the engine commits the result.
+// A write takes this path: package txn/mvcc evaluates a command and puts its writes into a Batch. The Raft log carries
+// the batch to each replica. The replica adds its own bookkeeping, such as the applied index, and the storage engine
+// commits the result.
 package storage
 
 import (
@@ -23,7 +24,7 @@ type Reader interface {
 	NewIter(o IterOptions) (Iter, error)
 }
 
-// View is a Reader that keeps showing the state at the time when it was created. It must be closed.
+// View is a Reader of a fixed state: it sees no write made after its creation. It must be closed.
 type View interface {
 	Reader
 	Close() error
@@ -32,7 +33,7 @@ type View interface {
 // IterOptions bound an iterator. A nil bound means no limit on that side.
 type IterOptions struct {
 	Lower, Upper []byte
-	// If MaxTS is not 0, the iterator may skip blocks that have only versions outside [MinTS, MaxTS]. This is only an
+	// If MaxTS is not 0, the iterator may skip versions whose timestamps lie outside [MinTS, MaxTS]. This is only an
 	// optimisation, so the caller must still check the timestamp of each version.
 	MinTS, MaxTS uint64
 }
@@ -46,7 +47,7 @@ type Iter interface {
 	// NextPrefix skips the remaining versions of the current key: it moves to the next key with a different prefix (see
 	// keys.Split).
 	NextPrefix() bool
-	// Item returns the current key and value. Both are valid until the next move only.
+	// Item returns the current key and value. Both are valid only until the iterator moves.
 	Item() (key, value []byte)
 	// Close frees the iterator and returns the first error it met.
 	Close() error
@@ -59,7 +60,7 @@ type OpKind byte
 const (
 	OpSet         OpKind = 1
 	OpDelete      OpKind = 2
-	OpDeleteRange OpKind = 3 // key is the start, value the end
+	OpDeleteRange OpKind = 3 // Op.Key is the start of the span, Op.Value its exclusive end
 )
 
 // Op is one write.
@@ -74,8 +75,8 @@ type Meta struct {
 	// Key is the key without its leading tenant id (keys.Routing). The id is left out so that a tenant can be restored
 	// under another id.
 	Key          []byte
-	ExpiryMillis int64  // milliseconds since 1970; 0: never
-	Start        uint64 // the version's start timestamp, see package txn/mvcc
+	ExpiryMillis int64  // when the value expires, in milliseconds since 1970; 0: never
+	Start        uint64 // the start timestamp of the transaction that wrote the value
 }
 
 // Batch is a list of writes that take effect atomically and in order. The zero value is empty.
@@ -106,8 +107,9 @@ func (b *Batch) add(kind OpKind, key, value []byte) {
 	}
 }
 
-// grow makes room for n more bytes, and at least doubles the capacity if it has to allocate. Go's append grows a large
-// slice by only a quarter at a time, so the discarded copies would add up to four times the batch's size.
+// grow makes room for n more bytes, and at least doubles the capacity if it has to allocate. Plain append would
+// allocate more: it grows a large slice by only a quarter at a time, so the discarded buffers would add up to four
+// times the batch's size.
 func (b *Batch) grow(n int) {
 	if len(b.data)+n > cap(b.data) {
 		b.data = slices.Grow(b.data, max(n, 2*cap(b.data)-len(b.data)))
@@ -157,12 +159,12 @@ func cutOp(data []byte) (op Op, rest []byte, err error) {
 		return Op{}, nil, fmt.Errorf("batch: unknown kind of write %d", op.Kind)
 	}
 	for _, field := range [...]*[]byte{&op.Key, &op.Value} {
-		n, w := binary.Uvarint(rest)
-		if w <= 0 || n > uint64(len(rest)-w) {
-			return Op{}, nil, errors.New("batch: truncated")
+		length, start := binary.Uvarint(rest) // the field starts after its length
+		if start <= 0 || length > uint64(len(rest)-start) {
+			return Op{}, nil, errors.New("batch: the data ends in the middle of a write")
 		}
-		end := w + int(n)
-		*field, rest = rest[w:end:end], rest[end:]
+		end := start + int(length)
+		*field, rest = rest[start:end:end], rest[end:]
 		if op.Kind == OpDelete {
 			break // it has no value
 		}
