@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reserve returns a loopback address whose port is reserved until the test ends. The kernel does not hand the port out
-// as a free port, but a server can listen on it explicitly. While no server listens, connections are refused.
+// Reserve returns a loopback address whose port is reserved until the test ends. The kernel does not choose this port
+// for other sockets, but a server can listen on it by number. While no server listens, connections are refused.
 func Reserve(tb testing.TB) string {
 	tb.Helper()
 	// The reservation is a socket that is bound to the port but does not listen. A server can still listen on that port,
@@ -17,7 +17,7 @@ func Reserve(tb testing.TB) string {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() { _ = unix.Close(s) }) // it holds nothing but the port
+	tb.Cleanup(func() { _ = unix.Close(s) }) // the socket has no data to lose
 	if err := unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		tb.Fatal(err)
 	}
