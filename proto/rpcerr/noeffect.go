@@ -10,12 +10,14 @@ import (
 
 // ProvesNoEffect reports whether err proves that no attempt of a request has taken effect or ever will. err is the
 // answer to the last attempt; earlier attempts may have gone unanswered. request is the vipkvpb message that was sent.
-// The request must be a write. A new kind of write needs no case here: its failed conditions count as not permanent.
+// The request must be a write.
 //
 // An earlier attempt may still be in flight and be carried out after err was returned. So ProvesNoEffect returns true
 // only if the reason for the refusal is permanent:
 //   - "The key is not at version 7" is permanent, because a key never returns to an old version.
 //   - "The key exists already" is not permanent, because the key may be deleted.
+//
+// A kind of write without a case below is handled conservatively: a failed condition never counts as permanent.
 func ProvesNoEffect(err error, request any) bool {
 	switch r := request.(type) {
 	case *vipkvpb.PutRequest:
@@ -26,16 +28,19 @@ func ProvesNoEffect(err error, request any) bool {
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
 			return slices.ContainsFunc(r.Appends, func(a *vipkvpb.AppendRequest) bool {
-				// Without mutations, the cause of a conflict in any stream may be a client id in the first one.
-				passing := len(r.Mutations) == 0 && a.ExpectLastSeq == nil && hasUntimedID(r.Appends[0])
-				return bytes.Equal(a.Stream, conflict.Stream) && !passing && ProvesNoEffect(err, a)
+				// A Commit without mutations counts as a duplicate if its first stream already has the client ids. Any
+				// other stream that lacks its records then reports a conflict. Such a conflict is temporary if the
+				// first stream can forget those ids.
+				temporary := len(r.Mutations) == 0 && a.ExpectLastSeq == nil && hasUntimedID(r.Appends[0])
+				return bytes.Equal(a.Stream, conflict.Stream) && !temporary && ProvesNoEffect(err, a)
 			})
 		}
 		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged) > 0 {
-			return false // the spans may have too many keys now, and fewer later
+			return false // a span of r.Unchanged that has too many keys now may have fewer later
 		}
 		return isPermanentRefusal(err, func(index uint32) bool {
-			// The index counts r.Conditions first, then r.Unchanged.
+			// The index counts r.Conditions first, then r.Unchanged. A condition with version 0 means that the key must
+			// not exist, which may become true again. A span that has changed stays changed.
 			i := int(index)
 			if i < len(r.Conditions) {
 				return r.Conditions[i].Version != 0
@@ -45,29 +50,30 @@ func ProvesNoEffect(err error, request any) bool {
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
-			if r.ExpectLastSeq != nil { // permanent, unless the stream may still grow to this number
+			if r.ExpectLastSeq != nil { // permanent if the stream has already grown past this number
 				return *r.ExpectLastSeq < conflict.LastSeq
 			}
 			return !hasUntimedID(r)
 		}
 	}
 	// For other writes, a failed condition does not prove that earlier attempts had no effect. For example, an earlier
-	// attempt may have replaced a record. If a later request has replaced the record again, no trace of that attempt is
-	// left.
+	// attempt may have succeeded, and another request may have overwritten its result since. The condition then fails,
+	// and no trace of the attempt is left.
 	return isPermanentRefusal(err, nil)
 }
 
-// hasUntimedID reports whether a record has a client id without a time. A stream may forget a conflicting client id at
-// any moment. It then accepts the id again, unless the record has ClientIdMs.
+// hasUntimedID reports whether a record of r has a client id without a time (ClientIdMs). A conflict over such an id is
+// not permanent: the stream may forget the id at any moment, and then accepts it again. An id with a time is refused
+// even after the stream has forgotten it.
 func hasUntimedID(r *vipkvpb.AppendRequest) bool {
 	return slices.ContainsFunc(r.Records, func(rec *vipkvpb.Record) bool {
 		return rec.GetClientId() != "" && rec.GetClientIdMs() == 0
 	})
 }
 
-// isPermanentRefusal implements the part of ProvesNoEffect that all writes share. If a condition has failed, permanent
-// is called with the condition's index, and reports whether the condition can never hold again. If permanent is nil, no
-// failed condition counts as permanent.
+// isPermanentRefusal reports whether every other attempt of the write would be refused for the same reason as err. If a
+// condition has failed, permanent is called with the condition's index, and reports whether the condition can never
+// hold again. If permanent is nil, no failed condition counts as permanent.
 func isPermanentRefusal(err error, permanent func(index uint32) bool) bool {
 	var e Error
 	if !errors.As(err, &e) {

@@ -12,7 +12,7 @@ import (
 // Retry says whether, where and when a request can be sent again after an error.
 type Retry int
 
-// The values of Retry. Elsewhere and Later also mean that the failed attempt had no effect.
+// The values of Retry. Elsewhere and Later imply that the failed attempt had no effect.
 const (
 	Final     Retry = iota // another attempt gets the same error
 	Elsewhere              // send the request to another node, without a pause

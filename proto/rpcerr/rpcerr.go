@@ -1,6 +1,6 @@
 // Package rpcerr defines the errors that a calling program can act on. Together they are called the error table. Each
-// has a Go type, a message on the wire (vipkvpb.ErrorDetail in the details of a gRPC status), and a status code. Encode
-// and Decode convert between them; TestRoundTrip covers the whole table.
+// error has a Go type and a wire form: a gRPC status with a code and a vipkvpb.ErrorDetail. Encode and Decode convert
+// between the two forms; TestRoundTrip covers the whole table.
 //
 // Encode also handles errors that are not in the table. A context error gets the code Canceled or DeadlineExceeded, a
 // gRPC status is passed through, and any other error gets the code Internal.
@@ -24,7 +24,7 @@ type Error interface {
 	error
 	// Code returns the error's gRPC status code.
 	Code() codes.Code
-	// Detail returns the error's message on the wire.
+	// Detail returns the protobuf message that carries the error in a gRPC status.
 	Detail() *vipkvpb.ErrorDetail
 }
 
@@ -39,8 +39,8 @@ type (
 	// AmbiguousError: it is unknown whether the write takes effect. A retry with the same request id reveals the
 	// outcome.
 	AmbiguousError struct{ *vipkvpb.Ambiguous }
-	// NotNumberError: an Add or SetMax cannot be applied to the key's current value, for example because that is not a
-	// number. Nothing was written.
+	// NotNumberError: an Add or SetMax cannot be applied to the key's current value, for example because the value is
+	// not a number. Nothing was written.
 	NotNumberError struct{ *vipkvpb.NotNumber }
 	// DeadlockError: transactions wait for each other's advisory locks. The caller must release its locks.
 	DeadlockError struct{ *vipkvpb.Deadlock }
@@ -52,20 +52,22 @@ type (
 	IntegrityError struct{ *vipkvpb.Integrity }
 	// StreamConflictError: the stream does not match the append's conditions. Nothing was written.
 	StreamConflictError struct{ *vipkvpb.StreamConflict }
-	// RequestOutsideWindowError: an id is too old or too far in the future. It is the request id or, if ClientId is
-	// set, the client id of a stream record. The error includes the cluster's time. This attempt was not executed.
+	// RequestOutsideWindowError: an id is too old or too far in the future. The id is the request id or, if ClientId is
+	// set, a client id: the id that an application attaches to a stream record to prevent duplicates. The error
+	// includes the cluster's time. This attempt was not executed.
 	RequestOutsideWindowError struct{ *vipkvpb.RequestOutsideWindow }
 	// RequestReusedError: the request id was already used for a different request.
 	RequestReusedError struct{ *vipkvpb.RequestReused }
-	// KeyUnavailableError: the tenant's data key is unavailable. If Revoked is set, a retry does not help.
+	// KeyUnavailableError: the tenant's encryption key is unavailable. If Revoked is set, a retry does not help.
 	KeyUnavailableError struct{ *vipkvpb.KeyUnavailable }
 	// BelowFloorError: the requested records of a stream were truncated. The floor is the first sequence number that can
 	// still be read.
 	BelowFloorError struct{ *vipkvpb.BelowFloor }
-	// BelowSafePointError: versions that the read needs may have been removed. Read at a newer timestamp.
+	// BelowSafePointError: versions that the read needs may have been removed. The safe point is the oldest timestamp
+	// at which reads are allowed. Read at a newer timestamp.
 	BelowSafePointError struct{ *vipkvpb.BelowSafePoint }
-	// TailFullError: a stream detects duplicates by keeping the ids of its recent records, and the space for these ids is
-	// full. Nothing was written.
+	// TailFullError: a stream detects duplicates by keeping the ids of its recent records in its tail (the idempotency
+	// window), and the tail is full. Nothing was written.
 	TailFullError struct{ *vipkvpb.TailFull }
 	// TenantStateError: the tenant is not active; for example, it is suspended or being deleted.
 	TenantStateError struct{ *vipkvpb.TenantState }
@@ -140,11 +142,11 @@ func (e *RequestOutsideWindowError) Error() string {
 	issued := fmt.Sprintf("issued %d s %s the cluster's time, %s", age/1000, side, now)
 	details := fmt.Sprintf("%s; the limit is %d s", issued, limit/1000)
 	switch {
-	case !e.ClientId && side == "before" && limit == 0:
+	case !e.ClientId && side == "before" && limit == 0: // limit 0 marks this special case
 		return "not executed: a request with a newer id came first; send it again with a new id"
 	case !e.ClientId:
 		return "not executed: the request id was " + details
-	case side == "after":
+	case side == "after": // this case and the final return are about client ids
 		return "not appended: a client id was " + details +
 			": send the time at which the id was made, from a correct clock"
 	}
@@ -188,9 +190,10 @@ func (e *DiskFullError) Error() string {
 
 func (e *InvalidArgumentError) Error() string { return e.Field + ": " + e.Reason }
 
-// Throttled makes a ThrottledError.
-func Throttled(reason string, after time.Duration) error {
-	return &ThrottledError{&vipkvpb.Throttled{Reason: reason, RetryAfterMs: after.Milliseconds()}}
+// Throttled makes a ThrottledError that asks the caller to pause for retryAfter.
+func Throttled(reason string, retryAfter time.Duration) error {
+	ms := retryAfter.Milliseconds()
+	return &ThrottledError{&vipkvpb.Throttled{Reason: reason, RetryAfterMs: ms}}
 }
 
 // Ambiguous makes an AmbiguousError.
@@ -198,9 +201,10 @@ func Ambiguous(reason string) error {
 	return &AmbiguousError{&vipkvpb.Ambiguous{Reason: reason}}
 }
 
-// TooLarge makes a TooLargeError.
-func TooLarge(what string, size, limit int) error {
-	return &TooLargeError{&vipkvpb.TooLarge{What: what, Size: uint64(size), Limit: uint64(limit)}}
+// TooLarge makes a TooLargeError. subject names the part of the request that is too large.
+func TooLarge(subject string, size, limit int) error {
+	detail := &vipkvpb.TooLarge{What: subject, Size: uint64(size), Limit: uint64(limit)}
+	return &TooLargeError{detail}
 }
 
 // DiskFull makes a DiskFullError.
