@@ -3,8 +3,8 @@
 // A credential has five parts with "_" between them:
 //
 //	vipkv1         the version of the format
-//	12 characters  key id, of 0-9 A-Z a-z
-//	43 characters  secret, of 0-9 A-Z a-z: 256 bits
+//	12 characters  key id; characters 0-9, A-Z and a-z
+//	43 characters  secret of 256 bits; the same characters
 //	32 hex digits  fingerprint of the cluster's certificate authority
 //	8 hex digits   CRC-32 of the text before the last "_", which detects typing errors
 //
@@ -31,7 +31,9 @@ const (
 
 	checksumLength = 8
 	scheme         = "vipkv1"
-	length         = len(scheme) + KeyIDLength + SecretLength + FingerprintLength + checksumLength + 4
+
+	// length is the length of a whole credential: the five parts and four underscores.
+	length = len(scheme) + KeyIDLength + SecretLength + FingerprintLength + checksumLength + 4
 
 	// Alphabet lists the characters that may occur in key ids and secrets.
 	Alphabet  = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
@@ -46,16 +48,16 @@ type Parts struct {
 	Authority string
 }
 
-// Text returns the whole credential, with its secret.
+// Text returns the whole credential, including its secret.
 func (p Parts) Text() string {
 	body := strings.Join([]string{scheme, p.KeyID, p.Secret, p.Authority}, "_")
 	return fmt.Sprintf("%s_%08x", body, crc32.ChecksumIEEE([]byte(body)))
 }
 
-// String hides the secret.
+// String returns the start of the credential, with a placeholder for the secret.
 func (p Parts) String() string { return scheme + "_" + p.KeyID + "_<secret>" }
 
-// GoString hides the secret.
+// GoString is like String, so that the format %#v does not print the secret either.
 func (p Parts) GoString() string { return p.String() }
 
 // Parse is the inverse of Parts.Text. Its error explains the mistake and how to fix it, and never contains the secret.
@@ -87,9 +89,10 @@ func KeyIDOf(text string) (id string, ok bool) {
 	return p.KeyID, err == nil
 }
 
-// Hide makes text safe to log, in case a user has passed a credential by mistake, for example as a tenant name. It
-// splits text at underscores, and replaces each part that looks like a secret: longer than a key id, and with capital
-// letters. Valid tenant names are not affected, because they have no capital letters.
+// Hide makes user input safe to log. A user may pass a credential by mistake, for example in place of a tenant name.
+// Hide splits text at underscores, and replaces each part that looks like a secret, that is, each part that is longer
+// than a key id and contains a capital letter. Valid tenant names are not affected, because they have no capital
+// letters.
 func Hide(text string) string {
 	parts := strings.Split(text, "_")
 	for i, p := range parts {
