@@ -6,12 +6,15 @@
 //  1. The routing form is the user's key preceded by a byte for its Space: the kind of data, such as plain keys or
 //     streams. Clients see range bounds in this form.
 //  2. The replicated key puts the tenant's id before the routing form. A range is a span of replicated keys.
-//  3. The engine key adds a leading byte that separates replicated data from the store's local records.
+//  3. The engine key adds a leading byte that separates replicated data from records that are not replicated: those of
+//     the store itself, and the range-local records of each replica, such as its Raft log.
 //
 // An engine key consists of a prefix and an optional suffix. The prefix ends with a zero byte, the sentinel. The suffix
 // has 9 bytes: a big-endian timestamp, with its bits inverted so that newer versions sort first, and then the byte 9.
-// The last byte of a key, 0 or 9, is thus the length of its suffix (0: none). User keys need no escaping, because
-// appending a zero byte does not change the order of byte strings.
+// The last byte of a key, 0 or 9, is thus the length of its suffix.
+//
+// User keys need no escaping. The last byte shows where the prefix ends, so a user key may contain zero bytes. And
+// appending the sentinel to two byte strings does not change their order.
 package keys
 
 import (
@@ -41,7 +44,7 @@ const (
 	KindLog       = 'l' // entries of the log, by index
 	KindApplied   = 'a' // RangeState: descriptor, applied index and term, counters
 	KindTruncated = 't' // TruncatedState: index and term of the last truncated entry
-	KindTombstone = 'x' // smallest replica id that this store may still host
+	KindTombstone = 'x' // left by a removed replica: the smallest replica id still allowed here
 )
 
 // Compare orders engine keys bytewise by prefix. Among keys with the same prefix, the key without a suffix comes first,
@@ -59,7 +62,7 @@ func Within(key, start, end []byte) bool {
 	return bytes.Compare(start, key) <= 0 && (len(end) == 0 || bytes.Compare(key, end) < 0)
 }
 
-// Split returns the length of k's prefix, sentinel included. For a malformed key it returns len(k).
+// Split returns the length of the prefix of the engine key k, sentinel included. For a malformed key it returns len(k).
 func Split(k []byte) int {
 	if len(k) == 0 {
 		return 0
@@ -96,6 +99,7 @@ func LogEntry(id proto.RangeID, index uint64) []byte {
 
 // LogIndex returns the index in a key made by LogEntry.
 func LogIndex(k []byte) (uint64, error) {
+	// localByte (1), range id (8), KindLog (1), index (8), Sentinel (1)
 	if len(k) != 19 || k[0] != localByte || k[9] != KindLog {
 		return 0, fmt.Errorf("not a log key: %x", k)
 	}
@@ -112,15 +116,16 @@ func LocalSpan(id proto.RangeID) (start, end []byte) {
 // AllLocal returns the bounds of the local records of all ranges.
 func AllLocal() (start, end []byte) { return []byte{localByte, Sentinel}, []byte{dataByte, Sentinel} }
 
-// ParseLocal is the inverse of Local and LogEntry.
+// ParseLocal returns the range id and the kind in a key made by Local or LogEntry.
 func ParseLocal(k []byte) (id proto.RangeID, kind byte, err error) {
+	// localByte (1), range id (8), kind (1), and at least the Sentinel (1)
 	if len(k) < 11 || k[0] != localByte {
 		return 0, 0, fmt.Errorf("not a range-local key: %x", k)
 	}
 	return proto.RangeID(binary.BigEndian.Uint64(k[1:])), k[9], nil
 }
 
-// Data returns the engine key of a replicated key without a version. An intent (a transaction's provisional write) is
+// Data returns the engine key, without a suffix, for a replicated key. An intent (a transaction's provisional write) is
 // stored under this key. The bounds of spans have this form too.
 func Data(key []byte) []byte {
 	k := make([]byte, 0, len(key)+2)
@@ -138,8 +143,8 @@ func Version(key []byte, ts proto.Timestamp) []byte {
 	return AppendSuffix(k, ts)
 }
 
-// NewestVersion is the greatest timestamp that a version can have. Greater values are reserved for the records of
-// transaction outcomes (see Mark).
+// NewestVersion is the greatest timestamp that a version can have. Greater values are reserved for marks, which record
+// the outcomes of transactions (see Mark).
 const NewestVersion proto.Timestamp = markBit - 1
 
 // markBit is set in the timestamp of a mark (see Mark). Greater timestamps sort first, so the marks of a key sort after
@@ -147,8 +152,8 @@ const NewestVersion proto.Timestamp = markBit - 1
 const markBit = 1 << 63
 
 // Mark returns the engine key of a mark at the replicated key. A mark records whether a transaction has committed or
-// aborted, and is stored next to the versions of the transaction's primary key. start is the transaction's start
-// timestamp.
+// aborted, and is stored next to the versions of the transaction's primary key: the one written key that decides the
+// outcome. start is the transaction's start timestamp.
 func Mark(key []byte, start proto.Timestamp) []byte { return Version(key, start|markBit) }
 
 // TimeOf clears markBit in a timestamp from ParseData. For a mark, the result is the transaction's start timestamp. A
@@ -161,8 +166,8 @@ func AppendSuffix(k []byte, ts proto.Timestamp) []byte {
 	return append(k, suffixLength)
 }
 
-// ParseData splits a data key into the replicated key and the timestamp. ts is 0 when there is no suffix. key aliases
-// k.
+// ParseData splits an engine key made by Data, Version or Mark into the replicated key and the timestamp. ts is 0 when
+// there is no suffix. key aliases k.
 func ParseData(k []byte) (key []byte, ts proto.Timestamp, err error) {
 	n := Split(k)
 	if n < 2 || k[0] != dataByte || k[n-1] != Sentinel {

@@ -18,7 +18,7 @@ type Space byte
 // The spaces, in key order.
 const (
 	SpaceInternal Space = 'i' // not for clients
-	SpacePlain    Space = 'k' // keys of the KV service, not escaped
+	SpacePlain    Space = 'k' // keys of the KV service, stored as the user gave them
 	SpaceStreams  Space = 's' // streams, with their names encoded by AppendStream
 )
 
@@ -29,10 +29,11 @@ const TenantLength = 4
 // the last tenant's span.
 const MaxTenant proto.TenantID = math.MaxUint32 - 1
 
-// In the key of a stream, the byte after the stream's name says which part of the stream the key belongs to.
+// A stream is an append-only sequence of records. In each of its keys, the byte after the stream's name says which part
+// of the stream the key belongs to.
 const (
 	PartRecords = 'm' // a record; its sequence number follows, 8 bytes big endian
-	PartTail    = 'z' // the tail block: metadata keys, which sort after the records
+	PartTail    = 'z' // the tail: the stream's metadata, which sorts after the records
 )
 
 // TenantPrefix returns the common prefix of all replicated keys of a tenant.
@@ -40,15 +41,15 @@ func TenantPrefix(tenant proto.TenantID) []byte {
 	return binary.BigEndian.AppendUint32(make([]byte, 0, TenantLength), uint32(tenant))
 }
 
-// TenantOf returns the tenant of a replicated key. A span bound may be shorter than a tenant id; it is then padded with
-// zero bytes.
+// TenantOf returns the tenant of a replicated key. key may also be the bound of a span, which can be shorter than a
+// tenant id. TenantOf pads such a key with zero bytes.
 func TenantOf(key []byte) proto.TenantID {
 	var id [TenantLength]byte
 	copy(id[:], key)
 	return proto.TenantID(binary.BigEndian.Uint32(id[:]))
 }
 
-// TenantSpan returns the bounds [start, end) of all replicated keys of a tenant.
+// TenantSpan returns the bounds [start, end) of all replicated keys of a tenant. For MaxTenant+1, end is nil.
 func TenantSpan(tenant proto.TenantID) (start, end []byte) {
 	if tenant > MaxTenant {
 		return TenantPrefix(tenant), nil
@@ -97,14 +98,14 @@ func StreamPrefix(tenant proto.TenantID, name []byte) []byte {
 	return AppendStream(append(k, byte(SpaceStreams)), name)
 }
 
-// StreamRecord returns the replicated key of a record. The records of a stream sort by sequence number, before its
-// tail.
+// StreamRecord returns the replicated key of a record. The records of a stream sort by sequence number, and before the
+// stream's tail.
 func StreamRecord(tenant proto.TenantID, name []byte, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(StreamPrefix(tenant, name), PartRecords), seq)
 }
 
-// StreamTail returns the first key of a stream's tail block (see PartTail). Append and Head requests are sent to the
-// range that holds this key.
+// StreamTail returns the first key of a stream's tail (see PartTail). Append and Head requests are sent to the range
+// that holds this key.
 func StreamTail(tenant proto.TenantID, name []byte) []byte {
 	return append(StreamPrefix(tenant, name), PartTail)
 }
@@ -113,8 +114,8 @@ func StreamTail(tenant proto.TenantID, name []byte) []byte {
 const RowHead = 'h'
 
 // StreamHead returns the key of a stream's head. The head holds the stream's current state, such as the last sequence
-// number. The key is in the tail block, next to the recent record ids. Commands take a latch on this key, and
-// transactions lock it.
+// number. Despite its name, the head is stored in the tail, next to the ids of recent records. Commands and
+// transactions lock this key to get exclusive access to the stream.
 func StreamHead(tenant proto.TenantID, name []byte) []byte {
 	return append(StreamPrefix(tenant, name), PartTail, RowHead)
 }
@@ -140,19 +141,19 @@ func FromRouting(tenant proto.TenantID, routing []byte) []byte {
 // The result [from, to) is in routing form. from is empty if the span starts at or before the tenant's first key. to is
 // empty if the span extends past the tenant's last key.
 func Clip(tenant proto.TenantID, start, end []byte) (from, to []byte, ok bool) {
-	first, last := TenantSpan(tenant)
-	if len(last) > 0 && bytes.Compare(start, last) >= 0 ||
-		len(end) > 0 && (bytes.Compare(end, first) <= 0 || bytes.Compare(start, end) >= 0) {
+	lower, upper := TenantSpan(tenant)
+	if len(upper) > 0 && bytes.Compare(start, upper) >= 0 ||
+		len(end) > 0 && (bytes.Compare(end, lower) <= 0 || bytes.Compare(start, end) >= 0) {
 		return nil, nil, false
 	}
-	if bytes.Compare(start, first) > 0 {
-		if !bytes.HasPrefix(start, first) {
+	if bytes.Compare(start, lower) > 0 {
+		if !bytes.HasPrefix(start, lower) {
 			// start has fewer bytes than a tenant's id, and lies after all keys of the tenant.
 			return nil, nil, false
 		}
 		from = bytes.Clone(start[TenantLength:])
 	}
-	if bytes.HasPrefix(end, first) {
+	if bytes.HasPrefix(end, lower) {
 		to = bytes.Clone(end[TenantLength:])
 	}
 	return from, to, true
