@@ -17,13 +17,14 @@
 // Package proto itself does no I/O and starts no goroutine. Neither it nor any of its subpackages imports a higher
 // layer.
 //
-// The placement driver allocates range, node and store ids. Replica ids come from a counter in the range's descriptor,
-// and timestamps come from the timestamp oracle. No id or timestamp is ever reused.
+// A range is a span of keys that is replicated as a unit, and its descriptor lists its bounds and replicas. The
+// placement driver, the service that manages the cluster, allocates range, node and store ids. Replica ids come from a
+// counter in the range's descriptor, and timestamps come from the timestamp oracle. No id or timestamp is ever reused.
 //
 // Invariants:
 //
 //	I1. Ids of different kinds are different types, so that they cannot be confused.
-//	I2. Timestamps are ordered by time: physical milliseconds first, then the counter.
+//	I2. Timestamps are ordered by time: by milliseconds first, then by the counter within a millisecond.
 //
 // Goroutines and locks: none.
 //

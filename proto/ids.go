@@ -2,7 +2,7 @@ package proto
 
 import "fmt"
 
-// RangeID identifies a range. The placement driver hands range ids out and never reuses one.
+// RangeID identifies a range. The placement driver allocates range ids and never reuses one.
 type RangeID uint64
 
 // ReplicaID identifies one copy of a range, and serves as its id in Raft. A copy that is removed and added again to the
@@ -12,7 +12,7 @@ type ReplicaID uint64
 // StoreID identifies the data of one disk. It is written to that disk when the node joins the cluster.
 type StoreID uint64
 
-// NodeID identifies a process. In this version a node has one store and their ids are equal.
+// NodeID identifies a process. Currently each node has exactly one store, and the two have the same id.
 type NodeID uint64
 
 // TenantID identifies a customer's isolated space. Tenant 0 is the system.
@@ -25,11 +25,12 @@ const SystemTenant TenantID = 0
 // SystemRange is the range that holds the keys of SystemTenant. It is created at bootstrap and never split.
 const SystemRange RangeID = 1
 
-// FirstUserRange is the second range of a new cluster. Until it splits, it holds all keys outside SystemRange.
+// FirstUserRange is the second range of a new cluster. Until its first split, it holds all keys outside SystemRange.
 const FirstUserRange RangeID = 2
 
-// Timestamp is a point in time, handed out by the timestamp oracle: milliseconds since 1970 shifted left by
-// TimestampLogicalBits, plus a counter. Zero means "no timestamp".
+// Timestamp is a point in time, issued by the timestamp oracle. Its high bits are the physical part, in milliseconds
+// since 1970. Its low TimestampLogicalBits bits are the logical part, a counter within that millisecond. Zero means "no
+// timestamp".
 type Timestamp uint64
 
 // TimestampLogicalBits is the width of the counter in a Timestamp: 262,144 timestamps a millisecond.
@@ -40,21 +41,22 @@ func MakeTimestamp(physicalMillis int64, logical int64) Timestamp {
 	return Timestamp(uint64(physicalMillis)<<TimestampLogicalBits | uint64(logical))
 }
 
-// Physical returns the milliseconds since 1970.
+// Physical returns the physical part: milliseconds since 1970.
 func (t Timestamp) Physical() int64 { return int64(t >> TimestampLogicalBits) }
 
-// Logical returns the counter.
+// Logical returns the logical part: the counter.
 func (t Timestamp) Logical() int64 { return int64(t & (1<<TimestampLogicalBits - 1)) }
 
 func (t Timestamp) String() string { return fmt.Sprintf("%d.%d", t.Physical(), t.Logical()) }
 
-// Epoch is the version of a range's descriptor. Version grows by one with each split and merge. Conf grows with each
-// change of membership. A command carries the Version under which it was evaluated. If the range has another Version by
-// the time the command is applied, the command has no effect. A command that changes the descriptor must match both
-// Version and Conf.
+// Epoch counts the changes of a range's descriptor.
+//
+// A command records the epoch in which the leader evaluated it. If the range has another Version by the time the
+// command is applied, the command has no effect. A command that changes the descriptor also has no effect if Conf
+// differs.
 type Epoch struct {
-	Version uint64
-	Conf    uint64
+	Version uint64 // grows by one with each split and merge
+	Conf    uint64 // grows with each change of membership
 }
 
 func (e Epoch) String() string { return fmt.Sprintf("v%d.c%d", e.Version, e.Conf) }
