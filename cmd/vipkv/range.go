@@ -18,8 +18,7 @@ const rangeListHelp = `List the ranges in key order. The columns:
   START, END  the tenant's name, followed by a key or a stream. START belongs to the range, END
               to the next one.
   EPOCH       v increases with each split, and c with each change of the replicas.
-  LEADER      the store that leads the range; s2 is store 2. vipkv node list --json shows the
-              store of each node.
+  LEADER      the store that leads the range; s2 is the store of node 2.
   REPLICAS    the stores that hold the range. A replica that is not an ordinary voter is shown
               in parentheses, with its role. An exclamation mark follows one that is not live.
   APPLIED     the index of the last applied log entry.

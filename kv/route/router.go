@@ -164,7 +164,6 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		// cmd.Written is set only if the command is a client's write.
 		maybeWritten = maybeWritten || maybeDone && cmd.Written != nil
 		if !retry {
-			// Settles reports whether err proves that no attempt has taken effect (I2).
 			if maybeWritten && !rpcerr.ProvesNoEffect(err, cmd.Written) {
 				err = ambiguous(err)
 			}
