@@ -1,9 +1,9 @@
 package check
 
 import (
+	"cmp"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -43,18 +43,17 @@ type DumpVersion struct {
 // Anomalies: lost-write, moved-write (stored at another version than the acknowledged one), double-apply, wrong-value,
 // wrong-number, refused-write, phantom-version, torn-transaction, duplicate-version.
 func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
-	a := &audit{f: &findings{}, keys: map[keyID]*auditedKey{}, streams: map[keyID]*auditedKey{},
-		found: map[*history.Op]*foundWrite{}}
-	for i := range d.Keys {
-		k := &d.Keys[i]
+	a := &audit{f: &findings{}, keys: map[keyID]*auditedKey{}, found: map[*history.Op]*DumpVersion{}}
+	for _, k := range d.Keys {
 		key := getOrCreate(a.keys, keyID{k.Tenant, k.Key})
-		key.setVersions(k.Tenant, k.Versions)
+		key.versions, key.writers = slices.Clone(k.Versions), make([]*history.Op, len(k.Versions))
+		if k.Tenant != "" { // workloads put the tenant's canary before each value
+			for j, v := range k.Versions {
+				key.versions[j].Value = strings.TrimPrefix(v.Value, CanaryValue(k.Tenant, ""))
+			}
+		}
 		// All keys must be sorted before the first is checked: a transaction's check looks at its other keys.
 		sortBy(key.versions, func(v DumpVersion) uint64 { return v.Version })
-	}
-	for i := range d.Streams {
-		k := &d.Streams[i]
-		getOrCreate(a.streams, keyID{k.Tenant, k.Key}).setVersions("", k.Versions)
 	}
 	for i := range ops {
 		a.collect(&ops[i])
@@ -62,45 +61,25 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 	for _, k := range sortedKeys(a.keys) {
 		a.checkKey(k, a.keys[k])
 	}
-	for _, k := range sortedKeys(a.streams) {
-		a.checkStream(k, a.streams[k])
-	}
+	a.checkStreams(ops, d.Streams)
 	a.checkAtomic()
-	v := a.f.verdict()
-	v.Checker = "audit"
-	return v, a.resolve(ops)
+	return a.f.verdict("audit"), a.resolve(ops)
 }
 
 // audit is the state of one call of Audit.
 type audit struct {
-	f       *findings
-	keys    map[keyID]*auditedKey
-	streams map[keyID]*auditedKey
-	found   map[*history.Op]*foundWrite // stored writes whose version the history lacks
+	f    *findings
+	keys map[keyID]*auditedKey
+	// found has the stored version of each write whose version the history lacks. For an append, Value is the number
+	// of the record.
+	found map[*history.Op]*DumpVersion
 }
 
-// auditedKey is one key or stream of the store, with the writes to it.
+// auditedKey is one key of the store, with the writes to it.
 type auditedKey struct {
 	versions []DumpVersion
 	writers  []*history.Op // the writer of each version; nil: not known
 	writes   []keyWrite
-}
-
-// foundWrite is the version and the value with which a write is stored.
-type foundWrite struct {
-	version uint64
-	value   string // the stored value, or the number of a record
-}
-
-// setVersions sets the versions. It strips the tenant's own canary, which workloads put before each value.
-func (k *auditedKey) setVersions(tenant string, versions []DumpVersion) {
-	k.versions = slices.Clone(versions)
-	for i := range k.versions {
-		if v := &k.versions[i]; tenant != "" {
-			v.Value = strings.TrimPrefix(v.Value, CanaryValue(tenant, ""))
-		}
-	}
-	k.writers = make([]*history.Op, len(versions))
 }
 
 func (k *auditedKey) find(version uint64) int {
@@ -108,12 +87,6 @@ func (k *auditedKey) find(version uint64) int {
 }
 
 func (a *audit) collect(o *history.Op) {
-	if o.Kind == history.Append {
-		a.f.countOp(o)
-		s := getOrCreate(a.streams, keyOf(o))
-		s.writes = append(s.writes, keyWrite{keyOf(o), o.Arg, o.Version, o})
-		return
-	}
 	writes := writesOf(o)
 	if len(writes) > 0 {
 		a.f.countOp(o)
@@ -199,7 +172,7 @@ func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 			if same {
 				refused = o
 			}
-		case o.Type == history.OK && w.version != 0, a.found[o] != nil && a.found[o].version != v.Version:
+		case o.Type == history.OK && w.version != 0, a.found[o] != nil && a.found[o].Version != v.Version:
 			if same && uniqueValue(k, w.value) {
 				repeated = o
 			}
@@ -230,7 +203,7 @@ func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 func (a *audit) setWriter(o *history.Op, k *auditedKey, i int) {
 	k.writers[i] = o
 	if a.found[o] == nil {
-		a.found[o] = &foundWrite{k.versions[i].Version, k.versions[i].Value}
+		a.found[o] = &k.versions[i]
 	}
 }
 
@@ -247,13 +220,9 @@ func (a *audit) storedOnAllKeys(o *history.Op, version uint64) bool {
 
 // uniqueValue tells whether exactly one write that was not refused writes value to k.
 func uniqueValue(k *auditedKey, value string) bool {
-	n := 0
-	for _, w := range k.writes {
-		if w.value == value && mayHaveHappened(w.op) {
-			n++
-		}
-	}
-	return n == 1
+	return exactlyOne(k.writes, func(w keyWrite) bool {
+		return w.value == value && mayHaveHappened(w.op)
+	})
 }
 
 // explains tells whether w may have written version v of k.
@@ -269,7 +238,7 @@ func (a *audit) explains(w keyWrite, k *auditedKey, v DumpVersion) bool {
 		return false
 	}
 	if w.op.Kind == history.Incr {
-		return v.Value == addDecimal(before.Value, w.op.Arg)
+		return sumBefore(v.Value, w.op.Arg) == cmp.Or(before.Value, "0")
 	}
 	if w.value != "" {
 		return true
@@ -297,20 +266,13 @@ func baseOf(w keyWrite) (base uint64, known bool) {
 	return 0, false
 }
 
-func addDecimal(a, b string) string {
-	x, _ := strconv.ParseInt(a, 10, 64)
-	y, err := strconv.ParseInt(b, 10, 64)
-	if err != nil {
-		return ""
-	}
-	return strconv.FormatInt(x+y, 10)
-}
-
 // checkAtomic checks that a transaction of unknown outcome took effect on all of its keys or on none.
 func (a *audit) checkAtomic() {
-	for _, o := range sortedByTime(slices.Collect(maps.Keys(a.found)), invokedAt) {
+	ops := slices.Collect(maps.Keys(a.found))
+	sortBy(ops, invokedAt)
+	for _, o := range ops {
 		for _, w := range writesOf(o) {
-			if version := a.found[o].version; a.keys[w.key].find(version) < 0 {
+			if version := a.found[o].Version; a.keys[w.key].find(version) < 0 {
 				a.f.report("torn-transaction", evidence(o),
 					"The transaction is stored as version %d, but is missing on %s", version, w.key)
 			}

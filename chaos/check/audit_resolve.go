@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -8,66 +9,64 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// checkStream checks the records of a stream. A record's position in the dump is its number.
-func (a *audit) checkStream(name keyID, s *auditedKey) {
-	at := map[string]int{}
-	for i, r := range s.versions {
-		if at[r.Value] != 0 {
-			a.f.report("double-apply", evidence(s.writer(r.Value)),
-				"Stream %s: %s is stored as record %d and as record %d", name, r.Value, at[r.Value], i+1)
-			continue
-		}
-		at[r.Value] = i + 1
-		a.checkRecord(name, s, i)
+// checkStreams checks all streams that are stored, or to which an operation tried to append.
+func (a *audit) checkStreams(ops []history.Op, stored []DumpKey) {
+	appends, records := groupByKey(ops, a.f, history.Append), map[keyID][]DumpVersion{}
+	for name := range appends {
+		records[name] = nil
 	}
-	lost := map[string]bool{}
-	for _, w := range s.writes {
-		if w.op.Type == history.OK && at[w.value] == 0 && !lost[w.value] {
-			lost[w.value] = true
-			a.f.report("lost-write", evidence(w.op), "Stream %s: an acknowledged record is missing", name)
-		}
+	for _, k := range stored {
+		records[keyID{k.Tenant, k.Key}] = k.Versions
+	}
+	for _, name := range sortedKeys(records) {
+		a.checkStream(name, records[name], appends[name])
 	}
 }
 
-func (s *auditedKey) writer(id string) *history.Op {
-	for _, w := range s.writes {
-		if w.value == id {
-			return w.op
-		}
-	}
-	return nil
-}
-
-// checkRecord compares one record with all attempts to append it.
-func (a *audit) checkRecord(name keyID, s *auditedKey, i int) {
-	r, number := s.versions[i], strconv.Itoa(i+1)
-	var attempt *history.Op
-	possible := false
-	for _, w := range s.writes {
-		o := w.op
-		if w.value != r.Value {
-			continue
-		}
-		attempt = o
-		possible = possible || mayHaveHappened(o)
+// checkStream compares the stored records of a stream with the appends to it. records[i] has the number i+1.
+func (a *audit) checkStream(name keyID, records []DumpVersion, appends []*history.Op) {
+	s, numberOf := newElements(appends, history.Append), map[string]int{}
+	for i, r := range records {
+		e := s.byID[r.Value]
 		switch {
-		case o.Type == history.Info:
-			a.found[o] = &foundWrite{version: r.Version, value: number}
-		case o.Type == history.OK && o.Result != number:
-			a.f.report("wrong-number", evidence(o),
-				"Stream %s: %s is stored under another number, %s", name, r.Value, number)
-		case o.Type == history.OK && o.Version != 0 && o.Version != r.Version:
-			a.f.report("moved-write", evidence(o),
-				"Stream %s: %s is stored under another version, %d", name, r.Value, r.Version)
+		case numberOf[r.Value] != 0:
+			a.f.report("double-apply", evidence(cmp.Or(e, &element{}).first),
+				"Stream %s: %s is stored as record %d and as record %d",
+				name, r.Value, numberOf[r.Value], i+1)
+			continue
+		case e == nil:
+			a.f.report("phantom-version", nil,
+				"Stream %s: record %d is %q, but no operation appended it", name, i+1, r.Value)
+		case e.failed:
+			a.f.report("refused-write", evidence(e.first),
+				"Stream %s: a refused append is stored as record %d", name, i+1)
+		}
+		numberOf[r.Value] = i + 1
+	}
+	for _, e := range s.all {
+		if e.acknowledged != nil && numberOf[e.id] == 0 {
+			a.f.report("lost-write", evidence(e.acknowledged),
+				"Stream %s: an acknowledged record is missing", name)
 		}
 	}
+	for _, o := range appends {
+		if n := numberOf[o.Arg]; n != 0 {
+			a.checkAppend(o, strconv.Itoa(n), records[n-1].Version)
+		}
+	}
+}
+
+// checkAppend compares one attempt to append a record with the number and the version under which the record is stored.
+func (a *audit) checkAppend(o *history.Op, number string, version uint64) {
 	switch {
-	case attempt == nil:
-		a.f.report("phantom-version", nil,
-			"Stream %s: record %s is %q, but no operation appended it", name, number, r.Value)
-	case !possible:
-		a.f.report("refused-write", evidence(attempt),
-			"Stream %s: a refused append is stored as record %s", name, number)
+	case o.Type == history.Info:
+		a.found[o] = &DumpVersion{version, number}
+	case o.Type == history.OK && o.Result != number:
+		a.f.report("wrong-number", evidence(o),
+			"Stream %s: %s is stored under another number, %s", keyOf(o), o.Arg, number)
+	case o.Type == history.OK && o.Version != 0 && o.Version != version:
+		a.f.report("moved-write", evidence(o),
+			"Stream %s: %s is stored under another version, %d", keyOf(o), o.Arg, version)
 	}
 }
 
@@ -87,16 +86,16 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 			}
 			continue
 		}
-		o.Type, o.Version = history.OK, found.version
+		o.Type, o.Version = history.OK, found.Version
 		switch o.Kind {
 		case history.CAS:
 			o.Result = "true"
 		case history.Advance:
 			o.Result = o.Arg
 		case history.Incr, history.Append:
-			o.Result = found.value
+			o.Result = found.Value
 		}
-		o.Return = latest(&ops[i], found.version)
+		o.Return = latest(&ops[i], found.Version)
 	}
 	return out
 }

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,7 +56,7 @@ func checkBank(ops []*history.Op, f *findings) {
 			deposits.add(op, amount)
 		}
 	}
-	deposits.accumulate()
+	deposits.sumUp()
 	var lastGood *history.Op
 	fullReads := 0
 	for _, op := range ops {
@@ -91,30 +92,21 @@ func formatBounds(low, high int64) string {
 // netDeposit returns the amount that an operation adds to all accounts together. touches is true if the operation reads
 // or writes an account.
 func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches bool, err error) {
-	sum := func(key, value string) {
-		if !accounts[key] || err != nil {
-			return
-		}
-		touches = true
-		var n int64
-		if n, err = strconv.ParseInt(value, 10, 64); err == nil {
+	steps := o.Txn
+	if o.Kind == history.Write {
+		steps = []history.Mop{{Part: history.PartWrite, Key: o.Key, Value: o.Arg}}
+	}
+	for _, m := range steps {
+		touches = touches || accounts[m.Key] && m.Part != history.PartAppend
+		if accounts[m.Key] && (m.Part == history.PartWrite || m.Part == history.PartIncr) {
+			n, err := strconv.ParseInt(m.Value, 10, 64)
+			if err != nil {
+				return 0, true, err
+			}
 			amount += n
 		}
 	}
-	if o.Kind == history.Write {
-		sum(o.Key, o.Arg)
-		return amount, touches, err
-	}
-	for i := range o.Txn {
-		m := &o.Txn[i]
-		switch m.Part {
-		case history.PartRead:
-			touches = touches || accounts[m.Key]
-		case history.PartWrite, history.PartIncr:
-			sum(m.Key, m.Value)
-		}
-	}
-	return amount, touches, err
+	return amount, touches, nil
 }
 
 // checkBalances checks each balance that a transaction received, and returns the sum of the balances in its read steps.
@@ -127,10 +119,7 @@ func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum in
 		if !accounts[m.Key] || m.Part != history.PartRead && m.Part != history.PartIncr {
 			continue
 		}
-		balance, err := int64(0), error(nil)
-		if m.Result != "" {
-			balance, err = strconv.ParseInt(m.Result, 10, 64)
-		}
+		balance, err := strconv.ParseInt(cmp.Or(m.Result, "0"), 10, 64)
 		if err != nil {
 			f.report("not-a-number", evidence(o), "Account %s does not hold a number", m.Key)
 			return 0, false

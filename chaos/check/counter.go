@@ -1,9 +1,7 @@
 package check
 
 import (
-	"cmp"
 	"slices"
-	"sort"
 	"strconv"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -18,15 +16,9 @@ import (
 // return the same sum), not-a-number.
 func NewCounter() Checker { return perKey("counter", checkCounter, history.Incr, history.Count) }
 
-// sumRead is a sum that a client received.
-type sumRead struct {
-	op  *history.Op
-	sum int64
-}
-
 func checkCounter(name keyID, ops []*history.Op, f *findings) {
 	var t tally
-	var reads []sumRead
+	var reads series[int64] // the sums that clients received, by the time of the response
 	for _, o := range ops {
 		amount, received, ok := counterNumbers(o)
 		if !ok {
@@ -38,36 +30,33 @@ func checkCounter(name keyID, ops []*history.Op, f *findings) {
 			t.add(o, amount)
 		}
 		if o.Type == history.OK {
-			reads = append(reads, sumRead{o, received})
+			reads.add(o.Return, received, o)
 		}
 	}
-	t.accumulate()
+	t.sumUp()
 	for _, r := range reads {
 		low, high := t.bounds(r.op)
-		if r.sum < low {
+		if r.value < low {
 			f.report("lost-increment", evidence(t.lastBefore(r.op), r.op),
 				"Counter %s: the sum is %d, but at least %d had been acknowledged before",
-				name, r.sum, low)
-		} else if r.sum > high {
+				name, r.value, low)
+		} else if r.value > high {
 			f.report("double-apply", evidence(t.lastBefore(r.op), r.op),
-				"Counter %s: the sum is %d, but at most %d had been requested", name, r.sum, high)
+				"Counter %s: the sum is %d, but at most %d had been requested", name, r.value, high)
 		}
 	}
 	if len(t.losses.started) == 0 {
 		checkRising(name, reads, f)
 	}
-	for i := len(reads) - 1; i >= 0; i-- {
-		if followsAll(reads[i].op, reads) {
-			return
-		}
+	if !slices.ContainsFunc(reads, func(r point[int64]) bool { return followsAll(r.op, reads) }) {
+		f.markVoid("%s: no read follows all acknowledged additions", name)
 	}
-	f.markVoid("%s: no read follows all acknowledged additions", name)
 }
 
 // followsAll tells whether r is a read that must include all acknowledged additions: each of them either ended before r
 // began, or has a version at or below the version that r saw.
-func followsAll(r *history.Op, received []sumRead) bool {
-	return r.Kind == history.Count && !slices.ContainsFunc(received, func(s sumRead) bool {
+func followsAll(r *history.Op, received series[int64]) bool {
+	return r.Kind == history.Count && !slices.ContainsFunc(received, func(s point[int64]) bool {
 		o := s.op
 		return o.Kind == history.Incr && o.Return > r.Invoke && (o.Version == 0 || o.Version > r.Version)
 	})
@@ -89,12 +78,8 @@ func counterNumbers(o *history.Op) (amount, received int64, ok bool) {
 
 // checkRising checks counters without negative additions: an operation that begins after another has ended does not
 // receive a smaller sum, and no two additions return the same sum.
-func checkRising(name keyID, reads []sumRead, f *findings) {
-	var sums peaks
-	for _, r := range reads {
-		sums.add(r.op.Return, uint64(max(0, r.sum)), r.op) // a negative sum is a lost increment
-	}
-	sums.forEachDrop(func(from, to peak) {
+func checkRising(name keyID, reads series[int64], f *findings) {
+	reads.forEachDrop(func(from, to point[int64]) {
 		f.report("went-back", evidence(from.op, to.op),
 			"Counter %s went back from %d to %d", name, from.value, to.value)
 	})
@@ -103,11 +88,11 @@ func checkRising(name keyID, reads []sumRead, f *findings) {
 		if r.op.Kind != history.Incr || r.op.Arg == "0" {
 			continue
 		}
-		if other := bySum[r.sum]; other != nil {
+		if other := bySum[r.value]; other != nil {
 			f.report("same-sum", evidence(other, r.op),
-				"Counter %s: two additions return the sum %d, so one of them is lost", name, r.sum)
+				"Counter %s: two additions return the sum %d, so one of them is lost", name, r.value)
 		}
-		bySum[r.sum] = r.op
+		bySum[r.value] = r.op
 	}
 }
 
@@ -120,14 +105,7 @@ type tally struct {
 // amounts holds the additions of one sign. started lists them all by their start time; ended lists the acknowledged
 // ones by their end time.
 type amounts struct {
-	started, ended []addend
-}
-
-// addend is one addition. at is the time at which it started or ended.
-type addend struct {
-	at     int64
-	amount int64 // after tally.accumulate: the sum of this and all earlier amounts in its list
-	op     *history.Op
+	started, ended series[int64]
 }
 
 // add counts an addition, unless it was refused.
@@ -139,47 +117,35 @@ func (t *tally) add(o *history.Op, amount int64) {
 	if amount < 0 {
 		a = &t.losses
 	}
-	a.started = append(a.started, addend{o.Invoke, amount, o})
+	a.started.add(o.Invoke, amount, o)
 	if o.Type == history.OK {
-		a.ended = append(a.ended, addend{o.Return, amount, o})
+		a.ended.add(o.Return, amount, o)
 	}
 }
 
-// accumulate sorts each list by time and replaces its amounts by running sums. It must be called once, after the last
-// add.
-func (t *tally) accumulate() {
-	for _, list := range [][]addend{t.gains.started, t.gains.ended, t.losses.started, t.losses.ended} {
-		slices.SortStableFunc(list, func(a, b addend) int { return cmp.Compare(a.at, b.at) })
-		for i := 1; i < len(list); i++ {
-			list[i].amount += list[i-1].amount
-		}
+// sumUp prepares the tally for bounds and lastBefore. It must be called once, after the last add.
+func (t *tally) sumUp() {
+	for _, a := range []amounts{t.gains, t.losses} {
+		a.started.runningSum()
+		a.ended.runningSum()
 	}
-}
-
-// sumUpTo returns the sum of all amounts at or before the time at. The list must be accumulated.
-func sumUpTo(list []addend, at int64) int64 {
-	i := sort.Search(len(list), func(i int) bool { return list[i].at > at })
-	if i == 0 {
-		return 0
-	}
-	return list[i-1].amount
 }
 
 // bounds returns the least and the greatest sum that r can have seen.
 func (t *tally) bounds(r *history.Op) (low, high int64) {
-	low = sumUpTo(t.gains.ended, r.Invoke-1) + sumUpTo(t.losses.started, r.Return)
-	high = sumUpTo(t.gains.started, r.Return) + sumUpTo(t.losses.ended, r.Invoke-1)
-	return low, high
+	certainGains, _ := t.gains.ended.before(r.Invoke)
+	certainLosses, _ := t.losses.ended.before(r.Invoke)
+	possibleGains, _ := t.gains.started.before(r.Return + 1)
+	possibleLosses, _ := t.losses.started.before(r.Return + 1)
+	return certainGains + possibleLosses, possibleGains + certainLosses
 }
 
 // lastBefore returns the addition that was acknowledged last before r began.
 func (t *tally) lastBefore(r *history.Op) *history.Op {
-	var last *history.Op
-	for _, list := range [][]addend{t.gains.ended, t.losses.ended} {
-		i := sort.Search(len(list), func(i int) bool { return list[i].at >= r.Invoke })
-		if i > 0 && (last == nil || last.Return < list[i-1].at) {
-			last = list[i-1].op
-		}
+	_, gain := t.gains.ended.before(r.Invoke)
+	_, loss := t.losses.ended.before(r.Invoke)
+	if gain == nil || loss != nil && loss.Return > gain.Return {
+		return loss
 	}
-	return last
+	return gain
 }

@@ -68,11 +68,11 @@ func (f *findings) report(name string, ops []*history.Op, format string, args ..
 	f.anomalies = append(f.anomalies, a)
 }
 
-func (f *findings) verdict() Verdict {
-	v := Verdict{Outcome: Pass, Ops: f.ops, Anomalies: f.anomalies, Workload: f.workload}
+func (f *findings) verdict(checker string) Verdict {
+	v := Verdict{Checker: checker, Outcome: Pass, Ops: f.ops, Workload: f.workload}
 	switch {
 	case len(f.anomalies) > 0:
-		v.Outcome = Fail
+		v.Outcome, v.Anomalies = Fail, f.anomalies
 		var parts []string
 		for _, name := range slices.Sorted(maps.Keys(f.counts)) {
 			parts = append(parts, fmt.Sprintf("%d %s", f.counts[name], name))
@@ -163,6 +163,12 @@ func getOrCreate[K comparable, V any](m map[K]*V, k K) *V {
 // sortBy sorts a list by a key, and keeps the order of items with equal keys.
 func sortBy[T any, K cmp.Ordered](list []T, key func(T) K) {
 	slices.SortStableFunc(list, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
+}
+
+// exactlyOne reports whether match is true for exactly one item.
+func exactlyOne[T any](list []T, match func(T) bool) bool {
+	i := slices.IndexFunc(list, match)
+	return i >= 0 && !slices.ContainsFunc(list[i+1:], match)
 }
 
 // mayHaveHappened is true unless the operation was refused.

@@ -48,7 +48,8 @@ func Gaps(ops []history.Op, group func(o *history.Op) string) (gaps []Gap) {
 		}
 	}
 	delete(open, "")
-	for _, o := range sortedByTime(ended, func(o *history.Op) int64 { return o.Return }) {
+	sortBy(ended, returnedAt)
+	for _, o := range ended {
 		g, ok := open[group(o)]
 		if !ok {
 			continue

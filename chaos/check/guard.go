@@ -24,7 +24,7 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 		}
 	}
 	f.ops++ // f.verdict would call an empty history void, but here only minOK decides that
-	v := f.verdict()
-	v.Checker, v.Ops = "guard", len(ops)
+	v := f.verdict("guard")
+	v.Ops = len(ops)
 	return v
 }

@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/vipkv/vipkv/chaos/history"
 )
@@ -15,12 +14,16 @@ import (
 // Anomaly: long-fork.
 func NewLongFork() Checker {
 	return checker{"long-fork", func(ops []history.Op, f *findings) {
-		groups := map[keyID][]*history.Op{}
+		groups := map[keyID][][]observation{} // the reads of each set of keys
 		for o := range succeeded(ops) {
-			if s := txnObservations(o); len(s) > 1 && !o.Writes() {
+			if read := txnObservations(o); len(read) > 1 && !o.Writes() {
 				f.countOp(o)
-				g := keyID{o.Tenant, namesOf(s)}
-				groups[g] = append(groups[g], o)
+				sortBy(read, func(s observation) string { return s.key.key })
+				group := keyID{tenant: o.Tenant}
+				for _, s := range read {
+					group.key += s.key.key + "\x00"
+				}
+				groups[group] = append(groups[group], read)
 			}
 		}
 		for _, name := range sortedKeys(groups) {
@@ -29,29 +32,15 @@ func NewLongFork() Checker {
 	}}
 }
 
-func namesOf(observations []observation) string {
-	names := make([]string, len(observations))
-	for i := range observations {
-		names[i] = observations[i].key.key
-	}
-	slices.Sort(names)
-	return strings.Join(names, "\x00")
-}
-
 // checkForks checks that the reads agree on one order. It sorts the reads by the versions that they saw. They agree if
 // no read then has an older version of any key than the read before it.
-func checkForks(reads []*history.Op, f *findings) {
-	seen := make([][]observation, len(reads))
-	for i, o := range reads {
-		seen[i] = txnObservations(o)
-		sortBy(seen[i], func(s observation) string { return s.key.key })
-	}
-	slices.SortStableFunc(seen, func(a, b []observation) int {
+func checkForks(reads [][]observation, f *findings) {
+	slices.SortStableFunc(reads, func(a, b []observation) int {
 		byVersion := func(x, y observation) int { return cmp.Compare(x.version, y.version) }
 		return slices.CompareFunc(a, b, byVersion)
 	})
-	for i := 1; i < len(seen); i++ {
-		a, b := seen[i-1], seen[i]
+	for i := 1; i < len(reads); i++ {
+		a, b := reads[i-1], reads[i]
 		newer, older := -1, -1
 		for k := range a {
 			if a[k].version > b[k].version {

@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 
@@ -25,7 +24,7 @@ func NewMessenger() Checker {
 			m.judge(o)
 		}
 		for _, name := range sortedKeys(m.streams) {
-			m.streams[name].heads.forEachDrop(func(from, to peak) {
+			m.streams[name].heads.forEachDrop(func(from, to point[uint64]) {
 				f.report("stale-read", evidence(from.op, to.op),
 					"Stream %s: a read reports %d records, and a later one %d", name, from.value, to.value)
 			})
@@ -42,17 +41,16 @@ type messenger struct {
 // streamFacts holds the appends to one stream, and the results of the reads that were checked so far.
 type streamFacts struct {
 	*elements
-	numbers peaks                  // record numbers, by the time of their acknowledgement
-	starts  []int64                // start times of appends that may have taken effect
-	readBy  map[uint64]*history.Op // a read that returned each record number
-	ids     map[uint64]string      // the record id that the read in readBy returned
-	heads   peaks                  // the numbers that reads reported for the last record
+	starts []int64                // start times of appends that may have taken effect
+	readBy map[uint64]*history.Op // a read that returned each record number
+	ids    map[uint64]string      // the record id that the read in readBy returned
+	heads  series[uint64]         // the numbers that reads reported for the last record
 }
 
 // cursor holds the values of one cursor that clients requested and received.
 type cursor struct {
-	received  peaks // values that clients received, by the time of the response
-	requested peaks // values that clients requested, by the time of the request
+	received  series[uint64] // values that clients received, by the time of the response
+	requested series[uint64] // values that clients requested, by the time of the request
 }
 
 func (m *messenger) gather(ops []history.Op) {
@@ -65,19 +63,15 @@ func (m *messenger) gather(ops []history.Op) {
 		t := m.stream(name)
 		t.elements = newElements(as, history.Append)
 		for _, e := range t.all {
-			if e.acknowledged != nil {
-				t.numbers.add(e.acknowledged.Return, uint64(e.number), e.acknowledged)
-			}
 			if !e.failed {
 				t.starts = append(t.starts, e.first.Invoke)
 			}
 		}
-		t.numbers.accumulate()
 		slices.Sort(t.starts)
 	}
 	for _, c := range m.cursors {
-		c.received.accumulate()
-		c.requested.accumulate()
+		c.received.runningMax()
+		c.requested.runningMax()
 	}
 }
 
@@ -163,7 +157,7 @@ func (m *messenger) checkPull(o *history.Op) {
 		}
 	}
 	m.checkHead(name, t, head, o)
-	newest, by := t.numbers.maxBefore(o.Invoke)
+	newest, by := t.numbers.before(o.Invoke)
 	end := next - 1 // the last number in the list, or Arg if the list is empty
 	missing := end < newest && len(o.List) < o.Limit
 	if o.Backward {
@@ -179,7 +173,7 @@ func (m *messenger) checkPull(o *history.Op) {
 // number of records that may have been appended by then.
 func (m *messenger) checkHead(name keyID, t *streamFacts, last uint64, o *history.Op) {
 	t.heads.add(o.Return, last, o)
-	asked := sort.Search(len(t.starts), func(i int) bool { return t.starts[i] > o.Return })
+	asked, _ := slices.BinarySearch(t.starts, o.Return+1)
 	if last > uint64(asked) {
 		m.f.report("phantom-head", evidence(o),
 			"Stream %s has %d records, but at most %d were appended", name, last, asked)
@@ -189,12 +183,8 @@ func (m *messenger) checkHead(name keyID, t *streamFacts, last uint64, o *histor
 // checkShown checks a record that the read o returned: the record must have been appended, and its number must agree
 // with its acknowledgement and with other reads.
 func (m *messenger) checkShown(name keyID, t *streamFacts, e history.Entry, o *history.Op) {
-	if !t.checkPresent(name, o, e.ID, m.f) {
+	if !t.checkPresent(name, o, e, m.f) {
 		return
-	}
-	if w := t.byID[e.ID]; w.number != 0 && uint64(w.number) != e.Number {
-		m.f.report("wrong-number", evidence(w.acknowledged, o),
-			"Stream %s: %s is record %d, but was acknowledged as %d", name, e.ID, e.Number, w.number)
 	}
 	if first := t.readBy[e.Number]; first != nil && t.ids[e.Number] != e.ID {
 		m.f.report("diverging-reads", evidence(first, o),
@@ -208,11 +198,11 @@ func (m *messenger) checkShown(name keyID, t *streamFacts, e history.Entry, o *h
 // checkCursor checks got, the value of a cursor that the operation o received. got is 0 if the cursor does not exist.
 func (m *messenger) checkCursor(name keyID, got uint64, o *history.Op) {
 	c := cmp.Or(m.cursors[name], &cursor{})
-	if least, by := c.received.maxBefore(o.Invoke); got < least {
+	if least, by := c.received.before(o.Invoke); got < least {
 		m.f.report("cursor-went-back", evidence(by, o),
 			"Cursor %s went back from %d to %d", name, least, got)
 	}
-	if most, by := c.requested.maxBefore(o.Return + 1); got > most {
+	if most, by := c.requested.before(o.Return + 1); got > most {
 		m.f.report("phantom-cursor", evidence(by, o),
 			"Cursor %s is %d, but no client requested more than %d", name, got, most)
 	}
@@ -231,7 +221,7 @@ func (m *messenger) checkInbox(o *history.Op) {
 		m.checkCursor(name, u.Cursor, o)
 		stream := keyID{o.Tenant, o.Arg + u.Name}
 		t := m.stream(stream)
-		if newest, by := t.numbers.maxBefore(o.Invoke); u.Last < newest {
+		if newest, by := t.numbers.before(o.Invoke); u.Last < newest {
 			m.f.report("lost-record", evidence(by, o),
 				"Stream %s: in an inbox, the stream ends before the acknowledged record %d", stream, newest)
 		}

@@ -13,7 +13,9 @@ import (
 func NewMonotonic() Checker {
 	return checker{"monotonic", func(ops []history.Op, f *findings) {
 		m := monotonic{map[session]*observation{}, f}
-		for _, o := range sortedByTime(slices.Collect(succeeded(ops)), invokedAt) {
+		acknowledged := slices.Collect(succeeded(ops))
+		sortBy(acknowledged, invokedAt)
+		for _, o := range acknowledged {
 			if !o.Past {
 				m.step(o)
 			}

@@ -27,64 +27,54 @@ func NewPresence() Checker {
 }
 
 func checkPresence(name keyID, ops []*history.Op, c *storeClock, f *findings) {
-	byValue := map[string]*history.Op{}
-	var written []*history.Op // in the order of their versions
-	var unknown []*history.Op // writes of unknown outcome
+	p := presence{name: name, clock: c, f: f, byValue: map[string]*history.Op{}}
 	for _, o := range ops {
 		if o.Kind != history.Touch {
 			continue
 		}
-		byValue[o.Arg] = o
+		p.byValue[o.Arg] = o
+		p.writes = append(p.writes, o)
 		if o.Type == history.OK && o.Version != 0 {
-			written = append(written, o)
-		} else if o.Type == history.Info {
-			unknown = append(unknown, o)
+			p.versions.add(o.Return, o.Version, o)
 		}
 	}
-	sortBy(written, func(o *history.Op) uint64 { return o.Version })
+	p.versions.runningMax()
 	for _, o := range ops {
 		if o.Kind == history.Peek && o.Type == history.OK {
-			p := peek{o, byValue[o.Result], lastAcknowledged(written, o.Invoke), written, unknown}
-			p.check(name, c, f)
+			p.checkRead(o)
 		}
 	}
 }
 
-// lastAcknowledged returns the write with the newest version among those acknowledged before t, or nil. written is
-// sorted by version.
-func lastAcknowledged(written []*history.Op, t int64) *history.Op {
-	for i := len(written) - 1; i >= 0; i-- {
-		if written[i].Return < t {
-			return written[i]
+// presence judges the reads of one key whose values have a time to live.
+type presence struct {
+	name     keyID
+	clock    *storeClock
+	f        *findings
+	writes   []*history.Op
+	byValue  map[string]*history.Op // the write of each value
+	versions series[uint64]         // the versions of acknowledged writes, by the time of the response
+}
+
+// replacedByExpired reports whether another write may have replaced newest and then expired before the read. That
+// would explain why the read found no value. The other write has an unknown outcome, or its response came late.
+func (p *presence) replacedByExpired(newest, read *history.Op) bool {
+	return slices.ContainsFunc(p.writes, func(w *history.Op) bool {
+		switch {
+		case w.Invoke >= read.Return || w.Type == history.Fail:
+			return false
+		case w.Type == history.Info:
+			return p.clock.earliest(w)+w.TTLMs <= p.clock.latest(read)
 		}
-	}
-	return nil
-}
-
-// peek is one read of a value with a time to live, with the writes that are needed to judge it.
-type peek struct {
-	read    *history.Op
-	writer  *history.Op   // the write of the value that was read; nil: none
-	newest  *history.Op   // the newest write acknowledged before the read began; nil: none
-	written []*history.Op // all acknowledged writes of the key
-	unknown []*history.Op // all writes of the key with an unknown outcome
-}
-
-// replacedByExpired tells whether another write may have replaced p.newest and then expired before the read. That would
-// explain a read that found no value. The other write has an unknown outcome, or its answer came late.
-func (p *peek) replacedByExpired(c *storeClock) bool {
-	answeredLate := slices.ContainsFunc(p.written, func(w *history.Op) bool {
-		return w.Version > p.newest.Version && w.Invoke < p.read.Return && expiry(w) <= c.latest(p.read)
-	})
-	return answeredLate || slices.ContainsFunc(p.unknown, func(w *history.Op) bool {
-		return w.Invoke < p.read.Return && c.earliest(w)+w.TTLMs <= c.latest(p.read)
+		return w.Version > newest.Version && expiry(w) <= p.clock.latest(read)
 	})
 }
 
-func (p *peek) check(name keyID, c *storeClock, f *findings) {
-	o, writer, newest := p.read, p.writer, p.newest
+func (p *presence) checkRead(o *history.Op) {
+	name, c, f, writer := p.name, p.clock, p.f, p.byValue[o.Result]
+	_, newest := p.versions.before(o.Invoke) // the newest write acknowledged before o began
 	if o.Result == "" {
-		if newest != nil && c.latest(o) < expiry(newest) && !p.replacedByExpired(c) {
+		if newest != nil && c.latest(o) < expiry(newest) && !p.replacedByExpired(newest, o) {
 			f.report("gone-too-early", evidence(newest, o),
 				"%s: a value is gone %d ms before it expires", name, expiry(newest)-c.latest(o))
 		}
@@ -111,39 +101,38 @@ func expiry(touch *history.Op) int64 {
 
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
-	ended peaks // timestamps, by the end of their operations
+	ended series[uint64] // timestamps, by the end of their operations
 	// begun has the timestamps by the start of their operations. Times are negated and values are complemented, so that
-	// peaks.maxBefore finds the least timestamp after a given time.
-	begun peaks
+	// series.before finds the least timestamp after a given time.
+	begun series[uint64]
 }
 
 func clockOf(ops []history.Op) *storeClock {
 	c := &storeClock{}
-	for i := range ops {
-		o := &ops[i]
+	for o := range succeeded(ops) {
 		at := o.At
 		if at == 0 && o.Writes() && o.Kind != history.Append { // a retried append returns an old version
 			at = o.Version
 		}
-		if o.Type != history.OK || at == 0 || o.Past {
+		if at == 0 || o.Past {
 			continue
 		}
 		c.ended.add(o.Return, at, o)
 		c.begun.add(-o.Invoke, ^at, o)
 	}
-	c.ended.accumulate()
-	c.begun.accumulate()
+	c.ended.runningMax()
+	c.begun.runningMax()
 	return c
 }
 
 // earliest returns a lower bound on the store's time, in ms, at which o took place.
 func (c *storeClock) earliest(o *history.Op) int64 {
-	ts, _ := c.ended.maxBefore(o.Invoke)
+	ts, _ := c.ended.before(o.Invoke)
 	return proto.Timestamp(ts).Physical()
 }
 
 // latest returns an upper bound on the store's time, in ms, at which o took place.
 func (c *storeClock) latest(o *history.Op) int64 {
-	ts, _ := c.begun.maxBefore(-o.Return)
+	ts, _ := c.begun.before(-o.Return)
 	return proto.Timestamp(^ts).Physical()
 }

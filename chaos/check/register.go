@@ -162,26 +162,20 @@ func registerModel() porcupine.Model {
 	}
 }
 
-// registerOperations converts operations for porcupine, as they were known at the time cutoff: an operation that
-// had not returned by then has an unknown outcome.
-func registerOperations(ops []*history.Op, cutoff int64) []porcupine.Operation {
-	out := make([]porcupine.Operation, 0, len(ops))
+// registerOperations converts operations for porcupine, as they were known at the time cutoff: an operation that had
+// not returned by then has an unknown outcome. It leaves out refused operations, reads without a response, and
+// operations that begin after cutoff.
+func registerOperations(ops []*history.Op, cutoff int64) (out []porcupine.Operation) {
 	for _, o := range ops {
-		if op, ok := registerOperation(o, cutoff); ok {
+		answered := o.Type == history.OK && o.Return <= cutoff
+		op := porcupine.Operation{
+			ClientId: o.Client, Input: o, Output: answered, Call: o.Invoke, Return: o.Return}
+		if !answered {
+			op.Return = math.MaxInt64
+		}
+		if mayHaveHappened(o) && o.Invoke <= cutoff && (answered || o.Kind != history.Read) {
 			out = append(out, op)
 		}
 	}
 	return out
-}
-
-// registerOperation converts one operation as registerOperations does. It returns false for refused operations, for
-// reads without a response, and for operations that begin after cutoff.
-func registerOperation(o *history.Op, cutoff int64) (porcupine.Operation, bool) {
-	answered := o.Type == history.OK && o.Return <= cutoff
-	op := porcupine.Operation{
-		ClientId: o.Client, Input: o, Output: answered, Call: o.Invoke, Return: o.Return}
-	if !answered {
-		op.Return = math.MaxInt64
-	}
-	return op, mayHaveHappened(o) && o.Invoke <= cutoff && (answered || o.Kind != history.Read)
 }

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 	"time"
@@ -27,11 +26,11 @@ const shrinkLimit = 5 * time.Second
 // check of a removal times out, the operation is kept.
 func shrinkRegister(ops []*history.Op) []*history.Op {
 	cutoff := earliestContradiction(ops)
-	kept := slices.DeleteFunc(slices.Clone(ops), func(o *history.Op) bool {
-		_, used := registerOperation(o, cutoff)
-		return !used
-	})
-	slices.SortFunc(kept, func(a, b *history.Op) int { return cmp.Compare(a.Return, b.Return) })
+	var kept []*history.Op
+	for _, op := range registerOperations(ops, cutoff) {
+		kept = append(kept, op.Input.(*history.Op))
+	}
+	sortBy(kept, returnedAt)
 	deadline := time.Now().Add(shrinkLimit)
 	for _, removable := range []func(o *history.Op, rest []*history.Op) bool{readsOnly, unseenWrite} {
 		for i := len(kept) - 1; i >= 0; i-- {
@@ -50,8 +49,7 @@ func shrinkRegister(ops []*history.Op) []*history.Op {
 		}
 	}
 	o := kept[last]
-	kept = append(slices.Delete(kept, last, last+1), o)
-	return kept
+	return append(slices.Delete(kept, last, last+1), o)
 }
 
 // earliestContradiction returns the earliest return time at which the operations known so far are not linearizable.

@@ -28,7 +28,7 @@ const spoiledWorlds = 100
 func TestSpoiledHistoriesAreRefused(t *testing.T) {
 	for _, s := range slices.Concat(spoiledRegisters(), spoiledStreams(), spoiledSets(), spoiledSums(), spoiledOrders(),
 		spoiledTimestamps()) {
-		t.Run(s.checker.Name()+"/"+s.name, func(t *testing.T) {
+		t.Run(s.checker.Check(nil).Checker+"/"+s.name, func(t *testing.T) {
 			t.Parallel()
 			done := 0
 			for seed := range uint64(spoiledWorlds) {

@@ -53,6 +53,8 @@ type elements struct {
 	byID  map[string]*element
 	all   []*element // sorted by ackedAt
 	reads []*history.Op
+	// numbers has the acknowledged record numbers, by the time of their acknowledgement.
+	numbers series[uint64]
 }
 
 func newElements(ops []*history.Op, write history.Kind) *elements {
@@ -83,7 +85,13 @@ func newElements(ops []*history.Op, write history.Kind) *elements {
 		}
 	}
 	sortBy(s.all, (*element).ackedAt)
-	s.reads = sortedByTime(s.reads, invokedAt)
+	sortBy(s.reads, invokedAt)
+	for _, e := range s.all {
+		if e.number > 0 {
+			s.numbers.add(e.ackedAt(), uint64(e.number), e.acknowledged)
+		}
+	}
+	s.numbers.runningMax()
 	return s
 }
 
@@ -103,7 +111,6 @@ func (s *elements) checkRetries(name keyID, ops []*history.Op, f *findings) {
 // checkNumbers compares acknowledged numbers with each other and with real time.
 func (s *elements) checkNumbers(name keyID, f *findings) {
 	holder := map[int]*element{}
-	var numbers peaks
 	for _, e := range s.all {
 		if e.acknowledged == nil {
 			continue
@@ -118,11 +125,7 @@ func (s *elements) checkNumbers(name keyID, f *findings) {
 				"Stream %s: two records were acknowledged as %d", name, e.number)
 		}
 		holder[e.number] = e
-		numbers.add(e.ackedAt(), uint64(e.number), e.acknowledged)
-	}
-	numbers.accumulate()
-	for _, e := range s.all {
-		if highest, by := numbers.maxBefore(e.first.Invoke); e.number > 0 && int(highest) > e.number {
+		if highest, by := s.numbers.before(e.first.Invoke); int(highest) > e.number {
 			f.report("wrong-order", evidence(by, e.acknowledged),
 				"Stream %s: a record got a smaller number than one acknowledged before it", name)
 		}
@@ -141,18 +144,16 @@ func (s *elements) checkRead(name keyID, r *history.Op, f *findings) {
 			continue
 		}
 		at[id] = number
-		if s.checkPresent(name, r, id, f) && e.number != 0 && e.number != number {
-			f.report("wrong-number", evidence(e.acknowledged, r),
-				"Stream %s: %s is record %d, but was acknowledged as %d", name, id, number, e.number)
-		}
+		s.checkPresent(name, r, history.Entry{Number: uint64(number), ID: id}, f)
 	}
 	s.checkMissing(name, r, at, f)
 }
 
-// checkPresent checks an id that the read r returned. It reports an anomaly and returns false if the id was never
-// written, was refused, or was written only after r ended.
-func (s *elements) checkPresent(name keyID, r *history.Op, id string, f *findings) bool {
-	e := s.byID[id]
+// checkPresent checks an element that the read r returned. It reports an anomaly and returns false if the element was
+// never written, was refused, or was written only after r ended. If a record is not at its acknowledged number,
+// checkPresent reports that too, but returns true.
+func (s *elements) checkPresent(name keyID, r *history.Op, got history.Entry, f *findings) bool {
+	id, e := got.ID, s.byID[got.ID]
 	switch {
 	case e == nil:
 		f.report("phantom-"+s.noun, evidence(r),
@@ -164,6 +165,10 @@ func (s *elements) checkPresent(name keyID, r *history.Op, id string, f *finding
 		f.report("future-"+s.noun, evidence(r, e.first),
 			"%s: %s was read before it was written", name, id)
 	default:
+		if e.number != 0 && uint64(e.number) != got.Number {
+			f.report("wrong-number", evidence(e.acknowledged, r),
+				"Stream %s: %s is record %d, but was acknowledged as %d", name, id, got.Number, e.number)
+		}
 		return true
 	}
 	return false
@@ -201,7 +206,7 @@ func (s *elements) checkAgreement(name keyID, f *findings) {
 	longest := slices.MaxFunc(s.reads, func(a, b *history.Op) int {
 		return cmp.Compare(len(a.List), len(b.List))
 	})
-	var lengths peaks
+	var lengths series[uint64]
 	for _, r := range s.reads {
 		lengths.add(r.Return, uint64(len(r.List)), r)
 		if r != longest && !slices.Equal(r.List, longest.List[:len(r.List)]) {
@@ -214,7 +219,7 @@ func (s *elements) checkAgreement(name keyID, f *findings) {
 				name, i+1, r.List[i], longest.List[i])
 		}
 	}
-	lengths.forEachDrop(func(from, to peak) {
+	lengths.forEachDrop(func(from, to point[uint64]) {
 		f.report("stale-read", evidence(from.op, to.op),
 			"Stream %s: a read saw fewer records than one before it", name)
 	})

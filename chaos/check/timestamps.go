@@ -66,27 +66,20 @@ type timestamps struct {
 
 // timeline holds the versions of one key.
 type timeline struct {
-	versions []keyVersion // sorted
+	versions []keyWrite // sorted by version; op is nil if the writer is not certain
 	// unresolved holds writes that may have taken effect at an unknown version, by the value written. Writes whose value
 	// is not known either are under "".
 	unresolved map[string][]keyWrite
 	refused    []keyWrite // writes that failed
 }
 
-// keyVersion is one version of a key.
-type keyVersion struct {
-	version uint64
-	value   string      // "": not known
-	op      *history.Op // nil: the writer is not certain
-}
-
 func (l *timeline) find(version uint64) (at int, ok bool) {
-	return slices.BinarySearchFunc(l.versions, version, func(s keyVersion, v uint64) int {
+	return slices.BinarySearchFunc(l.versions, version, func(s keyWrite, v uint64) int {
 		return cmp.Compare(s.version, v)
 	})
 }
 
-func (l *timeline) insert(s keyVersion) {
+func (l *timeline) insert(s keyWrite) {
 	at, _ := l.find(s.version)
 	l.versions = slices.Insert(l.versions, at, s)
 }
@@ -102,7 +95,7 @@ func timelines(ops []history.Op) map[keyID]*timeline {
 			case w.op.Type == history.Fail:
 				l.refused = append(l.refused, w)
 			case w.op.Type == history.OK && w.version != 0:
-				l.insert(keyVersion{w.version, w.value, w.op})
+				l.insert(w)
 			case l.unresolved == nil:
 				l.unresolved = map[string][]keyWrite{w.value: {w}}
 			default:
@@ -137,11 +130,11 @@ func (t *timestamps) explain(s *observation) {
 	fit := l.unresolved[s.value] // writes of unknown outcome with this value
 	switch unsure := len(l.unresolved[""]) > 0; {
 	case !s.hasValue && len(l.unresolved) > 0, s.hasValue && unsure, len(fit) > 1:
-		l.insert(keyVersion{s.version, s.value, nil})
+		l.insert(keyWrite{s.key, s.value, s.version, nil})
 	case s.hasValue && len(fit) == 1:
 		t.setVersion(fit[0].op, s)
 	default:
-		l.insert(keyVersion{s.version, s.value, nil})
+		l.insert(keyWrite{s.key, s.value, s.version, nil})
 		t.reportUnexplained(s, l)
 	}
 }
@@ -149,7 +142,7 @@ func (t *timestamps) explain(s *observation) {
 // setVersion records that o took effect at the version that s saw, on all its keys.
 func (t *timestamps) setVersion(o *history.Op, s *observation) {
 	if had, ok := t.resolved[o]; ok {
-		t.timeline(s.key).insert(keyVersion{s.version, s.value, o})
+		t.timeline(s.key).insert(keyWrite{s.key, s.value, s.version, o})
 		t.f.report("double-apply", evidence(o, s.op),
 			"One write was seen as version %d and as version %d", had, s.version)
 		return
@@ -158,40 +151,28 @@ func (t *timestamps) setVersion(o *history.Op, s *observation) {
 	for _, w := range writesOf(o) {
 		l := t.timeline(w.key)
 		if _, there := l.find(s.version); !there {
-			l.insert(keyVersion{s.version, w.value, o})
+			l.insert(keyWrite{w.key, w.value, s.version, o})
 		}
 	}
 }
 
 // reportUnexplained reports a version that no write of unknown outcome explains.
 func (t *timestamps) reportUnexplained(s *observation, l *timeline) {
-	same := func(value string) bool { return s.hasValue && value == s.value }
-	if i := slices.IndexFunc(l.versions, func(v keyVersion) bool {
-		return v.op != nil && v.version != s.version && same(v.value)
-	}); i >= 0 && writtenOnce(l, s.value) {
+	sameValue := func(w keyWrite) bool { return w.op != nil && s.hasValue && w.value == s.value }
+	if exactlyOne(l.versions, sameValue) {
+		i := slices.IndexFunc(l.versions, sameValue)
 		t.f.report("double-apply", evidence(l.versions[i].op, s.op),
 			"%s: the write of version %d was also seen as version %d", s.key, l.versions[i].version,
 			s.version)
 		return
 	}
-	if i := slices.IndexFunc(l.refused, func(w keyWrite) bool { return same(w.value) }); i >= 0 {
+	if i := slices.IndexFunc(l.refused, sameValue); i >= 0 {
 		t.f.report("refused-write", evidence(l.refused[i].op, s.op),
 			"%s: version %d was seen, and its write had been refused", s.key, s.version)
 		return
 	}
 	t.f.report("phantom-version", evidence(s.op),
 		"%s: no operation wrote version %d", s.key, s.version)
-}
-
-// writtenOnce tells whether exactly one operation wrote the value.
-func writtenOnce(l *timeline, value string) bool {
-	n := 0
-	for _, v := range l.versions {
-		if v.op != nil && v.value == value {
-			n++
-		}
-	}
-	return n == 1
 }
 
 // versionOf returns an operation's commit timestamp; 0: not known.

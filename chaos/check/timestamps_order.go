@@ -9,19 +9,8 @@ import (
 // checkRealTime checks that timestamps follow real time, across all keys. If operation a ended before operation b
 // began, b's read timestamp must be at least a's timestamp, and b's commit timestamp must be greater.
 func (t *timestamps) checkRealTime(ops []history.Op) {
-	var facts peaks
-	first := map[keyID]*history.Op{} // the earliest attempt to append each record
-	for i := range ops {
-		o := &ops[i]
-		if o.Kind == history.Append {
-			id := elementKey(o.Tenant, o.Key, o.Arg)
-			if f := first[id]; f == nil || o.Invoke < f.Invoke {
-				first[id] = o
-			}
-		}
-		if o.Type != history.OK {
-			continue
-		}
+	var facts series[uint64]
+	for o := range succeeded(ops) {
 		greatest := max(o.Version, o.At)
 		for _, s := range observedBy(o) {
 			greatest = max(greatest, s.version)
@@ -30,15 +19,19 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			facts.add(o.Return, greatest, o)
 		}
 	}
-	facts.accumulate()
+	facts.runningMax()
+	streams := map[keyID]*elements{}
+	for name, appends := range groupByKey(ops, &findings{}, history.Append) {
+		streams[name] = newElements(appends, history.Append)
+	}
 	for i := range ops {
 		o := &ops[i]
 		begun := o.Invoke
 		if o.Kind == history.Append {
 			// A retry returns the version of the first attempt.
-			begun = first[elementKey(o.Tenant, o.Key, o.Arg)].Invoke
+			begun = streams[keyOf(o)].byID[o.Arg].first.Invoke
 		}
-		newest, by := facts.maxBefore(begun)
+		newest, by := facts.before(begun)
 		if v := t.versionOf(o); v != 0 && v <= newest {
 			t.f.report("commit-order", evidence(by, o),
 				"A commit has timestamp %d, but %d was known before it began", v, newest)
@@ -69,9 +62,8 @@ func (t *timestamps) checkNewestReads(o *history.Op, known uint64, by *history.O
 // checkStreams checks that the versions of a stream's records rise with their numbers.
 func (t *timestamps) checkStreams(ops []history.Op) {
 	records := map[keyID][]*history.Op{}
-	for i := range ops {
-		o := &ops[i]
-		if o.Kind == history.Append && o.Type == history.OK && o.Version != 0 {
+	for o := range succeeded(ops) {
+		if o.Kind == history.Append && o.Version != 0 {
 			records[keyOf(o)] = append(records[keyOf(o)], o)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // newestUpTo returns the newest version at or below ts that an operation other than o wrote.
-func (l *timeline) newestUpTo(ts uint64, o *history.Op) *keyVersion {
+func (l *timeline) newestUpTo(ts uint64, o *history.Op) *keyWrite {
 	at, ok := l.find(ts)
 	if ok {
 		at++
@@ -80,14 +80,14 @@ func (t *timestamps) checkConditions(o *history.Op) {
 func (t *timestamps) checkPointReads(ops []history.Op) {
 	known := knownVersions(ops)
 	for _, versions := range known {
-		versions.accumulate()
+		versions.runningMax()
 	}
 	for o := range succeeded(ops) {
 		for _, s := range observedBy(o) {
 			if !s.hasVersion || o.At != 0 {
 				continue
 			}
-			if newest, by := known[s.key].maxBefore(o.Invoke); newest > s.version {
+			if newest, by := known[s.key].before(o.Invoke); newest > s.version {
 				t.f.report("stale-read", evidence(by, o),
 					"%s: version %d was read, but version %d was known before", s.key, s.version, newest)
 			}

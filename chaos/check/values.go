@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 
@@ -38,15 +37,12 @@ func writesOf(o *history.Op) []keyWrite {
 	case o.Kind == history.Advance && o.Type == history.OK && o.Result == o.Expect:
 		return nil // the cursor did not change
 	case o.Kind == history.Add:
-		w.key = elementKey(o.Tenant, o.Key, o.Arg)
+		w.key.key += "/" + o.Arg
 	case o.Kind == history.Incr:
 		w.value = o.Result
 	}
 	return []keyWrite{w}
 }
-
-// elementKey returns the key of a set's element.
-func elementKey(tenant, set, element string) keyID { return keyID{tenant, set + "/" + element} }
 
 // txnWrites returns the last write of a transaction to each key, in the order of its steps.
 func txnWrites(o *history.Op) []keyWrite {
@@ -77,47 +73,40 @@ func observedBy(o *history.Op) []observation {
 	if o.Type != history.OK {
 		return nil
 	}
-	s := observation{key: keyOf(o), value: o.Result, version: o.Version, op: o}
-	switch o.Kind {
-	case history.Read, history.Count:
-		s.hasValue, s.hasVersion = true, s.version != 0 || s.value == ""
-		return []observation{s}
-	case history.CAS:
-		s.value, s.version, s.hasValue = o.Expect, o.Base, true
+	s := observation{key: keyOf(o), value: o.Result, version: o.Version, hasValue: true, op: o}
+	switch {
+	case o.Kind == history.Txn:
+		return txnObservations(o)
+	case o.Kind == history.Read, o.Kind == history.Count:
+		s.hasVersion = s.version != 0 || s.value == ""
+	case o.Kind == history.CAS && !unmatched(o): // a mismatch does not record the value that it found
+		s.value, s.version = o.Expect, o.Base
 		s.hasVersion = s.version != 0 || s.value == "" && o.Version != 0
-		if o.Result != "true" {
-			return nil // it did not match, and the value that it found is not recorded
-		}
-		return []observation{s}
-	case history.Incr:
-		s.version, s.value, s.hasValue = o.Base, sumBefore(o), true
+	case o.Kind == history.Incr:
+		s.value, s.version = sumBefore(o.Result, o.Arg), o.Base
 		s.hasVersion = s.version != 0 || s.value == "0" && o.Version != 0
 		if s.value == "0" && s.version == 0 {
 			s.value = ""
 		}
-		return []observation{s}
-	case history.Advance:
-		s.version, s.value, s.hasValue = o.Base, o.Expect, true
+	case o.Kind == history.Advance:
+		s.value, s.version = o.Expect, o.Base
 		if s.value == "0" {
 			s.value = ""
 		}
 		s.hasVersion = s.version != 0 || s.value == ""
-		return []observation{s}
-	case history.Peek: // an empty result may also mean that the value has expired
-		s.hasValue, s.hasVersion = true, s.version != 0
-		if s.hasVersion {
-			return []observation{s}
-		}
-	case history.Txn:
-		return txnObservations(o)
+	case o.Kind == history.Peek && s.version != 0: // without a version, the value may have expired
+		s.hasVersion = true
+	default:
+		return nil
 	}
-	return nil
+	return []observation{s}
 }
 
-// sumBefore returns the sum before an addition.
-func sumBefore(o *history.Op) string {
-	sum, err1 := strconv.ParseInt(o.Result, 10, 64)
-	amount, err2 := strconv.ParseInt(o.Arg, 10, 64)
+// sumBefore returns the value of a counter before an addition with the given result. All numbers are decimal. If an
+// argument is not a number, sumBefore returns "".
+func sumBefore(result, addend string) string {
+	sum, err1 := strconv.ParseInt(result, 10, 64)
+	amount, err2 := strconv.ParseInt(addend, 10, 64)
 	if err1 != nil || err2 != nil {
 		return ""
 	}
@@ -146,14 +135,14 @@ func txnObservations(o *history.Op) []observation {
 
 // knownVersions returns the versions of each key that successful operations saw or wrote, each with the return time of
 // its operation.
-func knownVersions(ops []history.Op) map[keyID]peaks {
-	known := map[keyID]peaks{}
+func knownVersions(ops []history.Op) map[keyID]series[uint64] {
+	known := map[keyID]series[uint64]{}
 	for o := range succeeded(ops) {
 		for _, w := range writesOf(o) {
-			known[w.key] = append(known[w.key], peak{o.Return, w.version, o})
+			known[w.key] = append(known[w.key], point[uint64]{o.Return, w.version, o})
 		}
 		for _, s := range observedBy(o) {
-			known[s.key] = append(known[s.key], peak{o.Return, s.version, o})
+			known[s.key] = append(known[s.key], point[uint64]{o.Return, s.version, o})
 		}
 	}
 	return known
@@ -167,11 +156,5 @@ func endedFirst(a, b *history.Op) *history.Op {
 	return a
 }
 
-// sortedByTime sorts operations by a time, such as invokedAt.
-func sortedByTime(ops []*history.Op, at func(*history.Op) int64) []*history.Op {
-	return slices.SortedStableFunc(slices.Values(ops), func(a, b *history.Op) int {
-		return cmp.Compare(at(a), at(b))
-	})
-}
-
-func invokedAt(o *history.Op) int64 { return o.Invoke }
+func invokedAt(o *history.Op) int64  { return o.Invoke }
+func returnedAt(o *history.Op) int64 { return o.Return }

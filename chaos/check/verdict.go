@@ -36,7 +36,6 @@ type Anomaly struct {
 
 // Checker judges the operations of one workload. Check must not modify ops.
 type Checker interface {
-	Name() string
 	Check(ops []history.Op) Verdict
 }
 
@@ -58,12 +57,8 @@ type checker struct {
 	judge func(ops []history.Op, f *findings)
 }
 
-func (c checker) Name() string { return c.name }
-
 func (c checker) Check(ops []history.Op) Verdict {
 	f := &findings{}
 	c.judge(ops, f)
-	v := f.verdict()
-	v.Checker = c.name
-	return v
+	return f.verdict(c.name)
 }

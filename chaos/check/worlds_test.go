@@ -38,7 +38,7 @@ const worlds = 100
 // TestCorrectStoresPass: no checker finds an anomaly in the history of a correct store, with versions and without.
 func TestCorrectStoresPass(t *testing.T) {
 	for _, j := range judges() {
-		t.Run(j.checker.Name(), func(t *testing.T) {
+		t.Run(j.checker.Check(nil).Checker, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(worlds) {
 				infos := j.infos
@@ -46,7 +46,7 @@ func TestCorrectStoresPass(t *testing.T) {
 					infos = 0
 				}
 				ops := live(t, seed, infos, j.kinds...).ops
-				if seed%3 == 0 && j.checker.Name() != "timestamps" { // like a store that returns no versions
+				if seed%3 == 0 && j.checker.Check(nil).Checker != "timestamps" { // like a store that returns no versions
 					for i := range ops {
 						ops[i].Version, ops[i].At, ops[i].Base = 0, 0, 0
 						for k := range ops[i].Txn {
