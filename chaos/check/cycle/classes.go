@@ -9,7 +9,6 @@ import (
 // class is a kind of cycle, with a name from Adya's thesis.
 type class struct {
 	name         string
-	kinds        kind // the kinds of edges that its cycles may have
 	first        kind // at least one edge has one of these kinds; the search starts with that edge
 	rest         kind // all other edges have one of these kinds
 	noAdjacentRW bool // no rw edge comes directly after another
@@ -18,11 +17,11 @@ type class struct {
 // classes returns the classes of cycles, the worst first.
 func classes() []class {
 	return []class{
-		{"G0", ww, ww, ww, false},
-		{"G1c", ww | wr, wr, ww | wr, false},
-		{"G-single", dataKinds, rw, dataKinds &^ rw, true},
-		{"G-nonadjacent", dataKinds, dataKinds, dataKinds, true},
-		{"G2-item", dataKinds, dataKinds, dataKinds, false},
+		{"G0", ww, ww, false},
+		{"G1c", wr, ww | wr, false},
+		{"G-single", rw, dataKinds &^ rw, true},
+		{"G-nonadjacent", dataKinds, dataKinds, true},
+		{"G2-item", dataKinds, dataKinds, false},
 	}
 }
 
@@ -62,7 +61,7 @@ type cycleSearch struct {
 // through the classes worst first. timeKinds holds the kinds of time edges (process, realtime) that the cycle may use
 // in addition to those of k.
 func (s *cycleSearch) reportClass(k class, timeKinds kind) {
-	v := &view{g: s.g, kinds: k.kinds | timeKinds, noAdjacentRW: k.noAdjacentRW}
+	v := &view{g: s.g, kinds: k.first | k.rest | timeKinds, noAdjacentRW: k.noAdjacentRW}
 	sets, componentOf := v.components()
 	skip := make([]bool, len(sets))
 	for _, c := range s.f.covered {
@@ -104,12 +103,9 @@ func (s *cycleSearch) reportClass(k class, timeKinds kind) {
 
 // within tells whether all txns are in the given component.
 func within(txns, componentOf []int32, component int32) bool {
-	for _, t := range txns {
-		if componentOf[2*t] != component && componentOf[2*t+1] != component {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(txns, func(t int32) bool {
+		return componentOf[2*t] != component && componentOf[2*t+1] != component
+	})
 }
 
 // sampleTxns returns two transactions of a component, which stand for a cycle that was not searched for. The caller
@@ -172,7 +168,7 @@ func (h *transactions) rotate(cycle []hop) []hop {
 func (h *transactions) explain(cycle []hop) string {
 	var b strings.Builder
 	number := map[int32]int{}
-	keys := map[int32]bool{}
+	keys := map[keyID]bool{}
 	var order []int32
 	for _, e := range cycle {
 		if number[e.from] == 0 {
@@ -180,7 +176,7 @@ func (h *transactions) explain(cycle []hop) string {
 			number[e.from] = len(order)
 		}
 		if e.kind&dataKinds != 0 {
-			keys[e.key] = true
+			keys[h.lists[e.key].keyID] = true
 		}
 	}
 	b.WriteString(h.introduce(order, keys))

@@ -39,10 +39,8 @@ func New(level Level) check.Checker {
 
 type checker struct{ level Level }
 
-func (c checker) Name() string { return "cycle-" + string(c.level) }
-
 func (c checker) Check(ops []history.Op) check.Verdict {
-	v := check.Verdict{Checker: c.Name()}
+	v := check.Verdict{Checker: "cycle-" + string(c.level)}
 	h, err := collect(ops)
 	v.Ops = len(h.txns)
 	if len(h.txns) > 0 {
@@ -54,7 +52,9 @@ func (c checker) Check(ops []history.Op) check.Verdict {
 	}
 	f := &findings{h: h, count: map[string]int{}}
 	h.inferOrder(f)
-	h.checkInternal(f)
+	for _, l := range h.lists {
+		l.checkInternal(f)
+	}
 	h.checkLists(f)
 	c.findCycles(h, f)
 
@@ -101,8 +101,7 @@ func (f *findings) add(name string, txns []int32, explain func() string) {
 // addOn adds an anomaly of one list. Its description introduces txns as T1, T2 and so on, then adds the message.
 func (f *findings) addOn(l *list, name string, txns []int32, format string, args ...any) {
 	f.add(name, txns, func() string {
-		keys := map[int32]bool{int32(slices.Index(f.h.lists, l)): true}
-		return f.h.introduce(txns, keys) + fmt.Sprintf(format, args...)
+		return f.h.introduce(txns, map[keyID]bool{l.keyID: true}) + fmt.Sprintf(format, args...)
 	})
 }
 
@@ -128,8 +127,7 @@ type transactions struct {
 
 // txn is one transaction that touches a list.
 type txn struct {
-	op   *history.Op
-	keys []int32 // keys[i] is the index in transactions.lists of step i's list; -1: none
+	op *history.Op
 	// committed is true if the transaction was acknowledged, or its outcome is unknown and a read shows one of its
 	// appends.
 	committed bool
@@ -156,7 +154,7 @@ func collect(ops []history.Op) (*transactions, error) {
 			case history.PartAppend:
 				if _, ok := listIndex[p]; !ok {
 					listIndex[p] = int32(len(h.lists))
-					h.lists = append(h.lists, &list{keyID: p, byValue: map[string]int32{}, curTxn: -1})
+					h.lists = append(h.lists, &list{keyID: p, byValue: map[string]int32{}})
 				}
 			case history.PartWrite, history.PartIncr:
 				listIndex[p] = -1
@@ -177,17 +175,15 @@ func collect(ops []history.Op) (*transactions, error) {
 // add adds op to the transactions if it touches a list. listIndex maps each key to its index in h.lists, or to -1 if
 // the key is not a list.
 func (h *transactions) add(op *history.Op, listIndex map[keyID]int32) error {
-	t := txn{op: op, keys: make([]int32, len(op.Txn)), committed: op.Type == history.OK}
+	t := txn{op: op, committed: op.Type == history.OK}
 	id := int32(len(h.txns))
 	touches := false
-	for i := range op.Txn {
-		m := &op.Txn[i]
-		t.keys[i] = -1
+	for _, m := range op.Txn {
 		k, ok := listIndex[keyID{op.Tenant, m.Key}]
 		if !ok || k < 0 {
 			continue
 		}
-		t.keys[i], touches = k, true
+		touches = true
 		l := h.lists[k]
 		switch {
 		case m.Part == history.PartAppend:
@@ -198,7 +194,9 @@ func (h *transactions) add(op *history.Op, listIndex map[keyID]int32) error {
 			l.byValue[m.Value] = int32(len(l.appends))
 			l.appends = append(l.appends, element{value: m.Value, txn: id, at: -1})
 		case t.ok():
-			l.reads = append(l.reads, read{txn: id, step: int32(i)})
+			first := len(l.reads) == 0 || l.reads[len(l.reads)-1].txn != id
+			own := int32(len(l.appendsOf(id)))
+			l.reads = append(l.reads, read{result: m.List, txn: id, own: own, first: first})
 		}
 	}
 	if touches {

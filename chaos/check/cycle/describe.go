@@ -2,6 +2,7 @@ package cycle
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,13 +44,13 @@ func (l *list) String() string {
 func formatTime(ns int64) string { return time.Duration(ns).Round(time.Microsecond).String() }
 
 // describe returns one line about a transaction, with its steps on the given lists.
-func (h *transactions) describe(number int, t int32, keys map[int32]bool) string {
+func (h *transactions) describe(number int, t int32, keys map[keyID]bool) string {
 	x := &h.txns[t]
 	var steps []string
 	omitted := 0
-	for i, k := range x.keys {
-		switch m := &x.op.Txn[i]; {
-		case k < 0 || !keys[k] || len(steps) == printedMax:
+	for _, m := range x.op.Txn {
+		switch {
+		case !keys[keyID{x.op.Tenant, m.Key}] || len(steps) == printedMax:
 			omitted++
 		case m.Part == history.PartAppend:
 			steps = append(steps, "append "+quote(m.Value)+" to "+quote(m.Key))
@@ -74,7 +75,7 @@ func (h *transactions) describe(number int, t int32, keys map[int32]bool) string
 }
 
 // introduce describes transactions by their steps on the given lists, as T1, T2 and so on.
-func (h *transactions) introduce(txns []int32, keys map[int32]bool) (text string) {
+func (h *transactions) introduce(txns []int32, keys map[keyID]bool) (text string) {
 	for i, t := range txns {
 		text += h.describe(i+1, t, keys)
 	}
@@ -93,22 +94,20 @@ func (h *transactions) reason(e hop, number map[int32]int) string {
 	}
 	l := h.lists[e.key]
 	shown := int(e.at) < len(l.order)
-	value := ""
+	value := quote(l.firstUnshown(e.to))
 	if shown {
 		value = quote(l.order[e.at])
-	} else {
-		value = quote(l.firstUnshown(e.to))
 	}
 	switch {
 	case e.kind == wr:
 		return fmt.Sprintf("T%d read %s of %s, where T%d had appended %s",
-			to, formatList(h.externalRead(e.to, e.key)), l, from, value)
+			to, formatList(l.externalRead(e.to)), l, from, value)
 	case e.kind == rw && shown:
 		return fmt.Sprintf("T%d read %s of %s, before T%d appended %s",
-			from, formatList(h.externalRead(e.from, e.key)), l, to, value)
+			from, formatList(l.externalRead(e.from)), l, to, value)
 	case e.kind == rw:
 		return fmt.Sprintf("T%d read %s of %s, without the %s that T%d appended",
-			from, formatList(h.externalRead(e.from, e.key)), l, value, to)
+			from, formatList(l.externalRead(e.from)), l, value, to)
 	case shown:
 		return fmt.Sprintf("T%d appended %s to %s and T%d appended %s after it",
 			from, quote(l.lastBefore(e.from, e.at)), l, to, value)
@@ -117,15 +116,10 @@ func (h *transactions) reason(e hop, number map[int32]int) string {
 		from, quote(l.lastBefore(e.from, e.at)), l, to, value)
 }
 
-// externalRead returns the first state of a list that a transaction read, without its own appends.
-func (h *transactions) externalRead(t, key int32) []string {
-	l := h.lists[key]
-	for i := range l.reads {
-		if r := &l.reads[i]; r.txn == t && r.first {
-			return h.result(r)[:h.externalLen(r)]
-		}
-	}
-	return nil
+// externalRead returns the result of t's first read of l, without t's own appends. That read must exist.
+func (l *list) externalRead(t int32) []string {
+	r := &l.reads[slices.IndexFunc(l.reads, func(r read) bool { return r.txn == t })]
+	return r.result[:r.externalLen()]
 }
 
 // lastBefore returns the last value that transaction t appended among l.order[:pos].

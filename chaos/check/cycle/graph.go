@@ -93,7 +93,7 @@ func (h *transactions) addDataEdges(g *graph, key int32) {
 		if r.bad || !r.first {
 			continue
 		}
-		seen, _ := slices.BinarySearch(l.committed, int32(h.externalLen(&r)))
+		seen, _ := slices.BinarySearch(l.committed, int32(r.externalLen()))
 		if seen > 0 {
 			at := l.committed[seen-1]
 			g.addEdge(l.writer(at), edge{r.txn, key, at, wr})
@@ -172,12 +172,7 @@ func (h *transactions) addProcessEdges(g *graph) {
 // returned. To keep the graph small, the edges go through a chain of auxiliary nodes, one for each return.
 func (h *transactions) addRealtimeEdges(g *graph) {
 	calls := h.byInvoke()
-	var returns []int32
-	for _, t := range calls {
-		if h.txns[t].ok() {
-			returns = append(returns, t)
-		}
-	}
+	returns := slices.DeleteFunc(slices.Clone(calls), func(t int32) bool { return !h.txns[t].ok() })
 	slices.SortStableFunc(returns, func(x, y int32) int {
 		return cmp.Compare(h.txns[x].op.Return, h.txns[y].op.Return)
 	})

@@ -1,79 +1,68 @@
 package cycle
 
+import "slices"
+
 // reportBadRead reports why read r is not a prefix of l.order. If r is nil, it reports an impossible element of l.order
 // itself. reported holds the impossible elements that were reported already; each is reported only once.
 func (h *transactions) reportBadRead(f *findings, l *list, r *read, reported map[string]bool) {
 	got := l.order
 	if r != nil {
-		got = h.result(r)
+		got = r.result
 	}
 	value, name := h.firstImpossible(l, got)
 	if name == "" && r != nil {
-		other := h.conflictingRead(l, got)
+		other := l.conflictingRead(got)
 		f.addOn(l, "incompatible-order", []int32{r.txn, other.txn},
 			"T1 read %s of %s, and T2 read %s: neither is a prefix of the other.",
-			formatList(got), l, formatList(h.result(other)))
+			formatList(got), l, formatList(other.result))
 	}
 	if name == "" || reported[value] {
 		return
 	}
 	reported[value] = true
 	var writer []int32
-	times, why := 1, "but no transaction appended %s."
+	why := "but no transaction appended %s."
 	switch name {
 	case "duplicate-elements":
-		times, why = 2, "which has %s twice, but it was appended once."
+		why = "which has %s twice, but it was appended once."
 	case "G1a":
 		writer, why = []int32{l.appends[l.byValue[value]].txn}, "but T2 appended %s, and failed."
 	}
-	r = h.witness(l, r, value, times)
+	if r == nil {
+		r = l.witness(value, name == "duplicate-elements")
+	}
 	f.addOn(l, name, append([]int32{r.txn}, writer...),
-		"T1 read %s of %s, "+why, formatList(h.result(r)), l, quote(value))
+		"T1 read %s of %s, "+why, formatList(r.result), l, quote(value))
 }
 
-// witness returns the read to show in a report. If r is not nil, that is r. Otherwise it is the shortest read that
-// contains value at least the given number of times.
-func (h *transactions) witness(l *list, r *read, value string, times int) *read {
-	if r != nil {
-		return r
-	}
-	for i := range l.reads {
-		w := &l.reads[i]
-		if r != nil && len(h.result(w)) >= len(h.result(r)) {
-			continue
-		}
-		n := 0
-		for _, v := range h.result(w) {
-			if v == value {
-				n++
-			}
-		}
-		if n >= times {
-			r = w
+// shortestRead returns the shortest read of l whose result satisfies match, or nil.
+func (l *list) shortestRead(match func(result []string) bool) (best *read) {
+	for i, r := range l.reads {
+		if (best == nil || len(r.result) < len(best.result)) && match(r.result) {
+			best = &l.reads[i]
 		}
 	}
-	return r
+	return best
+}
+
+// witness returns the shortest read that contains value, or that contains it twice if twice is set.
+func (l *list) witness(value string, twice bool) *read {
+	return l.shortestRead(func(result []string) bool {
+		i := slices.Index(result, value)
+		return i >= 0 && (!twice || slices.Contains(result[i+1:], value))
+	})
 }
 
 // conflictingRead returns the shortest read that agrees with l.order at the first position where got differs from
 // l.order.
-func (h *transactions) conflictingRead(l *list, got []string) *read {
+func (l *list) conflictingRead(got []string) *read {
 	same := 0
 	for same < len(got) && same < len(l.order) && got[same] == l.order[same] {
 		same++
 	}
-	var best *read
-	for i := range l.reads {
-		w := &l.reads[i]
-		n := len(h.result(w))
-		if n <= same || n > len(l.order) || h.result(w)[same] != l.order[same] {
-			continue
-		}
-		if best == nil || n < len(h.result(best)) {
-			best = w
-		}
-	}
-	return best
+	return l.shortestRead(func(result []string) bool {
+		return same < len(result) && len(result) <= len(l.order) && result[same] == l.order[same]
+	})
 }
 
 // checkLists reports the anomalies of single lists: appends out of order (see reportMisordered), and reads that end
@@ -81,20 +70,24 @@ func (h *transactions) conflictingRead(l *list, got []string) *read {
 func (h *transactions) checkLists(f *findings) {
 	for _, l := range h.lists {
 		reported := h.reportMisordered(f, l)
-		for i := range l.reads {
-			r := &l.reads[i]
-			n := h.externalLen(r)
-			if r.bad || !r.first || n == 0 || l.appendIndex[n-1] < 0 {
+		for _, r := range l.reads {
+			n := r.externalLen()
+			if r.bad || !r.first || n == 0 {
 				continue
 			}
-			e := &l.appends[l.appendIndex[n-1]]
-			if e.notLast && e.txn != r.txn && h.txns[e.txn].committed && !reported[e.txn] {
+			i, ok := l.byValue[l.order[n-1]]
+			if !ok || int(l.appends[i].at) != n-1 {
+				continue // the element is impossible, which inferOrder has reported
+			}
+			e := &l.appends[i]
+			all := l.appendsOf(e.txn)
+			last := &all[len(all)-1]
+			if e != last && e.txn != r.txn && h.txns[e.txn].committed && !reported[e.txn] {
 				reported[e.txn] = true
-				all := l.appendsOf(e.txn)
 				f.covered = append(f.covered, []int32{r.txn, e.txn})
 				f.addOn(l, "G1b", []int32{r.txn, e.txn},
 					"T1 read %s of %s, which ends with T2's append %s, but T2's last append was %s.",
-					formatList(h.result(r)), l, quote(e.value), quote(all[len(all)-1].value))
+					formatList(r.result), l, quote(e.value), quote(last.value))
 			}
 		}
 	}
@@ -113,11 +106,11 @@ func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 			continue
 		}
 		reported[a.txn] = true
-		r := h.witness(l, nil, b.value, 1)
+		r := l.witness(b.value, false)
 		f.covered = append(f.covered, []int32{r.txn, a.txn})
 		f.addOn(l, "incompatible-order", []int32{r.txn, a.txn},
 			"T1 read %s of %s, but T2 appended %s before %s.",
-			formatList(h.result(r)), l, quote(a.value), quote(b.value))
+			formatList(r.result), l, quote(a.value), quote(b.value))
 	}
 	return reported
 }
@@ -126,12 +119,11 @@ func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 func (h *transactions) reportLostUpdates(f *findings) {
 	for _, l := range h.lists {
 		by := map[int]int32{} // length of the list read -> first transaction that read it and appended
-		for i := range l.reads {
-			r := &l.reads[i]
+		for _, r := range l.reads {
 			if r.bad || !r.first || len(l.appendsOf(r.txn)) == 0 {
 				continue
 			}
-			n := h.externalLen(r)
+			n := r.externalLen()
 			first, ok := by[n]
 			if !ok {
 				by[n] = r.txn
