@@ -101,10 +101,9 @@ type Op struct {
 	// Invoke is the time at which the client began the operation.
 	Invoke int64 `json:"invoke_ns"`
 	// Return is the time of the response or, if the outcome is Info, the time at which the client gave up.
-	Return   int64  `json:"return_ns"`
-	Type     Type   `json:"type"`
-	Endpoint string `json:"endpoint,omitempty"` // address of the node that was called, if known
-	Err      string `json:"err,omitempty"`
+	Return int64  `json:"return_ns"`
+	Type   Type   `json:"type"`
+	Err    string `json:"err,omitempty"`
 }
 
 // Writes tells whether the operation changes data if it succeeds. A compare-and-set that did not match changes

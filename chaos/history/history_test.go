@@ -11,7 +11,7 @@ import (
 
 func TestRoundTrip(t *testing.T) {
 	ops := []history.Op{
-		{Client: 1, Kind: history.Write, Key: "a", Arg: "v1", Invoke: 1, Return: 5, Type: history.OK, Endpoint: "s1"},
+		{Client: 1, Kind: history.Write, Key: "a", Arg: "v1", Invoke: 1, Return: 5, Type: history.OK},
 		{Client: 2, Kind: history.CAS, Key: "a", Expect: "v1", Arg: "v2", Result: "true", Invoke: 2, Return: 9,
 			Type: history.Info, Err: "timed out"},
 		{Client: 3, Kind: history.Stream, Key: "s", List: []string{"x", "y"}, Invoke: 3, Return: 3, Type: history.OK},

@@ -109,7 +109,7 @@ func TestOffline(t *testing.T) {
 
 // hostile returns a run in which every text is evil.
 func hostile(evil string) *report.Run {
-	op := history.Op{Kind: history.Write, Workload: evil, Tenant: evil, Key: evil, Arg: evil, Err: evil, Endpoint: evil,
+	op := history.Op{Kind: history.Write, Workload: evil, Tenant: evil, Key: evil, Arg: evil, Err: evil,
 		Type: history.Info, Return: 5e9}
 	return &report.Run{
 		Name: evil, Aborted: evil, Problems: []string{evil}, Doubts: []string{evil}, Reproduce: []string{evil},
