@@ -30,10 +30,10 @@ type chart struct {
 }
 
 // frame is the rectangle of a chart's plot area.
-type frame struct{ Left, Top, Width, Height, Right, Bottom int }
+type frame struct{ Left, Top, Height, Right, Bottom int }
 
 func newChart(title string, height int, a axis, bands []band) chart {
-	plot := frame{left, top, plotWidth, height, left + plotWidth, top + height}
+	plot := frame{left, top, height, left + plotWidth, top + height}
 	return chart{Title: title, Height: top + height + bottom, Plot: plot, X: a.ticks(), Bands: bands}
 }
 

@@ -35,20 +35,13 @@ type drawing struct {
 // lane is a row in the drawing of faults. It shows the faults of one name.
 type lane struct {
 	Name  string
-	Color int
-	Y     int
 	TextY int
 }
 
+// newDrawing gives each fault name a lane and a color, in the order in which the names first occur. It also creates a band
+// for each fault.
 func newDrawing(r *Run, s *summary) *drawing {
 	d := &drawing{r: r, s: s, a: axis{s.from, s.to}}
-	d.arrange()
-	return d
-}
-
-// arrange gives each fault name a lane and a color, in the order in which the names first occur. It also creates a band
-// for each fault.
-func (d *drawing) arrange() {
 	by := map[string]int{}
 	for i := range d.r.Faults {
 		f := &d.r.Faults[i]
@@ -56,16 +49,15 @@ func (d *drawing) arrange() {
 		if !ok {
 			n = len(d.lanes)
 			by[f.Name] = n
-			d.lanes = append(d.lanes, lane{Name: f.Name, Color: n % colors, Y: top + n*laneHeight,
-				TextY: top + n*laneHeight + laneHeight - 6})
+			d.lanes = append(d.lanes, lane{Name: f.Name, TextY: top + (n+1)*laneHeight - 6})
 		}
 		end := cmp.Or(f.End, d.a.to)
 		x0, x1 := d.a.x(f.Start), d.a.x(max(end, f.Start))
-		b := band{X: coord(x0), Width: coord(max(x1-x0, 1.5)), Y: d.lanes[n].Y, Color: d.lanes[n].Color,
+		b := band{X: coord(x0), Width: coord(max(x1-x0, 1.5)), Y: top + n*laneHeight, Color: n % colors,
 			Effective: f.Effective, Open: f.End == 0, Text: d.tooltip(f, end)}
 		b.Faint = len(d.r.Faults) > labeledFaultsMax || !f.Effective
 		room := 6 * float64(utf8.RuneCountInString(f.Target))
-		b.LabelY = b.Y + laneHeight - 6
+		b.LabelY = d.lanes[n].TextY
 		switch {
 		case room < x1-x0-6:
 			b.Label, b.LabelX = f.Target, coord(x0+4)
@@ -74,6 +66,7 @@ func (d *drawing) arrange() {
 		}
 		d.bands = append(d.bands, b)
 	}
+	return d
 }
 
 // freeUntil returns the x coordinate up to which a fault's label may extend in its lane.

@@ -13,8 +13,7 @@ import (
 // strip is the drawing of availability. It has a row for each group of keys and a cell for each window of time.
 type strip struct {
 	chart
-	Rows   []row
-	Levels []legendItem
+	Rows []row
 }
 
 // row is the row of one group.
@@ -44,8 +43,8 @@ func (d *drawing) strip() strip {
 	groups := d.s.groups[:min(rowsMax, len(d.s.groups))]
 	length := float64(d.a.to - d.a.from)
 	size := max(int64(roundTime(length/500)), int64(100*time.Millisecond))
-	c := newChart("Availability", max(1, len(groups))*rowHeight, d.a, nil)
-	s := strip{chart: c, Levels: levels()}
+	s := strip{chart: newChart("Availability", max(1, len(groups))*rowHeight, d.a, nil)}
+	s.Legend = levels()
 	s.Note = fmt.Sprintf("Each cell covers %s and shows the share of its operations that succeeded. "+
 		"A cell also shows \"none\" if operations were in progress but none ended.", fmtNs(size))
 	if len(groups) < len(d.s.groups) {

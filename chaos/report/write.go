@@ -22,8 +22,8 @@ func Write(dir string, r *Run) error {
 		name  string
 		write func(io.Writer, *Run) error
 	}{
-		{"history.ndjson", writeHistory},
-		{"faults.ndjson", writeFaults},
+		{"history.ndjson", func(w io.Writer, r *Run) error { return history.WriteAll(w, r.Ops) }},
+		{"faults.ndjson", func(w io.Writer, r *Run) error { return history.WriteFaults(w, r.Faults) }},
 		{"report.json", JSON},
 		{"junit.xml", JUnit},
 		{"index.html", HTML},
@@ -43,10 +43,6 @@ func writeFile(path string, r *Run, write func(io.Writer, *Run) error) error {
 	w := bufio.NewWriter(f)
 	return cmp.Or(write(w, r), w.Flush(), f.Close())
 }
-
-func writeHistory(w io.Writer, r *Run) error { return history.WriteAll(w, r.Ops) }
-
-func writeFaults(w io.Writer, r *Run) error { return history.WriteFaults(w, r.Faults) }
 
 // JSON writes the outcome, counts and measurements of a run, and the run without its operations.
 func JSON(w io.Writer, r *Run) error {
