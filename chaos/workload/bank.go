@@ -47,7 +47,7 @@ func (w *bank) Setup() []history.Op {
 // Draw implements Workload.
 func (w *bank) Draw(r *rand.Rand, _ int) history.Op {
 	if r.IntN(bankReadOneIn) == 0 {
-		op := w.readAccounts()
+		op := w.readTxn(w.accounts)
 		if len(w.readTimes) > 0 && r.IntN(bankPastOneIn) == 0 {
 			op.Past, op.At = true, w.readTimes[r.IntN(len(w.readTimes))]
 		}
@@ -77,9 +77,6 @@ func (w *bank) Ended(op *history.Op) {
 	w.added++
 }
 
-// readAccounts returns a transaction that reads all accounts.
-func (w *bank) readAccounts() history.Op { return w.readTxn(w.accounts) }
-
 // readTxn returns a transaction that reads keys at one timestamp.
 func (b *base) readTxn(keys []string) history.Op {
 	op := b.op(history.Txn, "")
@@ -90,4 +87,4 @@ func (b *base) readTxn(keys []string) history.Op {
 }
 
 // Final implements Workload.
-func (w *bank) Final() []history.Op { return []history.Op{w.readAccounts()} }
+func (w *bank) Final() []history.Op { return []history.Op{w.readTxn(w.accounts)} }

@@ -48,7 +48,7 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 	switch op.Kind {
 	case history.Read, history.Count, history.Peek:
 		op.Result, op.Version, err = get(ctx, s, op)
-	case history.Write, history.Touch:
+	case history.Write, history.Add, history.Touch:
 		err = put(ctx, s, op, op.Arg, client.PutOptions{TTL: time.Duration(op.TTLMs) * time.Millisecond})
 	case history.CAS:
 		err = execCAS(ctx, s, op)
@@ -57,8 +57,6 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 		return
 	case history.Stream:
 		err = execStream(ctx, s, op)
-	case history.Add:
-		err = put(ctx, s, op, op.Arg, client.PutOptions{})
 	case history.Set:
 		err = execSet(ctx, s, op)
 	case history.Incr:

@@ -161,10 +161,9 @@ func (r *rotating) current() string { return r.key(r.generation) }
 func (r *rotating) key(generation int) string { return fmt.Sprintf("%s-%d", r.name, generation) }
 
 // keys returns the current key and all earlier ones.
-func (r *rotating) keys() []string {
-	keys := make([]string, r.generation+1)
-	for i := range keys {
-		keys[i] = r.key(i)
+func (r *rotating) keys() (keys []string) {
+	for generation := range r.generation + 1 {
+		keys = append(keys, r.key(generation))
 	}
 	return keys
 }

@@ -22,11 +22,11 @@ type list struct {
 	ways []history.Way // each transaction draws one of them
 }
 
-func newList(name string, skew bool, ways ...history.Way) maker {
-	return maker{name, func(o Options) Workload {
+func newList(name string, skew bool, ways ...history.Way) func(Options) Workload {
+	return func(o Options) Workload {
 		b := newBase(name, o, 4)
 		return &list{b, b.newKey(o.Tenant, name, history.Txn), skew, ways}
-	}}
+	}
 }
 
 // Draw implements Workload.

@@ -2,6 +2,8 @@ package workload
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -31,35 +33,27 @@ func Tenants(w Workload) []string {
 	return []string{""}
 }
 
-type maker struct {
-	name string
-	make func(Options) Workload
-}
-
-func makers() []maker {
-	return []maker{
-		{"bank", newBank},
-		{"canary", newCanary},
-		{"counter", newCounter},
-		{"fork", newFork},
-		newList("list-append", false, history.Batched, history.ByGets, history.ByScans),
-		{"messenger", newMessenger},
-		{"monotonic", newMonotonic},
-		{"register", newRegister},
-		{"set", newSet},
-		newList("snapshot", false, history.Snapshot),
-		{"streams", newStreams},
-		newList("write-skew", true, history.Batched, history.ByGets, history.ByScans),
+// constructors returns the constructor of each workload, by name.
+func constructors() map[string]func(Options) Workload {
+	strictWays := []history.Way{history.Batched, history.ByGets, history.ByScans}
+	return map[string]func(Options) Workload{
+		"bank":        newBank,
+		"canary":      newCanary,
+		"counter":     newCounter,
+		"fork":        newFork,
+		"list-append": newList("list-append", false, strictWays...),
+		"messenger":   newMessenger,
+		"monotonic":   newMonotonic,
+		"register":    newRegister,
+		"set":         newSet,
+		"snapshot":    newList("snapshot", false, history.Snapshot),
+		"streams":     newStreams,
+		"write-skew":  newList("write-skew", true, strictWays...),
 	}
 }
 
-// Names returns the names of all workloads.
-func Names() (names []string) {
-	for _, m := range makers() {
-		names = append(names, m.name)
-	}
-	return names
-}
+// Names returns the names of all workloads, sorted.
+func Names() []string { return slices.Sorted(maps.Keys(constructors())) }
 
 // New creates the workload with this name.
 func New(name string, o Options) (Workload, error) {
@@ -67,10 +61,8 @@ func New(name string, o Options) (Workload, error) {
 		return nil, fmt.Errorf("workload %s: Prefix has spaces, or Clients or KeyOps is negative",
 			name)
 	}
-	for _, m := range makers() {
-		if m.name == name {
-			return m.make(o), nil
-		}
+	if create := constructors()[name]; create != nil {
+		return create(o), nil
 	}
 	return nil, fmt.Errorf("unknown workload %q; want one of %s", name, strings.Join(Names(), ", "))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -101,7 +102,7 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 func (l *Load) runClient(ctx context.Context, w workload.Workload, slot int, r *rand.Rand) {
 	number, pace := 0, int64(l.cfg.Pace)
 	due := l.Now() + r.Int64N(pace) // so that the clients do not start together
-	for pause(ctx, time.Duration(due-l.Now())) == nil {
+	for (wait.Real{}).Sleep(ctx, time.Duration(due-l.Now())) == nil {
 		op := l.draw(w, r, slot)
 		l.carryOut(context.Background(), w, &number, &op)
 		if l.cfg.Rate > 0 {
@@ -168,7 +169,7 @@ func (l *Load) Final(ctx context.Context) error {
 func (l *Load) Ops() []history.Op {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return append([]history.Op(nil), l.ops...)
+	return slices.Clone(l.ops)
 }
 
 // Since counts the operations that have returned since from, a time on the clock of Now.
@@ -178,6 +179,3 @@ func (l *Load) Since(from int64) history.Counts {
 	first := sort.Search(len(l.ops), func(i int) bool { return l.ops[i].Return >= from })
 	return history.CountAll(l.ops[first:])
 }
-
-// pause waits for d. It returns early with an error if ctx ends.
-func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }

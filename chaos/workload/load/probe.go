@@ -2,14 +2,13 @@ package load
 
 import (
 	"context"
-	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/workload"
-	"github.com/vipkv/vipkv/kv/client"
 )
 
 // probePace is the time between two writes to a key of a Probe: 20 writes a second.
@@ -53,13 +52,12 @@ func (p *Probe) run(ctx context.Context, key int) {
 }
 
 func (p *Probe) put(key, n int) {
-	op := history.Op{Kind: history.Write, Key: string(p.keys[key]), Invoke: p.Now()}
-	value := fmt.Appendf(nil, "%d", n)
-	_, err := p.cl.Put(context.Background(), p.keys[key], value, client.PutOptions{})
+	op := history.Op{Kind: history.Write, Key: string(p.keys[key]), Arg: strconv.Itoa(n)}
+	op.Invoke = p.Now()
+	workload.Exec(context.Background(), p.cl, &op)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	op.Type, op.Err = workload.Outcome(err)
-	if op.Return = p.Now(); err == nil {
+	if op.Return = p.Now(); op.Type == history.OK {
 		p.lastOK[key] = op.Return
 	}
 	p.ops = append(p.ops, op)
