@@ -33,16 +33,16 @@ func (c checker) findCycles(h *transactions, f *findings) {
 	}
 	s := &cycleSearch{h: h, f: f, g: h.graph(kinds)}
 	whole := view{g: s.g, kinds: kinds, noAdjacentRW: c.level == SnapshotIsolation}
-	sets, _ := whole.components()
+	components, _ := whole.components() // without a component, there is no cycle
 	for _, timeKinds := range []kind{0, process, process | realtime} {
 		if timeKinds&^kinds != 0 {
-			break
+			break // the level ignores these edges
 		}
 		for _, k := range classes() {
 			if timeKinds == 0 && k.name == "G-single" {
-				h.reportLostUpdates(f)
+				h.reportLostUpdates(f) // they rank between G1c and G-single
 			}
-			if c.level == SnapshotIsolation && k.name == "G2-item" || len(sets) == 0 {
+			if c.level == SnapshotIsolation && k.name == "G2-item" || len(components) == 0 {
 				continue
 			}
 			s.reportClass(k, timeKinds)
@@ -57,16 +57,16 @@ type cycleSearch struct {
 	g *graph
 }
 
-// reportClass reports one cycle of class k in each component that contains no anomaly found earlier. The caller goes
-// through the classes worst first. timeKinds holds the kinds of time edges (process, realtime) that the cycle may use
-// in addition to those of k.
+// reportClass reports one cycle of class k in each strongly connected component. It skips the components that contain
+// an anomaly found earlier, so the caller must go through the classes worst first. The cycle may use the edges of k,
+// and also those of timeKinds (process, realtime).
 func (s *cycleSearch) reportClass(k class, timeKinds kind) {
 	v := &view{g: s.g, kinds: k.first | k.rest | timeKinds, noAdjacentRW: k.noAdjacentRW}
 	sets, componentOf := v.components()
 	skip := make([]bool, len(sets))
-	for _, c := range s.f.covered {
+	for _, txns := range s.f.covered {
 		for side := range int32(2) { // a transaction has two states; see view
-			if at := componentOf[2*c[0]+side]; at >= 0 && within(c, componentOf, at) {
+			if at := componentOf[2*txns[0]+side]; at >= 0 && within(txns, componentOf, at) {
 				skip[at] = true
 			}
 		}
@@ -101,15 +101,15 @@ func (s *cycleSearch) reportClass(k class, timeKinds kind) {
 	}
 }
 
-// within tells whether all txns are in the given component.
+// within reports whether all txns are in the given component.
 func within(txns, componentOf []int32, component int32) bool {
 	return !slices.ContainsFunc(txns, func(t int32) bool {
 		return componentOf[2*t] != component && componentOf[2*t+1] != component
 	})
 }
 
-// sampleTxns returns two transactions of a component, which stand for a cycle that was not searched for. The caller
-// adds them to findings.covered, so that the searches for less severe classes skip the component.
+// sampleTxns returns two transactions of a component in which no cycle was searched for. The caller adds them to
+// findings.covered instead of a cycle, so that the searches for less severe classes skip the component.
 func (s *cycleSearch) sampleTxns(set []int32) []int32 {
 	var out []int32
 	for _, state := range set {
@@ -167,7 +167,7 @@ func (h *transactions) rotate(cycle []hop) []hop {
 // explain describes a cycle: its transactions, and why each comes before the next.
 func (h *transactions) explain(cycle []hop) string {
 	var b strings.Builder
-	number := map[int32]int{}
+	number := map[int32]int{} // for each transaction, the n in its name Tn
 	keys := map[keyID]bool{}
 	var order []int32
 	for _, e := range cycle {

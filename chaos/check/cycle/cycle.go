@@ -76,8 +76,8 @@ type findings struct {
 	names     []string        // in the order in which they were found
 	count     map[string]int  // number of anomalies by name
 	described []check.Anomaly // the anomalies that have a description
-	// covered has a set of transactions for each cycle, lost update, G1b read and misordered append found so far. A
-	// component that contains such a set is not searched for less severe cycles.
+	// covered has one entry for each cycle, lost update, G1b read and misordered append found so far. The entry lists
+	// the transactions involved. A component that contains all of them is not searched for less severe cycles.
 	covered [][]int32
 }
 
@@ -105,7 +105,7 @@ func (f *findings) addOn(l *list, name string, txns []int32, format string, args
 	})
 }
 
-// overLimit tells whether more than describedMax anomalies with this name were found.
+// overLimit reports whether more than describedMax anomalies with this name were found.
 func (f *findings) overLimit(name string) bool { return f.count[name] > describedMax }
 
 func (f *findings) summary() string {
@@ -119,7 +119,8 @@ func (f *findings) summary() string {
 	return strings.Join(parts, ", ")
 }
 
-// transactions is the part of a history that the checker uses.
+// transactions is the part of a history that the checker uses. Elsewhere, an int32 identifies a transaction or a list
+// by its index in these slices.
 type transactions struct {
 	txns  []txn
 	lists []*list
@@ -149,15 +150,15 @@ func collect(ops []history.Op) (*transactions, error) {
 		}
 		for j := range ops[i].Txn {
 			m := &ops[i].Txn[j]
-			p := keyID{ops[i].Tenant, m.Key}
+			id := keyID{ops[i].Tenant, m.Key}
 			switch m.Part {
 			case history.PartAppend:
-				if _, ok := listIndex[p]; !ok {
-					listIndex[p] = int32(len(h.lists))
-					h.lists = append(h.lists, &list{keyID: p, byValue: map[string]int32{}})
+				if _, ok := listIndex[id]; !ok {
+					listIndex[id] = int32(len(h.lists))
+					h.lists = append(h.lists, &list{keyID: id, byValue: map[string]int32{}})
 				}
 			case history.PartWrite, history.PartIncr:
-				listIndex[p] = -1
+				listIndex[id] = -1 // not a list
 			}
 		}
 	}
@@ -188,7 +189,7 @@ func (h *transactions) add(op *history.Op, listIndex map[keyID]int32) error {
 		switch {
 		case m.Part == history.PartAppend:
 			if _, twice := l.byValue[m.Value]; twice {
-				return fmt.Errorf("%s is appended to %s twice: a read does not show which append it saw",
+				return fmt.Errorf("%s is appended to %s twice, so a read cannot identify the append",
 					quote(m.Value), l)
 			}
 			l.byValue[m.Value] = int32(len(l.appends))
@@ -205,7 +206,7 @@ func (h *transactions) add(op *history.Op, listIndex map[keyID]int32) error {
 	return nil
 }
 
-// anyAppendShown tells whether any read shows an append.
+// anyAppendShown reports whether any read shows an append.
 func (h *transactions) anyAppendShown() bool {
 	return slices.ContainsFunc(h.lists, func(l *list) bool { return len(l.order) > 0 })
 }

@@ -43,7 +43,7 @@ func (l *list) String() string {
 
 func formatTime(ns int64) string { return time.Duration(ns).Round(time.Microsecond).String() }
 
-// describe returns one line about a transaction, with its steps on the given lists.
+// describe returns one line about the transaction t, with its steps on the given keys. The line calls it T<number>.
 func (h *transactions) describe(number int, t int32, keys map[keyID]bool) string {
 	x := &h.txns[t]
 	var steps []string
@@ -74,7 +74,7 @@ func (h *transactions) describe(number int, t int32, keys map[keyID]bool) string
 		formatTime(x.op.Invoke), formatTime(x.op.Return), outcome, strings.Join(steps, ", "))
 }
 
-// introduce describes transactions by their steps on the given lists, as T1, T2 and so on.
+// introduce describes transactions by their steps on the given keys, as T1, T2 and so on.
 func (h *transactions) introduce(txns []int32, keys map[keyID]bool) (text string) {
 	for i, t := range txns {
 		text += h.describe(i+1, t, keys)
@@ -82,7 +82,7 @@ func (h *transactions) introduce(txns []int32, keys map[keyID]bool) (text string
 	return text
 }
 
-// reason describes why an edge exists.
+// reason describes why an edge exists. number gives the n in the name Tn of each transaction.
 func (h *transactions) reason(e hop, number map[int32]int) string {
 	from, to := number[e.from], number[e.to]
 	switch e.kind {
@@ -133,7 +133,7 @@ func (l *list) lastBefore(t, pos int32) string {
 	return value
 }
 
-// firstUnshown returns the first append of a transaction that is not in list.order.
+// firstUnshown returns the first value that transaction t appended and that is not in l.order, or "".
 func (l *list) firstUnshown(t int32) string {
 	for _, e := range l.appendsOf(t) {
 		if e.at < 0 {

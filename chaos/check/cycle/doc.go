@@ -15,12 +15,13 @@
 //	process   one client ended a, then began b
 //	realtime  a ended, then b began
 //
-// An acknowledged append that appears in no read is called unshown. The checker orders it after all elements of the
-// longest read.
+// A read shows an append if its result contains the appended value. An append of a committed transaction that no read
+// shows is called unshown. The checker orders it after all elements of the longest read.
 //
-// The two tables below list the anomalies, worst first. Every level forbids those in the first table. An anomaly in the
-// second table is forbidden by the level beside it and by all stronger levels. If a cycle needs a process or realtime
-// edge, its name gets that suffix, as in G1c-realtime. Only strict serializability forbids such cycles.
+// The two tables below list the anomalies, worst first. Every isolation level (see Level) forbids those in the first
+// table. An anomaly in the second table is forbidden by the level beside it and by all stronger levels. If a cycle
+// needs a process or realtime edge, the kind of that edge is appended to its name, as in G1c-realtime. Only strict
+// serializability forbids such cycles.
 //
 //	internal            a transaction contradicts itself
 //	duplicate-elements  a list holds one element twice
@@ -44,8 +45,8 @@
 //
 // The checker reports one cycle for each strongly connected component of the graph, and names it after the worst
 // anomaly in the component. The cycle is a shortest one, unless the search reached its limit effortMax. A transaction
-// of unknown outcome counts as committed if a read shows one of its appends; its own reads are not used. For a failed
-// transaction, too, only the appends are used.
+// of unknown outcome counts as committed if a read shows one of its appends. Only the reads of acknowledged
+// transactions are used.
 //
 // Cost: linear in the size of the history, except for the search for short cycles, which effortMax bounds. The checker
 // needs about 2 KiB of memory per transaction, so keep a history under a few million transactions.

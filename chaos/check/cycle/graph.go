@@ -13,7 +13,7 @@ type kind uint8
 
 const (
 	ww        kind = 1 << iota // the package comment defines ww, wr, rw, process and realtime
-	wwUnshown                  // ww to an append that no read shows
+	wwUnshown                  // a ww edge whose target is an unshown append
 	wr
 	rw
 	process
@@ -57,7 +57,7 @@ func (g *graph) addEdge(from int32, e edge) {
 	}
 }
 
-// graph builds the constraints of the given kinds.
+// graph builds the graph. It always has the edges of dataKinds, and process and realtime edges if kinds has them.
 func (h *transactions) graph(kinds kind) *graph {
 	g := &graph{txns: int32(len(h.txns)), edges: make([][]edge, len(h.txns))}
 	for k := range h.lists {
@@ -75,15 +75,15 @@ func (h *transactions) graph(kinds kind) *graph {
 // addDataEdges adds the edges of one list.
 func (h *transactions) addDataEdges(g *graph, key int32) {
 	l := h.lists[key]
-	end := unshownWriters{g: g, l: l, key: key}
-	end.build()
+	unshown := unshownWriters{g: g, l: l, key: key}
+	unshown.build()
 	// precede adds an edge from t to the writer of l.committed[i], with the kind shownKind. If i is past the end of
 	// l.committed, it instead adds edges from t to all of l.unshown, with the kind unshownKind.
 	precede := func(t int32, i int, shownKind, unshownKind kind) {
 		if i < len(l.committed) {
 			g.addEdge(t, edge{l.writer(l.committed[i]), key, l.committed[i], shownKind})
 		} else {
-			end.addEdgesFrom(t, unshownKind)
+			unshown.addEdgesFrom(t, unshownKind)
 		}
 	}
 	for i, at := range l.committed {
@@ -93,6 +93,7 @@ func (h *transactions) addDataEdges(g *graph, key int32) {
 		if r.bad || !r.first {
 			continue
 		}
+		// seen is the number of committed appends in the result.
 		seen, _ := slices.BinarySearch(l.committed, int32(r.externalLen()))
 		if seen > 0 {
 			at := l.committed[seen-1]
@@ -112,6 +113,7 @@ type unshownWriters struct {
 	prefix, suffix []int32
 }
 
+// build creates the auxiliary nodes in prefix and suffix, with their edges.
 func (e *unshownWriters) build() {
 	for i, t := range e.l.unshown {
 		e.prefix, e.suffix = append(e.prefix, e.g.addNode()), append(e.suffix, e.g.addNode())
@@ -176,7 +178,7 @@ func (h *transactions) addRealtimeEdges(g *graph) {
 	slices.SortStableFunc(returns, func(x, y int32) int {
 		return cmp.Compare(h.txns[x].op.Return, h.txns[y].op.Return)
 	})
-	chain, n := int32(-1), 0
+	chain, n := int32(-1), 0 // the newest node of the chain, and the length of the chain
 	for _, t := range calls {
 		for n < len(returns) && h.txns[returns[n]].op.Return < h.txns[t].op.Invoke {
 			next := g.addNode()

@@ -22,7 +22,7 @@ type list struct {
 	unshown   []int32  // committed transactions with an append that no read shows, ascending
 }
 
-// element is one append.
+// element is one append to a list.
 type element struct {
 	value string
 	txn   int32
@@ -36,7 +36,7 @@ type read struct {
 	txn    int32
 	own    int32 // number of appends to this list that its transaction made before the read
 	first  bool  // no earlier step of its transaction read this list
-	bad    bool  // the read shows an anomaly, so later checks ignore it
+	bad    bool  // the read is anomalous, so later checks ignore it
 }
 
 // externalLen returns the length of the list that the read found, without its own transaction's appends.
@@ -47,7 +47,7 @@ func (h *transactions) inferOrder(f *findings) {
 	for _, l := range h.lists {
 		l.chooseOrder(h)
 		reported := map[string]bool{}
-		h.reportBadRead(f, l, nil, reported)
+		h.reportBadRead(f, l, nil, reported) // checks l.order itself
 		for i := range l.reads {
 			r := &l.reads[i]
 			if got := r.result; len(got) > len(l.order) || !slices.Equal(got, l.order[:len(got)]) {
@@ -96,9 +96,9 @@ func (h *transactions) firstImpossible(l *list, got []string) (value, name strin
 	return "", ""
 }
 
-// locateAppends sets element.at, and marks transactions of unknown outcome as committed if a
-// read shows one of their appends. A read that contradicts list.order also proves that its elements
-// were appended, but does not give their positions. Those elements are marked stray.
+// locateAppends sets element.at for the appends in l.order, and element.stray for the appends in reads that contradict
+// l.order. Such a read proves that its elements were appended, but does not give their positions. In both cases, a
+// transaction of unknown outcome is marked as committed.
 func (l *list) locateAppends(h *transactions) {
 	for i, v := range l.order {
 		if e, ok := l.byValue[v]; ok && l.appends[e].at < 0 {
@@ -126,7 +126,7 @@ func (h *transactions) markCommitted(t int32) {
 	}
 }
 
-// classifyAppends fills in l.committed and l.unshown. Call it after locateAppends of all lists.
+// classifyAppends fills in l.committed and l.unshown. Call it after locateAppends has run on all lists.
 func (l *list) classifyAppends(h *transactions) {
 	for _, e := range l.appends {
 		switch committed := h.txns[e.txn].committed; {
@@ -184,7 +184,7 @@ func (l *list) contradiction(r, first *read) string {
 	return ""
 }
 
-// showsLater tells whether a read by t shows a value that t appended only after the read. got is the result of the
+// showsLater reports whether a read by t shows a value that t appended only after the read. got is the result of the
 // read, with t's earlier appends removed from its end.
 func (l *list) showsLater(t int32, got []string) bool {
 	for _, e := range l.appendsOf(t) {

@@ -53,8 +53,8 @@ func (l *list) witness(value string, twice bool) *read {
 	})
 }
 
-// conflictingRead returns the shortest read that agrees with l.order at the first position where got differs from
-// l.order.
+// conflictingRead returns a read that contradicts got. It finds the first position at which got differs from l.order,
+// and returns the shortest read that has the element of l.order at that position.
 func (l *list) conflictingRead(got []string) *read {
 	same := 0
 	for same < len(got) && same < len(l.order) && got[same] == l.order[same] {
@@ -93,8 +93,9 @@ func (h *transactions) checkLists(f *findings) {
 	}
 }
 
-// reportMisordered reports each transaction whose appends to l are in l.order in the wrong order, or with an earlier
-// append missing. It returns the set of these transactions.
+// reportMisordered checks that l.order has the appends of each transaction in the order of its steps. If l.order has
+// one append, it must also have the transaction's earlier ones. reportMisordered reports the transactions that violate
+// this, and returns them as a set.
 func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 	reported := map[int32]bool{}
 	for i := 1; i < len(l.appends); i++ {
@@ -118,15 +119,16 @@ func (h *transactions) reportMisordered(f *findings, l *list) map[int32]bool {
 // reportLostUpdates finds pairs of transactions that read the same state of a list and both appended to it.
 func (h *transactions) reportLostUpdates(f *findings) {
 	for _, l := range h.lists {
-		by := map[int]int32{} // length of the list read -> first transaction that read it and appended
+		// byLength[n] is the first transaction that read n elements and also appended.
+		byLength := map[int]int32{}
 		for _, r := range l.reads {
 			if r.bad || !r.first || len(l.appendsOf(r.txn)) == 0 {
 				continue
 			}
 			n := r.externalLen()
-			first, ok := by[n]
+			first, ok := byLength[n]
 			if !ok {
-				by[n] = r.txn
+				byLength[n] = r.txn
 				continue
 			}
 			f.covered = append(f.covered, []int32{first, r.txn})

@@ -15,7 +15,7 @@ type view struct {
 	noAdjacentRW bool
 }
 
-// step returns the state after an edge from s. It returns false if the view excludes the edge.
+// step returns the state that is reached from state s along the edge e. It returns false if the view excludes the edge.
 func (v *view) step(s int32, e *edge) (int32, bool) {
 	if e.kind&(v.kinds|auxiliary) == 0 {
 		return 0, false
@@ -36,7 +36,7 @@ func (v *view) step(s int32, e *edge) (int32, bool) {
 func (v *view) components() (sets [][]int32, componentOf []int32) {
 	const closed = math.MaxInt32             // the depth of a state whose component is complete
 	var open []int32                         // visited, and not yet in a component
-	depth := make([]int32, 2*len(v.g.edges)) // 0: not visited; 1 + index in open; or closed
+	depth := make([]int32, 2*len(v.g.edges)) // by state: 1 + index in open, closed, or 0 (unvisited)
 	componentOf = slices.Repeat([]int32{-1}, len(depth))
 	var visit func(s int32) (low int32) // returns the least depth of the open states that s reaches
 	visit = func(s int32) (low int32) {
@@ -77,14 +77,14 @@ type hop struct {
 	edge
 }
 
-// shortest finds a short cycle within one component, or returns nil. The cycle's first edge has one of the kinds in
-// first, and its other edges have the kinds of v. componentOf is a result of view.components.
+// shortest finds a short cycle within the component whose states are in set, or returns nil. The cycle's first edge has
+// one of the kinds in first, and its other edges have the kinds of v. componentOf is a result of view.components.
 func (v *view) shortest(set, componentOf []int32, first kind) []hop {
 	var best []hop
 	limit, effort := len(set), effortMax
 	for _, root := range set {
 		if root/2 >= v.g.txns || root&1 == 1 {
-			continue
+			continue // start only at the even states of transactions
 		}
 		cycle, cost := v.cycle(componentOf, root, first, limit)
 		if cycle != nil {
@@ -101,20 +101,20 @@ func (v *view) shortest(set, componentOf []int32, first kind) []hop {
 // cycle searches breadth first for a shortest cycle through root with at most limit hops. cost is the number of edges
 // that it visited.
 func (v *view) cycle(componentOf []int32, root int32, first kind, limit int) (_ []hop, cost int) {
-	entry := *v
-	entry.kinds = first
+	firstHop := *v
+	firstHop.kinds = first
 	reached := map[int32]hop{} // by state: the state before it, and the edge between them
 	frontier := []int32{root}  // the states at the current distance from the root
 	for hops := 0; hops < limit && len(frontier) > 0; hops++ {
 		var next []int32
 		for i := 0; i < len(frontier); i++ {
-			from, look := frontier[i], v
+			from, allowed := frontier[i], v
 			if from == root {
-				look = &entry
+				allowed = &firstHop
 			}
 			for _, e := range v.g.edges[from/2] {
 				cost++
-				to, ok := look.step(from, &e)
+				to, ok := allowed.step(from, &e)
 				if _, seen := reached[to]; seen || !ok || componentOf[to] != componentOf[root] {
 					continue
 				}
@@ -134,7 +134,8 @@ func (v *view) cycle(componentOf []int32, root int32, first kind, limit int) (_ 
 	return nil, cost
 }
 
-// trace returns the hops of the cycle that view.cycle has just found, starting at root.
+// trace returns the hops of the cycle that view.cycle has just found, starting at root. It follows reached backwards,
+// and leaves out auxiliary nodes.
 func (v *view) trace(reached map[int32]hop, root int32) (out []hop) {
 	to := root / 2
 	for h := reached[root]; ; h = reached[h.from] {
