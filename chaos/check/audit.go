@@ -13,7 +13,7 @@ import (
 // versions that were ever written, so the store must not have collected garbage.
 type Dump struct {
 	Keys []DumpKey `json:"keys,omitempty"`
-	// The Versions of a stream are its records: Versions[i] is record number i+1.
+	// In each element of Streams, Versions holds the records: Versions[i] is record number i+1.
 	Streams []DumpKey `json:"streams,omitempty"`
 }
 
@@ -24,7 +24,7 @@ type DumpKey struct {
 	Versions []DumpVersion `json:"versions"`
 }
 
-// DumpVersion is one version of a key, or one record of a stream. For a record, Value is the client id.
+// DumpVersion is one version of a key, or one record of a stream. For a record, Value is the record's id.
 type DumpVersion struct {
 	Version uint64 `json:"version"`
 	Value   string `json:"value"`
@@ -33,10 +33,10 @@ type DumpVersion struct {
 // Audit compares a history with the final state of its store. Each acknowledged write must be stored exactly once, at
 // its version, and each stored version must come from an operation of the history.
 //
-// Audit also returns a copy of the history in which the writes of unknown outcome are resolved, which makes later
-// searches faster. A write that is in the store becomes acknowledged, and its return time becomes a time by which it
-// had certainly taken effect. A write that is missing becomes refused, unless it has a time to live: such a write may
-// have expired, so it stays unknown.
+// Audit also returns a copy of the history in which the writes of unknown outcome are resolved. Other checkers run
+// faster on this copy. A write that is in the store becomes acknowledged, and its return time becomes a time by which
+// it had certainly taken effect. A write that is missing becomes refused. Only a missing write with a time to live
+// stays unknown, because it may have expired.
 //
 // The dump must contain only data that the history's workloads wrote.
 //
@@ -52,11 +52,12 @@ func Audit(ops []history.Op, d *Dump) (Verdict, []history.Op) {
 				key.versions[j].Value = strings.TrimPrefix(v.Value, CanaryValue(k.Tenant, ""))
 			}
 		}
-		// All keys must be sorted before the first is checked: a transaction's check looks at its other keys.
+		// Sort the versions of all keys before any key is checked, because the check of a transaction looks at all its
+		// keys.
 		sortBy(key.versions, func(v DumpVersion) uint64 { return v.Version })
 	}
 	for i := range ops {
-		a.collect(&ops[i])
+		a.addWrites(&ops[i])
 	}
 	for _, k := range sortedKeys(a.keys) {
 		a.checkKey(k, a.keys[k])
@@ -79,14 +80,16 @@ type audit struct {
 type auditedKey struct {
 	versions []DumpVersion
 	writers  []*history.Op // the writer of each version; nil: not known
-	writes   []keyWrite
+	writes   []keyWrite    // all writes to the key in the history, including refused ones
 }
 
+// find returns the index of a version in k.versions, or -1.
 func (k *auditedKey) find(version uint64) int {
 	return slices.IndexFunc(k.versions, func(v DumpVersion) bool { return v.Version == version })
 }
 
-func (a *audit) collect(o *history.Op) {
+// addWrites adds the writes of o to their keys.
+func (a *audit) addWrites(o *history.Op) {
 	writes := writesOf(o)
 	if len(writes) > 0 {
 		a.f.countOp(o)
@@ -97,6 +100,7 @@ func (a *audit) collect(o *history.Op) {
 	}
 }
 
+// checkKey matches the stored versions of a key with the writes to it, and reports those that have no match.
 func (a *audit) checkKey(name keyID, k *auditedKey) {
 	sortBy(k.writes, func(w keyWrite) int64 { return w.op.Invoke })
 	for i := 1; i < len(k.versions); i++ {
@@ -121,11 +125,12 @@ func (a *audit) checkKey(name keyID, k *auditedKey) {
 	}
 }
 
+// checkAcknowledged checks that w is stored at its acknowledged version, with its value.
 func (a *audit) checkAcknowledged(name keyID, k *auditedKey, w keyWrite) {
 	i := k.find(w.version)
 	if i < 0 {
 		if w.op.TTLMs > 0 {
-			return
+			return // the value may have expired
 		}
 		moved := slices.IndexFunc(k.versions, func(v DumpVersion) bool {
 			return w.value != "" && v.Value == w.value && !isAcknowledged(k, v.Version)
@@ -149,7 +154,7 @@ func (a *audit) checkAcknowledged(name keyID, k *auditedKey, w keyWrite) {
 	}
 }
 
-// isAcknowledged tells whether a write was acknowledged at this version.
+// isAcknowledged reports whether a write was acknowledged at this version.
 func isAcknowledged(k *auditedKey, version uint64) bool {
 	return slices.ContainsFunc(k.writes, func(w keyWrite) bool {
 		return w.op.Type == history.OK && w.version == version
@@ -161,8 +166,8 @@ func isAcknowledged(k *auditedKey, version uint64) bool {
 // that a later write would explain, the earliest write explains too.
 func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 	v := k.versions[i]
-	// Candidates, in case no write fits fully: repeated is already stored at another version, refused has failed, and
-	// partial fits this key but not its other keys (checkAtomic reports that).
+	// If no write fits fully, one of these near matches is used. repeated is already stored at another version. refused
+	// has the outcome fail. partial fits this key but not its other keys, which checkAtomic reports.
 	var repeated, refused, partial *history.Op
 	for _, w := range k.writes {
 		o := w.op
@@ -176,7 +181,7 @@ func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 			if same && uniqueValue(k, w.value) {
 				repeated = o
 			}
-		case !a.explains(w, k, v):
+		case !mayHaveWritten(w, k, v): // try the next write
 		case !a.storedOnAllKeys(o, v.Version):
 			partial = o
 		default:
@@ -207,26 +212,26 @@ func (a *audit) setWriter(o *history.Op, k *auditedKey, i int) {
 	}
 }
 
-// storedOnAllKeys tells whether all keys that o writes hold its effect at this version.
+// storedOnAllKeys reports whether each key that o writes has this version, and o may have written it.
 func (a *audit) storedOnAllKeys(o *history.Op, version uint64) bool {
 	for _, w := range writesOf(o) {
 		k := a.keys[w.key]
-		if i := k.find(version); i < 0 || !a.explains(w, k, k.versions[i]) {
+		if i := k.find(version); i < 0 || !mayHaveWritten(w, k, k.versions[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-// uniqueValue tells whether exactly one write that was not refused writes value to k.
+// uniqueValue reports whether exactly one write that was not refused writes value to k.
 func uniqueValue(k *auditedKey, value string) bool {
 	return exactlyOne(k.writes, func(w keyWrite) bool {
 		return w.value == value && mayHaveHappened(w.op)
 	})
 }
 
-// explains tells whether w may have written version v of k.
-func (a *audit) explains(w keyWrite, k *auditedKey, v DumpVersion) bool {
+// mayHaveWritten reports whether the value and the condition of w fit version v of k.
+func mayHaveWritten(w keyWrite, k *auditedKey, v DumpVersion) bool {
 	if w.value != "" && w.value != v.Value {
 		return false
 	}
@@ -243,6 +248,7 @@ func (a *audit) explains(w keyWrite, k *auditedKey, v DumpVersion) bool {
 	if w.value != "" {
 		return true
 	}
+	// The value is not known, so w must be an append to a list: v must be the first version with its element.
 	had, list := strings.Fields(before.Value), strings.Fields(v.Value)
 	return slices.ContainsFunc(w.op.Txn, func(m history.Mop) bool {
 		return m.Key == w.key.key && m.Part == history.PartAppend && slices.Contains(list, m.Value) &&

@@ -73,7 +73,7 @@ func (a *audit) checkAppend(o *history.Op, number string, version uint64) {
 // resolve returns the history in which writes of unknown outcome are acknowledged or refused, as the dump shows.
 func (a *audit) resolve(ops []history.Op) []history.Op {
 	out := slices.Clone(ops)
-	latest := effectDeadlines(ops)
+	effectDeadline := effectDeadlines(ops)
 	for i := range out {
 		o := &out[i]
 		if o.Type != history.Info || !o.Writes() {
@@ -95,14 +95,14 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 		case history.Incr, history.Append:
 			o.Result = found.Value
 		}
-		o.Return = latest(&ops[i], found.Version)
+		o.Return = effectDeadline(&ops[i], found.Version)
 	}
 	return out
 }
 
-// effectDeadlines returns a function that finds a time by which the write o, stored at the given version, had certainly
-// taken effect. That time is the earliest return of an operation that saw or wrote this version, or a newer one, on one
-// of o's keys. If there is no such operation, it is the end of the history.
+// effectDeadlines returns a function that computes a time by which the write o, stored at the given version, had
+// certainly taken effect. The function considers the operations that saw or wrote this version, or a newer one, on one
+// of o's keys. It returns the earliest time at which one of them ended, or the end of the history if there is none.
 func effectDeadlines(ops []history.Op) func(o *history.Op, version uint64) int64 {
 	facts, end := knownVersions(ops), int64(math.MinInt64)
 	for i := range ops {

@@ -11,10 +11,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewBank checks transfers between accounts: each transaction that reads all accounts sees the total of all deposits,
-// and no balance is below zero. An account is a key that some transaction increments (PartIncr). A deposit is the net
-// amount that an operation adds to all accounts, such as the initial balances. If no transaction reads all accounts,
-// the verdict is void.
+// NewBank checks transfers between accounts. An account is a key that some transaction increments (PartIncr). The
+// deposit of an operation is the net amount that it adds to all accounts together: 0 for a transfer, and the sum of the
+// initial balances for the setup. Each transaction that reads all accounts must see the total of all deposits, and no
+// balance may be below zero. If no transaction reads all accounts, the verdict is void.
 //
 // Anomalies: total-changed, negative-balance, not-a-number.
 func NewBank() Checker {
@@ -57,7 +57,7 @@ func checkBank(ops []*history.Op, f *findings) {
 		}
 	}
 	deposits.sumUp()
-	var lastGood *history.Op
+	var lastGood *history.Op // the latest read of all accounts that saw a valid total
 	fullReads := 0
 	for _, op := range ops {
 		if op.Type != history.OK || op.Kind != history.Txn {
@@ -113,7 +113,7 @@ func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches 
 // readAll is true if the transaction read every account and changed none.
 func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum int64, readAll bool) {
 	read := map[string]bool{}
-	moved := false // the transaction changed an account, so its results mix old and new balances
+	changed := false // the transaction changed an account, so its results mix old and new balances
 	for i := range o.Txn {
 		m := &o.Txn[i]
 		if !accounts[m.Key] || m.Part != history.PartRead && m.Part != history.PartIncr {
@@ -128,17 +128,18 @@ func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum in
 			f.report("negative-balance", evidence(o), "Account %s holds %d", m.Key, balance)
 		}
 		if m.Part == history.PartIncr {
-			moved = true
+			changed = true
 		} else if !read[m.Key] {
 			read[m.Key] = true
 			sum += balance
 		}
 	}
-	return sum, len(read) == len(accounts) && !moved
+	return sum, len(read) == len(accounts) && !changed
 }
 
-// tornTransferHint looks for a transfer of which the read r may have seen only one half, which would explain the
-// difference between total and want. It returns a hint to add to the anomaly's text, or "".
+// tornTransferHint looks for a transfer that was concurrent with the read r, and whose amount equals the difference
+// between total and want. r may have seen only one half of that transfer. The result is a hint to add to the anomaly's
+// text, or "".
 func tornTransferHint(r *history.Op, ops []*history.Op, total, want int64) string {
 	for _, o := range ops {
 		if !mayHaveHappened(o) || o.Invoke > r.Return || o == r {

@@ -14,19 +14,19 @@ const (
 	canaryTokenLen = 24 // length of the token: 18 bytes of a hash, in base64
 )
 
-// CanaryToken returns the part of a tenant's values that no other tenant's values have.
+// CanaryToken returns the token in a tenant's canary. Each tenant has a different token.
 func CanaryToken(tenant string) string {
 	sum := sha256.Sum256([]byte("canary of " + tenant))
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:canaryTokenLen]
 }
 
-// CanaryValue returns a value of a tenant: the tenant's canary, followed by the text unique. CanaryValue(tenant, "") is
-// the common prefix of all its values. The tenant's name must have neither colon nor space.
-func CanaryValue(tenant, unique string) string {
-	return canaryMark + tenant + ":" + CanaryToken(tenant) + ":" + unique
+// CanaryValue returns the tenant's canary followed by value. CanaryValue(tenant, "") is therefore the common prefix of
+// all values of the tenant. The tenant's name must contain neither a colon nor a space.
+func CanaryValue(tenant, value string) string {
+	return canaryMark + tenant + ":" + CanaryToken(tenant) + ":" + value
 }
 
-// Canaries returns the tenants of all complete canaries in a text.
+// Canaries finds all canaries with a valid token in a text, and returns their tenants.
 func Canaries(text string) (tenants []string) {
 	for {
 		var found bool

@@ -43,18 +43,21 @@ type causalRead struct {
 	missing *history.Op // the write that was acknowledged first among those that the read missed
 }
 
+// see records that the read saw the write w, which may be nil.
 func (c *causalRead) see(w *history.Op) {
 	if w != nil && w != c.read && mayHaveHappened(w) && (c.seen == nil || w.Invoke > c.seen.Invoke) {
 		c.seen = w
 	}
 }
 
+// miss records that the read missed the write w, which may be nil.
 func (c *causalRead) miss(w *history.Op) {
 	if w != nil && w != c.read && w.Type == history.OK {
 		c.missing = endedFirst(c.missing, w)
 	}
 }
 
+// readSet records for each addition to a set whether the read saw it or missed it.
 func (c *causalRead) readSet(adds []*history.Op) {
 	in := listAsSet(c.read)
 	for _, a := range adds {
@@ -69,7 +72,7 @@ func (c *causalRead) readSet(adds []*history.Op) {
 // keyHistory holds the writes of one key that may have taken effect.
 type keyHistory struct {
 	timeline
-	// earliest[i] is the operation that was acknowledged first among versions[i] and all newer ones.
+	// earliest[i] is the write that was acknowledged first, among the writers of versions[i:].
 	earliest []*history.Op
 }
 
@@ -85,7 +88,8 @@ func keyHistories(ops []history.Op) map[keyID]*keyHistory {
 	return keys
 }
 
-// firstMissed returns the write that was acknowledged first among those that are newer than the state that s saw.
+// firstMissed considers the writes with a newer version than s saw, and returns the one that was acknowledged first. It
+// returns nil if there is none.
 func (k *keyHistory) firstMissed(s *observation) *history.Op {
 	if i, _ := k.find(s.version + 1); s.hasVersion && i < len(k.versions) {
 		return k.earliest[i]

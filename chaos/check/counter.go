@@ -7,10 +7,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewCounter checks counters. The sum that an operation receives must include all additions that were acknowledged
-// before the operation began, and may include any other addition that was not refused and began before the operation
-// ended. If no addition is negative, sums must never decrease. Each counter needs a read after its last acknowledged
-// addition, or the verdict is void.
+// NewCounter checks counters. Both reads and additions return the counter's value, called the sum. The sum must include
+// all additions that were acknowledged before the operation began. It may also include any other addition that began
+// before the operation ended, unless that addition was refused. If no addition is negative, sums must never decrease.
+// Each counter needs a read after its last acknowledged addition, or the verdict is void.
 //
 // Anomalies: lost-increment (the sum is too small), double-apply (too large), went-back, same-sum (two additions
 // return the same sum), not-a-number.
@@ -45,7 +45,7 @@ func checkCounter(name keyID, ops []*history.Op, f *findings) {
 				"Counter %s: the sum is %d, but at most %d had been requested", name, r.value, high)
 		}
 	}
-	if len(t.losses.started) == 0 {
+	if len(t.losses.started) == 0 { // no addition is negative
 		checkRising(name, reads, f)
 	}
 	if !slices.ContainsFunc(reads, func(r point[int64]) bool { return followsAll(r.op, reads) }) {
@@ -53,8 +53,8 @@ func checkCounter(name keyID, ops []*history.Op, f *findings) {
 	}
 }
 
-// followsAll tells whether r is a read that must include all acknowledged additions: each of them either ended before r
-// began, or has a version at or below the version that r saw.
+// followsAll reports whether r is a read that must include all acknowledged additions: each of them either ended before
+// r began, or has a version at or below the version that r saw.
 func followsAll(r *history.Op, received series[int64]) bool {
 	return r.Kind == history.Count && !slices.ContainsFunc(received, func(s point[int64]) bool {
 		o := s.op
@@ -62,7 +62,7 @@ func followsAll(r *history.Op, received series[int64]) bool {
 	})
 }
 
-// counterNumbers returns an operation's addend and the sum that it received.
+// counterNumbers returns the amount that o adds and the sum that it received. ok is false if either is not a number.
 func counterNumbers(o *history.Op) (amount, received int64, ok bool) {
 	var err error
 	if o.Kind == history.Incr {
@@ -102,8 +102,8 @@ type tally struct {
 	gains, losses amounts // the positive and the negative additions
 }
 
-// amounts holds the additions of one sign. started lists them all by their start time; ended lists the acknowledged
-// ones by their end time.
+// amounts holds the additions of one sign. started has all that were not refused, by their start time. ended has only
+// the acknowledged ones, by their end time.
 type amounts struct {
 	started, ended series[int64]
 }
@@ -140,7 +140,7 @@ func (t *tally) bounds(r *history.Op) (low, high int64) {
 	return certainGains + possibleLosses, possibleGains + certainLosses
 }
 
-// lastBefore returns the addition that was acknowledged last before r began.
+// lastBefore returns the last addition that was acknowledged before r began, or nil.
 func (t *tally) lastBefore(r *history.Op) *history.Op {
 	_, gain := t.gains.ended.before(r.Invoke)
 	_, loss := t.losses.ended.before(r.Invoke)

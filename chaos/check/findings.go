@@ -68,6 +68,7 @@ func (f *findings) report(name string, ops []*history.Op, format string, args ..
 	f.anomalies = append(f.anomalies, a)
 }
 
+// verdict combines the findings. Anomalies take precedence over Undecided, and Undecided over Void.
 func (f *findings) verdict(checker string) Verdict {
 	v := Verdict{Checker: checker, Outcome: Pass, Ops: f.ops, Workload: f.workload}
 	switch {
@@ -91,20 +92,21 @@ func (f *findings) verdict(checker string) Verdict {
 // keyID identifies a key, stream, set or counter of a tenant.
 type keyID struct{ tenant, key string }
 
-func (s keyID) String() string {
-	if s.tenant == "" {
-		return s.key
+func (k keyID) String() string {
+	if k.tenant == "" {
+		return k.key
 	}
-	return s.key + " of tenant " + s.tenant
+	return k.key + " of tenant " + k.tenant
 }
 
-func (s keyID) compare(t keyID) int {
-	return cmp.Or(strings.Compare(s.tenant, t.tenant), strings.Compare(s.key, t.key))
+func (k keyID) compare(other keyID) int {
+	return cmp.Or(strings.Compare(k.tenant, other.tenant), strings.Compare(k.key, other.key))
 }
 
 func keyOf(o *history.Op) keyID { return keyID{o.Tenant, o.Key} }
 
-// groupByKey returns the operations of the given kinds by key, and counts them as judged in f.
+// groupByKey returns the operations of the given kinds by key, and counts them as judged in f. A caller that does not
+// want them counted passes an empty findings.
 func groupByKey(ops []history.Op, f *findings, kinds ...history.Kind) map[keyID][]*history.Op {
 	out := map[keyID][]*history.Op{}
 	for i := range ops {
@@ -127,7 +129,7 @@ func perKey(name string, run func(keyID, []*history.Op, *findings), kinds ...his
 	}}
 }
 
-// succeeded yields the operations with the outcome OK.
+// succeeded yields the acknowledged operations.
 func succeeded(ops []history.Op) iter.Seq[*history.Op] {
 	return func(yield func(*history.Op) bool) {
 		for i := range ops {
@@ -174,5 +176,5 @@ func exactlyOne[T any](list []T, match func(T) bool) bool {
 // mayHaveHappened is true unless the operation was refused.
 func mayHaveHappened(o *history.Op) bool { return o.Type != history.Fail }
 
-// endedBefore tells whether a had ended when b began. An operation of unknown outcome never ends.
+// endedBefore reports whether a was acknowledged before b began.
 func endedBefore(a, b *history.Op) bool { return a.Type == history.OK && a.Return < b.Invoke }

@@ -34,11 +34,11 @@ func LongestGap(gaps []Gap, from, to int64) (longest time.Duration) {
 // ByKey groups operations by their keys, for Gaps.
 func ByKey(o *history.Op) string { return o.Key }
 
-// Gaps returns the gaps of each group of operations, the longest first. The time from a group's first call to its last
-// return is cut into gaps at each acknowledgement. group(o) names the group of o, or is "" to leave o out. The load
-// should be steady, because a pause of the clients looks like a gap.
+// Gaps returns the gaps of all groups of operations, the longest first. group(o) returns the name of o's group, or ""
+// to leave o out. Gaps takes the time from a group's first call to its last return, and cuts it at each
+// acknowledgement; each piece is one gap. The load should be steady, because a pause of the clients looks like a gap.
 func Gaps(ops []history.Op, group func(o *history.Op) string) (gaps []Gap) {
-	open := map[string]Gap{}
+	open := map[string]Gap{} // the current gap of each group
 	var ended []*history.Op
 	for i := range ops {
 		o := &ops[i]

@@ -17,13 +17,14 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 	if acknowledged := history.CountAll(ops).OK; acknowledged < minOK {
 		f.markVoid("%d operations were acknowledged; at least %d are required", acknowledged, minOK)
 	}
-	for _, x := range faults {
-		if !x.Effective {
-			f.markVoid("the fault %s of %s at %v had no effect: %s", x.Name, x.Target,
-				time.Duration(x.Start).Round(time.Millisecond), cmp.Or(x.Evidence, "there is no evidence"))
+	for _, fault := range faults {
+		if !fault.Effective {
+			f.markVoid("the fault %s of %s at %v had no effect: %s", fault.Name, fault.Target,
+				time.Duration(fault.Start).Round(time.Millisecond),
+				cmp.Or(fault.Evidence, "there is no evidence"))
 		}
 	}
-	f.ops++ // f.verdict would call an empty history void, but here only minOK decides that
+	f.ops++ // keeps f.verdict from calling an empty history void; it passes if minOK is 0
 	v := f.verdict("guard")
 	v.Ops = len(ops)
 	return v

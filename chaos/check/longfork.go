@@ -32,8 +32,8 @@ func NewLongFork() Checker {
 	}}
 }
 
-// checkForks checks that the reads agree on one order. It sorts the reads by the versions that they saw. They agree if
-// no read then has an older version of any key than the read before it.
+// checkForks checks that reads of the same keys agree on one order of the writes. It sorts the reads by the versions
+// that they saw. In this order, the version of a key must never decrease from one read to the next.
 func checkForks(reads [][]observation, f *findings) {
 	slices.SortStableFunc(reads, func(a, b []observation) int {
 		byVersion := func(x, y observation) int { return cmp.Compare(x.version, y.version) }
@@ -41,7 +41,7 @@ func checkForks(reads [][]observation, f *findings) {
 	})
 	for i := 1; i < len(reads); i++ {
 		a, b := reads[i-1], reads[i]
-		newer, older := -1, -1
+		newer, older := -1, -1 // indexes of keys of which a saw a newer, or an older, version than b
 		for k := range a {
 			if a[k].version > b[k].version {
 				newer = k

@@ -10,9 +10,10 @@ import (
 )
 
 // NewMessenger checks the operations of a messaging application (see history.Advance, history.Pull and history.Inbox).
-// Partial reads of streams have no gaps, include all acknowledged records in their span, and always show a record at
-// the same number. A cursor never decreases, and never exceeds the greatest value that a client has requested. An inbox
-// shows every cursor, and no cursor is past the end of its stream.
+// A partial read of a stream must skip no record number, and must include all acknowledged records in its span. A
+// record must have the same number in all reads. A cursor never decreases, and never exceeds the greatest value that a
+// client has requested. An inbox shows every cursor, and no cursor is past the head of its stream. The head is the
+// number of the stream's last record.
 //
 // Anomalies: hole, lost-record, stale-read, wrong-number, diverging-reads, phantom-record, refused-record,
 // future-record; cursor-went-back, phantom-cursor; negative-unread, phantom-head; malformed.
@@ -41,10 +42,10 @@ type messenger struct {
 // streamFacts holds the appends to one stream, and the results of the reads that were checked so far.
 type streamFacts struct {
 	*elements
-	starts []int64                // start times of appends that may have taken effect
+	starts []int64                // sorted start times of appends that may have taken effect
 	readBy map[uint64]*history.Op // a read that returned each record number
 	ids    map[uint64]string      // the record id that the read in readBy returned
-	heads  series[uint64]         // the numbers that reads reported for the last record
+	heads  series[uint64]         // the heads that reads reported, by the time of the response
 }
 
 // cursor holds the values of one cursor that clients requested and received.
@@ -53,21 +54,22 @@ type cursor struct {
 	requested series[uint64] // values that clients requested, by the time of the request
 }
 
+// gather collects all appends and cursor values, so that judge can compare each operation with them.
 func (m *messenger) gather(ops []history.Op) {
 	for i := range ops {
 		if ops[i].Kind == history.Advance {
 			m.gatherCursor(&ops[i])
 		}
 	}
-	for name, as := range groupByKey(ops, &findings{}, history.Append) {
-		t := m.stream(name)
-		t.elements = newElements(as, history.Append)
-		for _, e := range t.all {
+	for name, appends := range groupByKey(ops, &findings{}, history.Append) {
+		facts := m.stream(name)
+		facts.elements = newElements(appends, history.Append)
+		for _, e := range facts.all {
 			if !e.failed {
-				t.starts = append(t.starts, e.first.Invoke)
+				facts.starts = append(facts.starts, e.first.Invoke)
 			}
 		}
-		slices.Sort(t.starts)
+		slices.Sort(facts.starts)
 	}
 	for _, c := range m.cursors {
 		c.received.runningMax()
@@ -128,14 +130,14 @@ func (m *messenger) judge(o *history.Op) {
 // checkPull checks a partial read of a stream.
 func (m *messenger) checkPull(o *history.Op) {
 	name := keyOf(o)
-	t := m.stream(name)
+	facts := m.stream(name)
 	head, err := strconv.ParseUint(o.Result, 10, 64)
 	if err != nil {
 		m.f.report("malformed", evidence(o), "The stream's last record number cannot be parsed")
 		return
 	}
 	after, _ := strconv.ParseUint(o.Arg, 10, 64)
-	next := after + 1
+	next := after + 1 // the record number that must come next
 	if o.Backward {
 		next = head
 	}
@@ -149,15 +151,15 @@ func (m *messenger) checkPull(o *history.Op) {
 			m.f.report("hole", evidence(o), "Stream %s: got record %d, want %d", name, e.Number, next)
 			return
 		}
-		m.checkShown(name, t, e, o)
+		m.checkRecord(name, facts, e, o)
 		if o.Backward {
 			next--
 		} else {
 			next++
 		}
 	}
-	m.checkHead(name, t, head, o)
-	newest, by := t.numbers.before(o.Invoke)
+	m.checkHead(name, facts, head, o)
+	newest, by := facts.numbers.before(o.Invoke)
 	end := next - 1 // the last number in the list, or Arg if the list is empty
 	missing := end < newest && len(o.List) < o.Limit
 	if o.Backward {
@@ -169,30 +171,30 @@ func (m *messenger) checkPull(o *history.Op) {
 	}
 }
 
-// checkHead checks last, the number that the read o reported for the last record of a stream. It must not exceed the
-// number of records that may have been appended by then.
-func (m *messenger) checkHead(name keyID, t *streamFacts, last uint64, o *history.Op) {
-	t.heads.add(o.Return, last, o)
-	asked, _ := slices.BinarySearch(t.starts, o.Return+1)
-	if last > uint64(asked) {
+// checkHead checks the head that the read o reported. It must not exceed the number of records whose appends had begun
+// by the time o ended.
+func (m *messenger) checkHead(name keyID, facts *streamFacts, head uint64, o *history.Op) {
+	facts.heads.add(o.Return, head, o)
+	begun, _ := slices.BinarySearch(facts.starts, o.Return+1)
+	if head > uint64(begun) {
 		m.f.report("phantom-head", evidence(o),
-			"Stream %s has %d records, but at most %d were appended", name, last, asked)
+			"Stream %s has %d records, but at most %d were appended", name, head, begun)
 	}
 }
 
-// checkShown checks a record that the read o returned: the record must have been appended, and its number must agree
+// checkRecord checks a record that the read o returned: the record must have been appended, and its number must agree
 // with its acknowledgement and with other reads.
-func (m *messenger) checkShown(name keyID, t *streamFacts, e history.Entry, o *history.Op) {
-	if !t.checkPresent(name, o, e, m.f) {
+func (m *messenger) checkRecord(name keyID, facts *streamFacts, e history.Entry, o *history.Op) {
+	if !facts.checkPresent(name, o, e, m.f) {
 		return
 	}
-	if first := t.readBy[e.Number]; first != nil && t.ids[e.Number] != e.ID {
+	if first := facts.readBy[e.Number]; first != nil && facts.ids[e.Number] != e.ID {
 		m.f.report("diverging-reads", evidence(first, o),
 			"Stream %s: record %d is %s in one read and %s in another", name, e.Number,
-			t.ids[e.Number], e.ID)
+			facts.ids[e.Number], e.ID)
 		return
 	}
-	t.readBy[e.Number], t.ids[e.Number] = o, e.ID
+	facts.readBy[e.Number], facts.ids[e.Number] = o, e.ID
 }
 
 // checkCursor checks got, the value of a cursor that the operation o received. got is 0 if the cursor does not exist.
@@ -220,12 +222,12 @@ func (m *messenger) checkInbox(o *history.Op) {
 		shown[name] = true
 		m.checkCursor(name, u.Cursor, o)
 		stream := keyID{o.Tenant, o.Arg + u.Name}
-		t := m.stream(stream)
-		if newest, by := t.numbers.before(o.Invoke); u.Last < newest {
+		facts := m.stream(stream)
+		if newest, by := facts.numbers.before(o.Invoke); u.Last < newest {
 			m.f.report("lost-record", evidence(by, o),
 				"Stream %s: in an inbox, the stream ends before the acknowledged record %d", stream, newest)
 		}
-		m.checkHead(stream, t, u.Last, o)
+		m.checkHead(stream, facts, u.Last, o)
 		if u.Last < u.Cursor {
 			m.f.report("negative-unread", evidence(o),
 				"Stream %s: the cursor is at %d, but there are only %d records", stream, u.Cursor, u.Last)
@@ -233,7 +235,7 @@ func (m *messenger) checkInbox(o *history.Op) {
 	}
 	for _, name := range sortedKeys(m.cursors) {
 		if name.tenant == o.Tenant && strings.HasPrefix(name.key, o.Key+"/") && !shown[name] {
-			m.checkCursor(name, 0, o)
+			m.checkCursor(name, 0, o) // a cursor that the inbox lacks counts as 0
 		}
 	}
 }

@@ -17,7 +17,7 @@ func NewMonotonic() Checker {
 		sortBy(acknowledged, invokedAt)
 		for _, o := range acknowledged {
 			if !o.Past {
-				m.step(o)
+				m.checkOp(o)
 			}
 		}
 	}}
@@ -35,7 +35,7 @@ type monotonic struct {
 	f      *findings
 }
 
-func (m *monotonic) step(o *history.Op) {
+func (m *monotonic) checkOp(o *history.Op) {
 	observations, writes := observedBy(o), writesOf(o)
 	if o.Kind == history.Stream { // the length of a stream serves as its version
 		length := uint64(len(o.List))
@@ -53,7 +53,8 @@ func (m *monotonic) step(o *history.Op) {
 	}
 }
 
-// see compares s with the newest state of the key that its client knows. If own is set, the client wrote s itself.
+// see compares s with the newest state of the key that its client has seen, and then updates that state. If own is set,
+// the client wrote s itself.
 func (m *monotonic) see(s *observation, own bool) {
 	at := session{s.op.Client, s.key, s.op.Kind == history.Stream}
 	had := m.newest[at]
@@ -61,15 +62,15 @@ func (m *monotonic) see(s *observation, own bool) {
 		return // concurrent operations of one client have no order
 	}
 	switch {
-	case !s.hasVersion:
+	case !s.hasVersion: // nothing to compare
 	case had == nil || own || had.version < s.version:
 		m.newest[at] = s
 	case s.version < had.version:
-		name, what := "went-back", "a version it had seen"
+		name, newer := "went-back", "a version it had seen"
 		if slices.ContainsFunc(writesOf(had.op), func(w keyWrite) bool { return w.key == s.key }) {
-			name, what = "not-own-write", "its own write"
+			name, newer = "not-own-write", "its own write"
 		}
 		m.f.report(name, evidence(had.op, s.op),
-			"%s: a client read a state older than %s", s.key, what)
+			"%s: a client read a state older than %s", s.key, newer)
 	}
 }

@@ -7,10 +7,11 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// NewPresence checks values with a time to live. A value must be readable until it expires or is overwritten, and never
-// afterwards. The checker measures time by the store's timestamps, so it does not depend on any wall clock. It bounds
-// the time of a read from below by the timestamps of the operations that ended before the read, and from above by those
-// of the operations that began after it. In a history without timestamps, expiry is not checked.
+// NewPresence checks values with a time to live, such as a user's online status (presence). A value must be readable
+// until it expires or is overwritten, and never afterwards. The checker measures time by the store's timestamps, so it
+// does not depend on any wall clock. A read has no timestamp itself. It took place after the timestamps of the
+// operations that ended before it, and before the timestamps of the operations that began after it. In a history
+// without timestamps, expiry is not checked.
 //
 // Anomalies: gone-too-early, there-too-long, replaced-value, phantom-value, refused-value.
 func NewPresence() Checker {
@@ -85,7 +86,7 @@ func (p *presence) checkRead(o *history.Op) {
 		f.report("phantom-value", evidence(o), "%s: no operation wrote the value read", name)
 	case writer.Type == history.Fail:
 		f.report("refused-value", evidence(writer, o), "%s: the value read is from a refused write", name)
-	case writer.Version == 0:
+	case writer.Version == 0: // the time of the write is not known
 	case newest != nil && writer.Version < newest.Version:
 		f.report("replaced-value", evidence(writer, newest, o), "%s: the value had been replaced", name)
 	case c.earliest(o) >= expiry(writer):
@@ -94,7 +95,7 @@ func (p *presence) checkRead(o *history.Op) {
 	}
 }
 
-// expiry returns the millisecond at which a value expires.
+// expiry returns the store's time, in ms, at which the value written by touch expires.
 func expiry(touch *history.Op) int64 {
 	return proto.Timestamp(touch.Version).Physical() + touch.TTLMs
 }
@@ -102,8 +103,8 @@ func expiry(touch *history.Op) int64 {
 // storeClock derives the store's time from the timestamps in the history.
 type storeClock struct {
 	ended series[uint64] // timestamps, by the end of their operations
-	// begun has the timestamps by the start of their operations. Times are negated and values are complemented, so that
-	// series.before finds the least timestamp after a given time.
+	// begun has the timestamps by the start of their operations. Its times are negated and its values bitwise inverted,
+	// which reverses both orders. series.before then finds the least timestamp after a given time.
 	begun series[uint64]
 }
 

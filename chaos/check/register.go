@@ -42,13 +42,13 @@ func NewRegisters(o RegisterOptions) Checker {
 // registerResult is porcupine's result for one register.
 type registerResult struct {
 	result porcupine.CheckResult
-	ops    []*history.Op // a small set of operations that is not linearizable
+	ops    []*history.Op // if result is Illegal: a few operations that show it
 	err    error         // from writing the diagram
 }
 
 func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 	registers := groupByKey(ops, f, history.Read, history.Write, history.CAS)
-	for i := range ops {
+	for i := range ops { // remove the keys that are not registers
 		if k := ops[i].Kind; k != history.Txn && k != history.Incr {
 			continue
 		}
@@ -60,12 +60,12 @@ func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 	names := sortedKeys(registers)
 	results := make([]registerResult, len(names))
 	var wait sync.WaitGroup
-	free := make(chan struct{}, runtime.GOMAXPROCS(0))
+	running := make(chan struct{}, runtime.GOMAXPROCS(0)) // limits concurrent checks
 	for i, name := range names {
-		free <- struct{}{}
+		running <- struct{}{}
 		wait.Go(func() {
 			results[i] = checkRegister(name, registers[name], o)
-			<-free
+			<-running
 		})
 	}
 	wait.Wait()
@@ -75,9 +75,9 @@ func checkRegisters(ops []history.Op, f *findings, o RegisterOptions) {
 		case porcupine.Ok:
 		case porcupine.Illegal:
 			last := r.ops[len(r.ops)-1]
-			kind, what := classifyAnomaly(last, registers[name])
+			kind, description := classifyAnomaly(last, registers[name])
 			f.report(kind, evidence(r.ops...),
-				"Register %s: %s", name, what)
+				"Register %s: %s", name, description)
 		default:
 			f.markUndecided("register %s: the check of %d operations did not finish within %v",
 				name, len(registers[name]), o.Limit)
@@ -109,8 +109,8 @@ func fileName(name keyID) string {
 }
 
 // classifyAnomaly names and describes the anomaly. last is the operation whose response made the history
-// non-linearizable, and the slice all holds every operation of the register.
-func classifyAnomaly(last *history.Op, all []*history.Op) (name, what string) {
+// non-linearizable. ops holds all operations of the register.
+func classifyAnomaly(last *history.Op, ops []*history.Op) (name, description string) {
 	if last.Kind != history.Read {
 		if last.Kind == history.CAS {
 			return "wrong-cas", "the outcome of a compare-and-set cannot be explained"
@@ -120,24 +120,24 @@ func classifyAnomaly(last *history.Op, all []*history.Op) (name, what string) {
 	if last.Result == "" {
 		return "lost-write", "a read saw nothing, although something had been written"
 	}
-	writer := slices.IndexFunc(all, func(o *history.Op) bool {
+	writer := slices.IndexFunc(ops, func(o *history.Op) bool {
 		return o.Kind != history.Read && o.Arg == last.Result
 	})
 	switch {
 	case writer < 0:
 		return "phantom-read", "a read saw a value that no operation wrote"
-	case all[writer].Type == history.Fail:
+	case ops[writer].Type == history.Fail:
 		return "refused-write", "a read saw a write that had been refused"
-	case unmatched(all[writer]):
+	case unmatched(ops[writer]):
 		return "refused-write", "a read saw a compare-and-set that had not matched"
-	case all[writer].Invoke > last.Return:
+	case ops[writer].Invoke > last.Return:
 		return "future-read", "a read saw a value that was written only later"
 	}
 	return "stale-read", "a read saw a value that had been replaced"
 }
 
-// registerStep is porcupine's model of a register. The input is the operation. The output is true if the client got a
-// response.
+// registerStep is the step function of porcupine's model of a register. state is the register's value, input is the
+// operation, and output is true if the client got a response.
 func registerStep(state, input, output any) (legal bool, next any) {
 	o, answered := input.(*history.Op), output.(bool)
 	switch {
@@ -145,7 +145,7 @@ func registerStep(state, input, output any) (legal bool, next any) {
 		return o.Result == state, state
 	case o.Kind == history.Write:
 		return true, o.Arg
-	case o.Expect == state:
+	case o.Expect == state: // a compare-and-set that matches
 		return !answered || o.Result == "true", o.Arg
 	}
 	return !answered || o.Result != "true", state

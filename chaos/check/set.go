@@ -20,10 +20,10 @@ func checkSet(name keyID, ops []*history.Op, f *findings) {
 	s.checkFinal(name, f)
 }
 
-// checkSeen checks that once a read has seen an element, every later read has it too. It covers the elements that were
-// not yet acknowledged when the later read began; checkMissing covers the others.
+// checkSeen checks that once a read has seen an element, every later read has it too. It skips the elements that were
+// acknowledged before the later read began, because checkMissing covers them.
 func (s *elements) checkSeen(name keyID, f *findings) {
-	firstSeen := map[string]*history.Op{} // the read that saw the element and ended first
+	firstSeen := map[string]*history.Op{} // of the reads that saw each element, the first to end
 	for _, r := range s.reads {
 		for _, id := range r.List {
 			firstSeen[id] = endedFirst(firstSeen[id], r)

@@ -20,10 +20,10 @@ const shrinkLimit = 5 * time.Second
 // shrinkRegister finds a small set of a register's operations that is not linearizable. The last operation in the
 // result is the one whose response causes the contradiction.
 //
-// It cuts the history at the earliest return that cannot be explained. Then it tries to remove reads and
-// compare-and-sets that did not match, and writes whose values no other operation saw or expected. Removing these never
-// makes a linearizable history contradictory, so a contradiction in the result is also one in the whole history. If the
-// check of a removal times out, the operation is kept.
+// shrinkRegister first cuts the history at the earliest response that cannot be explained. Then it tries to remove two
+// kinds of operations: those that changed nothing (changedNothing), and writes on which no other operation depends
+// (unseenWrite). Removing these never makes a linearizable history contradictory, so a contradiction in the result is
+// also one in the whole history. If the check of a removal times out, the operation is kept.
 func shrinkRegister(ops []*history.Op) []*history.Op {
 	cutoff := earliestContradiction(ops)
 	var kept []*history.Op
@@ -32,11 +32,12 @@ func shrinkRegister(ops []*history.Op) []*history.Op {
 	}
 	sortBy(kept, returnedAt)
 	deadline := time.Now().Add(shrinkLimit)
-	for _, removable := range []func(o *history.Op, rest []*history.Op) bool{readsOnly, unseenWrite} {
+	type test func(o *history.Op, rest []*history.Op) bool
+	for _, removable := range []test{changedNothing, unseenWrite} {
 		for i := len(kept) - 1; i >= 0; i-- {
 			without := slices.Delete(slices.Clone(kept), i, i+1)
 			if removable(kept[i], without) && time.Now().Before(deadline) &&
-				illegal(without, cutoff, shrinkStepLimit) {
+				provedIllegal(without, cutoff, shrinkStepLimit) {
 				kept = without
 			}
 		}
@@ -61,29 +62,32 @@ func earliestContradiction(ops []*history.Op) int64 {
 		}
 	}
 	slices.Sort(returns)
-	i := sort.Search(len(returns)-1, func(i int) bool { return illegal(ops, returns[i], shrinkLimit) })
+	i := sort.Search(len(returns)-1, func(i int) bool {
+		return provedIllegal(ops, returns[i], shrinkLimit)
+	})
 	return returns[i]
 }
 
-func illegal(ops []*history.Op, cutoff int64, limit time.Duration) bool {
+// provedIllegal reports whether a search finds, within the time limit, that ops up to cutoff are not linearizable.
+func provedIllegal(ops []*history.Op, cutoff int64, limit time.Duration) bool {
 	r := porcupine.CheckOperationsTimeout(registerModel(), registerOperations(ops, cutoff), limit)
 	return r == porcupine.Illegal
 }
 
-// unmatched tells whether o is a compare-and-set that found a value other than the expected one.
+// unmatched reports whether o is a compare-and-set that found a value other than the expected one.
 func unmatched(o *history.Op) bool {
 	return o.Kind == history.CAS && o.Type == history.OK && o.Result != "true"
 }
 
-// readsOnly tells whether o changed nothing.
-func readsOnly(o *history.Op, _ []*history.Op) bool {
+// changedNothing reports whether o is a read or a compare-and-set that did not match.
+func changedNothing(o *history.Op, _ []*history.Op) bool {
 	return o.Kind == history.Read || unmatched(o)
 }
 
-// unseenWrite tells whether o is a write on which no operation in rest depends: none read or expected its value, and no
-// compare-and-set may have failed to match because of o.
+// unseenWrite reports whether o is a write on which no operation in rest depends: none read or expected its value, and
+// no compare-and-set may have failed to match because of o.
 func unseenWrite(o *history.Op, rest []*history.Op) bool {
-	return !readsOnly(o, nil) && !slices.ContainsFunc(rest, func(r *history.Op) bool {
+	return !changedNothing(o, nil) && !slices.ContainsFunc(rest, func(r *history.Op) bool {
 		switch {
 		case r.Kind == history.Read:
 			return r.Result == o.Arg
@@ -94,7 +98,7 @@ func unseenWrite(o *history.Op, rest []*history.Op) bool {
 	})
 }
 
-// mayHaveReplaced tells whether r may have failed to match because o had replaced the value that r expected.
+// mayHaveReplaced reports whether the write o may have replaced the value that the compare-and-set r expected.
 func mayHaveReplaced(o, r *history.Op, rest []*history.Op) bool {
 	if endedBefore(r, o) {
 		return false

@@ -9,10 +9,10 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewStreams checks append-only streams: records are numbered 1..n, each acknowledged record occurs once and has the
-// acknowledged number, numbers follow real time, and reads are not stale and agree with each other. Each stream needs a
-// read that was invoked after all its acknowledged appends had returned, or the verdict is void. Appends of the same id
-// are retries of one record.
+// NewStreams checks append-only streams. Records are numbered 1..n, in the real-time order of their appends. Each
+// acknowledged record occurs once and has the acknowledged number. Reads are not stale and agree with each other.
+// Appends of the same id are retries of one record. Each stream needs a read that began after all its acknowledged
+// appends had ended, or the verdict is void.
 //
 // Anomalies: lost-record, duplicate-record, wrong-number, two-numbers (a retry returned another number),
 // wrong-order, refused-record, phantom-record, future-record, stale-read, diverging-reads.
@@ -57,6 +57,7 @@ type elements struct {
 	numbers series[uint64]
 }
 
+// newElements collects the operations of one stream or set. write is the kind of its writes: Append or Add.
 func newElements(ops []*history.Op, write history.Kind) *elements {
 	s := &elements{noun: "element", byID: map[string]*element{}}
 	if write == history.Append {
@@ -110,7 +111,7 @@ func (s *elements) checkRetries(name keyID, ops []*history.Op, f *findings) {
 
 // checkNumbers compares acknowledged numbers with each other and with real time.
 func (s *elements) checkNumbers(name keyID, f *findings) {
-	holder := map[int]*element{}
+	byNumber := map[int]*element{}
 	for _, e := range s.all {
 		if e.acknowledged == nil {
 			continue
@@ -120,11 +121,11 @@ func (s *elements) checkNumbers(name keyID, f *findings) {
 				"Stream %s: %q is not a valid record number", name, e.acknowledged.Result)
 			continue
 		}
-		if other := holder[e.number]; other != nil {
+		if other := byNumber[e.number]; other != nil {
 			f.report("wrong-number", evidence(other.acknowledged, e.acknowledged),
 				"Stream %s: two records were acknowledged as %d", name, e.number)
 		}
-		holder[e.number] = e
+		byNumber[e.number] = e
 		if highest, by := s.numbers.before(e.first.Invoke); int(highest) > e.number {
 			f.report("wrong-order", evidence(by, e.acknowledged),
 				"Stream %s: a record got a smaller number than one acknowledged before it", name)
@@ -134,7 +135,7 @@ func (s *elements) checkNumbers(name keyID, f *findings) {
 
 // checkRead checks a read of a whole stream or set. A record's position in the list is its number.
 func (s *elements) checkRead(name keyID, r *history.Op, f *findings) {
-	at := map[string]int{}
+	at := map[string]int{} // the position of each id in the list, from 1
 	for i, id := range r.List {
 		number := i + 1
 		e := s.byID[id]

@@ -4,18 +4,18 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// NewTenants checks that no result or error of a tenant's operation contains another tenant's canary. If fewer than two
-// tenants received a value, the verdict is void. A value without a canary counts as received too, because workloads
+// NewTenants checks that no result or error of a tenant's operation contains another tenant's canary. At least two
+// tenants must have received a value, or the verdict is void. For this count a value needs no canary, because workloads
 // strip the tenant's own canary from the values that they read.
 //
 // Anomaly: foreign-value.
 func NewTenants() Checker {
 	return checker{"tenants", func(ops []history.Op, f *findings) {
-		heard := map[string]bool{} // tenants that received a value
+		receivers := map[string]bool{} // tenants that received a value
 		for i := range ops {
 			o := &ops[i]
 			f.countOp(o)
-			for _, text := range received(o) {
+			for _, text := range receivedTexts(o) {
 				for _, t := range Canaries(text) {
 					if t != o.Tenant {
 						f.report("foreign-value", evidence(o),
@@ -23,18 +23,18 @@ func NewTenants() Checker {
 					}
 				}
 				if text != "" && o.Type == history.OK {
-					heard[o.Tenant] = true
+					receivers[o.Tenant] = true
 				}
 			}
 		}
-		if n := len(heard); n < 2 {
+		if n := len(receivers); n < 2 {
 			f.markVoid("%d tenants received values; at least two are required", n)
 		}
 	}}
 }
 
-// received returns all texts that the client received.
-func received(o *history.Op) []string {
+// receivedTexts returns all texts that the client received.
+func receivedTexts(o *history.Op) []string {
 	out := append([]string{o.Result, o.Err}, o.List...)
 	if o.Kind == history.CAS {
 		out = append(out, o.Expect) // the client read Expect from the store

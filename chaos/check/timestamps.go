@@ -9,8 +9,8 @@ import (
 
 // TimestampOptions are the options of NewTimestamps.
 type TimestampOptions struct {
-	// Snapshot permits write skew, as snapshot isolation does: a key that a writing transaction only read may have
-	// changed before it committed.
+	// Snapshot permits write skew, as snapshot isolation does. If a transaction reads a key but does not write it, that
+	// key may then change before the transaction commits.
 	Snapshot bool
 }
 
@@ -18,22 +18,28 @@ type TimestampOptions struct {
 // keys have a read timestamp. It detects every violation among operations with timestamps, in O(n log n). A history
 // without timestamps is void.
 //
-// If a read saw the value of a write of unknown outcome, the checker takes the version that the read saw as the version
-// of that write, on all keys that it wrote. If no read saw the value, the write is ignored.
+// A write of unknown outcome has no version in the history. If a read saw its value, the checker gives the write the
+// version that the read reported, on all keys of the write. If no read saw the value, the write is ignored.
 //
-// Anomalies of reads: missed-write (a version at or below the read's timestamp was not seen), future-read (a version
-// above the read's timestamp was seen), stale-read (a read of one key returned an older version than an earlier
-// operation had seen), phantom-version (no operation wrote the version), refused-write, wrong-value.
+// The anomalies are listed below. A timestamp is known once an operation that reported it has ended.
 //
-// Anomalies of writes and of order: duplicate-version, double-apply (one write at two versions), lost-update (another
-// write came between the read and the commit of a conditional write), write-skew (like lost-update, on a key that the
-// transaction only read), commit-order (a commit timestamp is not above a timestamp known before the write began),
-// read-order (a read shows a state older than a timestamp known before the read began), early-commit (a commit
-// timestamp is not above the transaction's read timestamp), stream-order (the versions of records do not increase with
-// their numbers). A timestamp is known once an operation that reported it has returned.
+//	missed-write       a read missed a version at or below its timestamp
+//	future-read        a read saw a version above its timestamp, or a write that began after the read ended
+//	stale-read         a read of one key returned an older version than an earlier operation had seen
+//	phantom-version    a read saw a version that no operation wrote
+//	refused-write      a read saw the value of a refused write
+//	wrong-value        a read saw a version with another value than was written
+//	duplicate-version  two writes to a key have the same version
+//	double-apply       one write has two versions
+//	lost-update        another write came between the read and the commit of a conditional write
+//	write-skew         like lost-update, on a key that the transaction only read
+//	commit-order       a commit timestamp is not above a timestamp known before the write began
+//	read-order         a read shows a state older than a timestamp known before the read began
+//	early-commit       a commit timestamp is not above the transaction's read timestamp
+//	stream-order       the versions of a stream's records do not increase with their numbers
 func NewTimestamps(o TimestampOptions) Checker {
 	return checker{"timestamps", func(ops []history.Op, f *findings) {
-		t := &timestamps{o: o, f: f, keys: timelines(ops), resolved: map[*history.Op]uint64{}}
+		t := &timestamps{options: o, f: f, keys: timelines(ops), resolved: map[*history.Op]uint64{}}
 		for o := range succeeded(ops) {
 			if o.Version != 0 || o.At != 0 ||
 				slices.ContainsFunc(o.Txn, func(m history.Mop) bool { return m.Version != 0 }) {
@@ -58,7 +64,7 @@ func NewTimestamps(o TimestampOptions) Checker {
 }
 
 type timestamps struct {
-	o        TimestampOptions
+	options  TimestampOptions
 	f        *findings
 	keys     map[keyID]*timeline
 	resolved map[*history.Op]uint64 // versions of writes of unknown outcome that a read saw
@@ -73,6 +79,7 @@ type timeline struct {
 	refused    []keyWrite // writes that failed
 }
 
+// find returns the index of the first version at or above the given one. ok is true if they are equal.
 func (l *timeline) find(version uint64) (at int, ok bool) {
 	return slices.BinarySearchFunc(l.versions, version, func(s keyWrite, v uint64) int {
 		return cmp.Compare(s.version, v)
@@ -128,9 +135,10 @@ func (t *timestamps) explain(s *observation) {
 		return
 	}
 	fit := l.unresolved[s.value] // writes of unknown outcome with this value
-	switch unsure := len(l.unresolved[""]) > 0; {
-	case !s.hasValue && len(l.unresolved) > 0, s.hasValue && unsure, len(fit) > 1:
-		l.insert(keyWrite{s.key, s.value, s.version, nil})
+	unknownValues := len(l.unresolved[""]) > 0
+	switch {
+	case !s.hasValue && len(l.unresolved) > 0, s.hasValue && unknownValues, len(fit) > 1:
+		l.insert(keyWrite{s.key, s.value, s.version, nil}) // several writes may fit
 	case s.hasValue && len(fit) == 1:
 		t.setVersion(fit[0].op, s)
 	default:

@@ -9,17 +9,17 @@ import (
 // checkRealTime checks that timestamps follow real time, across all keys. If operation a ended before operation b
 // began, b's read timestamp must be at least a's timestamp, and b's commit timestamp must be greater.
 func (t *timestamps) checkRealTime(ops []history.Op) {
-	var facts series[uint64]
+	var known series[uint64] // the greatest timestamp of each operation, by its end
 	for o := range succeeded(ops) {
 		greatest := max(o.Version, o.At)
 		for _, s := range observedBy(o) {
 			greatest = max(greatest, s.version)
 		}
 		if greatest != 0 {
-			facts.add(o.Return, greatest, o)
+			known.add(o.Return, greatest, o)
 		}
 	}
-	facts.runningMax()
+	known.runningMax()
 	streams := map[keyID]*elements{}
 	for name, appends := range groupByKey(ops, &findings{}, history.Append) {
 		streams[name] = newElements(appends, history.Append)
@@ -31,7 +31,7 @@ func (t *timestamps) checkRealTime(ops []history.Op) {
 			// A retry returns the version of the first attempt.
 			begun = streams[keyOf(o)].byID[o.Arg].first.Invoke
 		}
-		newest, by := facts.before(begun)
+		newest, by := known.before(begun)
 		if v := t.versionOf(o); v != 0 && v <= newest {
 			t.f.report("commit-order", evidence(by, o),
 				"A commit has timestamp %d, but %d was known before it began", v, newest)

@@ -6,7 +6,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// newestUpTo returns the newest version at or below ts that an operation other than o wrote.
+// newestUpTo returns the newest version at or below ts, or nil. It skips the versions that o wrote.
 func (l *timeline) newestUpTo(ts uint64, o *history.Op) *keyWrite {
 	at, ok := l.find(ts)
 	if ok {
@@ -42,7 +42,7 @@ func (t *timestamps) checkObservations(o *history.Op) {
 }
 
 // checkConditions checks each key that a conditional write has read: the key must not change between the read and the
-// commit. Unconditional writes observe nothing, so they always pass.
+// commit. Unconditional writes read nothing, so they always pass.
 func (t *timestamps) checkConditions(o *history.Op) {
 	version := t.versionOf(o)
 	if version == 0 {
@@ -57,7 +57,7 @@ func (t *timestamps) checkConditions(o *history.Op) {
 	writes := writesOf(o)
 	for _, s := range observedBy(&done) {
 		written := slices.ContainsFunc(writes, func(w keyWrite) bool { return w.key == s.key })
-		if !s.hasVersion || !written && (t.o.Snapshot || o.Way == history.Snapshot) {
+		if !s.hasVersion || !written && (t.options.Snapshot || o.Way == history.Snapshot) {
 			continue
 		}
 		n := t.timeline(s.key).newestUpTo(version-1, o)
@@ -74,9 +74,9 @@ func (t *timestamps) checkConditions(o *history.Op) {
 	}
 }
 
-// checkPointReads checks the reads without a read timestamp. Such a read must not return a version older than one that
-// an earlier operation saw or wrote; earlier means that the operation ended before the read began. It must also not
-// return a write that began after the read ended.
+// checkPointReads checks the reads without a read timestamp. If an operation saw or wrote a version and ended before
+// such a read began, the read must not return an older version. The read must also not return a write that began after
+// the read ended.
 func (t *timestamps) checkPointReads(ops []history.Op) {
 	known := knownVersions(ops)
 	for _, versions := range known {
@@ -101,9 +101,9 @@ func (t *timestamps) checkPointReads(ops []history.Op) {
 	}
 }
 
-// checkSets checks that a scan at a timestamp has exactly the elements added at or below it. Each element is added
-// once. If the version of an element is unknown and one scan has the element, all scans at later timestamps must have
-// it too.
+// checkSets checks that a scan of a set has exactly the elements that were added at or below the scan's timestamp. The
+// version of an addition may be unknown. In that case, once a scan has the element, all scans at later timestamps must
+// have it too.
 func (t *timestamps) checkSets(ops []history.Op) {
 	adds, scans := groupByKey(ops, &findings{}, history.Add), groupByKey(ops, &findings{}, history.Set)
 	seenBy := map[*history.Op]*history.Op{} // for each add, a scan that returned its element

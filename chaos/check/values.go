@@ -25,8 +25,8 @@ type observation struct {
 	op         *history.Op
 }
 
-// writesOf lists the writes of o to keys, even if o failed. Each element of a set has its own key. Appends to streams
-// are not listed.
+// writesOf lists the writes of o to keys, even if o was refused. Each element of a set has its own key. Appends to
+// streams are not listed.
 func writesOf(o *history.Op) []keyWrite {
 	w := keyWrite{key: keyOf(o), value: o.Arg, version: o.Version, op: o}
 	switch {
@@ -68,7 +68,7 @@ func txnWrites(o *history.Op) []keyWrite {
 	return out
 }
 
-// observedBy lists the states of keys that o saw, if it succeeded.
+// observedBy lists the states of keys that o saw. It returns nil unless o was acknowledged.
 func observedBy(o *history.Op) []observation {
 	if o.Type != history.OK {
 		return nil
@@ -79,7 +79,7 @@ func observedBy(o *history.Op) []observation {
 		return txnObservations(o)
 	case o.Kind == history.Read, o.Kind == history.Count:
 		s.hasVersion = s.version != 0 || s.value == ""
-	case o.Kind == history.CAS && !unmatched(o): // a mismatch does not record the value that it found
+	case o.Kind == history.CAS && !unmatched(o): // the value of a mismatch is not recorded
 		s.value, s.version = o.Expect, o.Base
 		s.hasVersion = s.version != 0 || s.value == "" && o.Version != 0
 	case o.Kind == history.Incr:
@@ -94,7 +94,7 @@ func observedBy(o *history.Op) []observation {
 			s.value = ""
 		}
 		s.hasVersion = s.version != 0 || s.value == ""
-	case o.Kind == history.Peek && s.version != 0: // without a version, the value may have expired
+	case o.Kind == history.Peek && s.version != 0: // an empty result may be due to expiry
 		s.hasVersion = true
 	default:
 		return nil

@@ -14,7 +14,7 @@ const (
 	Pass      Outcome = "pass"
 	Fail      Outcome = "fail"      // the history has anomalies
 	Undecided Outcome = "undecided" // the search ran out of time
-	Void      Outcome = "void"      // too little happened for a verdict
+	Void      Outcome = "void"      // the history has too few operations to prove anything
 )
 
 // Verdict is the result of one checker for the operations of one workload.
