@@ -1,7 +1,7 @@
 // Package history defines the record of clients' operations and their results. The simulator, tests with real
 // processes and live clusters all write it, and checkers read nothing else.
 //
-// A history is newline-delimited JSON, one Op a line, in the order in which operations ended. All times come from one
+// A history is newline-delimited JSON, one Op per line, in the order in which operations ended. All times come from one
 // monotonic clock. There are three outcomes, and a recorder must never guess which one applies:
 //
 //	ok    the operation took effect; a read returned the recorded result
@@ -10,5 +10,5 @@
 //
 // An operation with the outcome info counts as in flight for ever. Each client has at most one operation in flight, so
 // after such an operation the client continues under a new number (Op.Client). Values are unique over the whole
-// history, so that each value read identifies its write.
+// history, so that each value read identifies its write. An operation is called acknowledged if its outcome is ok.
 package history

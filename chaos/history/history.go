@@ -24,14 +24,14 @@ const (
 	Read   Kind = "read"   // register: Result is the value; "": none
 	Write  Kind = "write"  // register: Arg is the value
 	CAS    Kind = "cas"    // register: Arg replaces Expect; Result is "true" on a match, else "false"
-	Append Kind = "append" // stream: Arg is the record's client id; Result is its number in the stream
+	Append Kind = "append" // stream: Arg is the record's unique id; Result is its number in the stream
 	Stream Kind = "stream" // stream: List has the ids of all records, in order
 	Add    Kind = "add"    // set: Arg is the element, stored under the key Key + "/" + Arg
 	Set    Kind = "set"    // set: List has all elements
 	Incr   Kind = "incr"   // counter: Arg is the addend, decimal; Result is the sum after it
 	Count  Kind = "count"  // counter: Result is the sum, decimal
 	Txn    Kind = "txn"    // transaction: executes the steps in Txn atomically
-	// Scan sets List to the stored values of the tenant's first Limit keys, or of its last ones if Backward is set.
+	// Scan sets List to the values of the tenant's first Limit keys, or of its last Limit keys if Backward is set.
 	Scan Kind = "scan"
 )
 
@@ -46,10 +46,10 @@ const (
 	PartIncr   Part = "incr"   // Value is the addend, decimal; Result is the sum after it
 )
 
-// Way says how a transaction is carried out.
+// Way is the method by which a client executes a transaction.
 type Way string
 
-// The ways. All but Batched use the client's interactive transactions.
+// The methods. All except Batched use the interactive transactions of package client.
 const (
 	Batched  Way = ""         // reads all keys at once, then commits if they are unchanged
 	ByGets   Way = "gets"     // each step reads its key with Get
@@ -81,12 +81,12 @@ type Op struct {
 	Limit    int    `json:"limit,omitempty"`    // maximum number of items to read
 	Backward bool   `json:"backward,omitempty"` // read from the end
 	TTLMs    int64  `json:"ttl_ms,omitempty"`   // time to live of the value written; 0: for ever
-	// With selects how an Append is sent: in a transaction with a condition (PartRead), in a transaction with a delete
-	// (PartWrite), in a batch with another append (PartAppend), or alone (empty).
+	// With selects how an Append is sent. Empty: alone. PartRead: in a transaction that also has a condition.
+	// PartWrite: in a transaction that also deletes a key. PartAppend: in a batch with a second append.
 	With   Part     `json:"with,omitempty"`
 	Result string   `json:"result,omitempty"`
 	List   []string `json:"list,omitempty"`
-	Txn    []Mop    `json:"txn,omitempty"`
+	Txn    []Mop    `json:"txn,omitempty"` // the steps of a transaction
 	Way    Way      `json:"way,omitempty"`
 	// Version is the commit timestamp of a write, or of the value that a read saw. It is 0 if it is not known, or if
 	// the read found no value.
@@ -98,7 +98,7 @@ type Op struct {
 	At uint64 `json:"at,omitempty"`
 	// Past is true for a read of an earlier state: the client set At to the timestamp of an earlier read.
 	Past bool `json:"past,omitempty"`
-	// Invoke is the time at which the client began the operation.
+	// Invoke is the time, in nanoseconds, at which the client began the operation.
 	Invoke int64 `json:"invoke_ns"`
 	// Return is the time of the response or, if the outcome is Info, the time at which the client gave up.
 	Return int64  `json:"return_ns"`
@@ -106,7 +106,7 @@ type Op struct {
 	Err    string `json:"err,omitempty"`
 }
 
-// Writes tells whether the operation changes data if it succeeds. A compare-and-set that did not match changes
+// Writes reports whether the operation changes data if it succeeds. A compare-and-set that did not match changes
 // nothing.
 func (o *Op) Writes() bool {
 	switch o.Kind {

@@ -8,19 +8,19 @@ import (
 // The kinds of operations of a messaging application. Each conversation is a stream. A cursor is the number of the last
 // record that a user has read in a conversation; it only grows.
 const (
-	// Advance raises a cursor to at least Arg. Expect is its value before, Result its value after. All are decimal.
+	// Advance raises a cursor to at least Arg. Expect is the old value and Result the new one. All three are decimal.
 	Advance Kind = "advance"
 	// Pull reads up to Limit records of a stream: those after number Arg or, if Backward is set, the newest. List
 	// has an Entry for each, and Result is the number of the last record in the stream.
 	Pull Kind = "pull"
-	// Inbox reads all cursors of a user. The cursor of the conversation with a given name has the key Key + "/" + name,
-	// and its stream is Arg + name. List has one Unread for each cursor.
+	// Inbox reads all cursors of a user. List has one Unread for each cursor. For a conversation called name, the
+	// cursor has the key Key + "/" + name, and the stream is called Arg + name.
 	Inbox Kind = "inbox"
 	Touch Kind = "touch" // writes the value Arg, which expires after TTLMs
 	Peek  Kind = "peek"  // reads a value that Touch wrote; Result is "" if there is none
 )
 
-// AdvanceReadOnly is the Arg of an Advance that only reads.
+// AdvanceReadOnly is the Arg of an Advance that only reads: no cursor is below 0, so it changes nothing.
 const AdvanceReadOnly = "0"
 
 // Entry is a record of a stream with its number.
