@@ -31,11 +31,10 @@ func retry[T any](ctx context.Context, read func() (T, error)) (result T, err er
 	return result, err
 }
 
-// ReadDump reads the final state of all tenants in a history, for check.Audit. stores maps each
-// tenant to its store. The dump has the streams to which ops appended, and all versions of the
-// existing keys that start with prefix. The caller must ensure that all clients have stopped, that
-// no operation is in flight, that only the history's workloads wrote keys with this prefix, and
-// that no version has been garbage collected.
+// ReadDump reads the final state of all tenants in a history, for check.Audit. stores maps each tenant to its store.
+// The dump has the streams to which ops appended, and all versions of the existing keys that start with prefix. The
+// caller must ensure three conditions. All clients have stopped, with no operation in flight. Only the history's
+// workloads wrote keys with this prefix. No version has been garbage collected.
 func ReadDump(
 	ctx context.Context, stores map[string]workload.Store, ops []history.Op, prefix string,
 ) (*check.Dump, error) {
@@ -56,7 +55,8 @@ type dumper struct {
 	tenant string
 }
 
-// addKeys adds all versions of the keys with a prefix, the newest first.
+// addKeys adds the keys that start with prefix. It lists the versions of each key newest first: a read just below one
+// version finds the next older one.
 func (d dumper) addKeys(ctx context.Context, prefix string) error {
 	newest, err := retry(ctx, func() (client.ScanPage, error) {
 		return workload.ScanPrefix(ctx, d.store, prefix)

@@ -17,11 +17,11 @@ import (
 type Options struct {
 	// Level is the isolation level to check. Default cycle.StrictSerializable.
 	Level cycle.Level
-	// MinOK is the minimum number of successful operations. With fewer, the history proves nothing, and check.Guard
+	// MinOK is the minimum number of acknowledged operations. With fewer, the history proves nothing, and check.Guard
 	// returns the outcome check.Void. Default 1.
 	MinOK int
-	// Dump is the final state of the store. If it is not nil, All compares the history with it, and uses it to resolve
-	// unknown outcomes.
+	// Dump is the final state of the store. If it is not nil, All compares the history with this state, and resolves
+	// operations of unknown outcome (see check.Audit).
 	Dump *check.Dump
 	// RegisterLimit is the time limit for checking that one register is linearizable. Default 20 s.
 	RegisterLimit time.Duration
@@ -54,14 +54,14 @@ func All(ops []history.Op, faults []history.Fault, o Options) []check.Verdict {
 			verdicts = append(verdicts, v)
 		}
 	}
-	if len(verdicts) == 1 {
+	if len(verdicts) == 1 { // only the verdict of check.Guard
 		verdicts = append(verdicts, check.Verdict{Checker: "judge", Outcome: check.Void, Ops: len(ops),
 			Reason: "no checker applies to these kinds of operations"})
 	}
 	return verdicts
 }
 
-// Passed tells whether every verdict is a pass.
+// Passed reports whether every verdict is a pass.
 func Passed(verdicts []check.Verdict) bool { return Err(verdicts) == nil }
 
 // Err joins the errors of all verdicts that are not a pass. It returns nil if all have passed.
