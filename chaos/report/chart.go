@@ -24,7 +24,7 @@ type chart struct {
 	Height int // of the whole drawing
 	Plot   frame
 	Bands  []band
-	X, Y   []tick
+	X, Y   []tick // the ticks of the two axes
 	Paths  []path
 	Legend []legendItem
 }
@@ -43,25 +43,25 @@ type tick struct {
 	Text string
 }
 
-// path is an SVG path of one CSS class. D contains only numbers made in this package.
+// path is an SVG path of one CSS class. D is its path data, which never contains text from the run.
 type path struct{ Class, D string }
 
 // legendItem is a legend entry for one class of paths.
 type legendItem struct{ Class, Text string }
 
-// band shows the duration of one fault.
+// band is a rectangle that shows the duration of one fault.
 type band struct {
 	X, Width  string
-	Y         int // top of the band's lane in the drawing of faults
-	Color     int
+	Y         int    // top of the band's lane in the drawing of faults
+	Color     int    // index of a fault color in page.css
 	Effective bool   // the fault had a visible effect
 	Open      bool   // the fault was never undone
 	Label     string // empty if there is no room for it
 	LabelX    string
 	LabelY    int
-	Beside    bool // the label is to the right of the band
-	Faint     bool // there are many bands, or the fault had no effect
-	Text      string
+	Beside    bool   // the label is to the right of the band
+	Faint     bool   // there are many bands, or the fault had no effect
+	Text      string // the tooltip
 }
 
 // coord formats a coordinate with one decimal.
@@ -70,13 +70,14 @@ func coord(f float64) string { return strconv.FormatFloat(math.Round(f*10)/10, '
 // axis is the time axis of a run. Its ends are times of the history, in nanoseconds.
 type axis struct{ from, to int64 }
 
+// x returns the horizontal coordinate of a time.
 func (a axis) x(at int64) float64 {
 	return left + plotWidth*float64(at-a.from)/float64(a.to-a.from)
 }
 
-// zero returns the time that the axis shows as 0. If the history's times begin within the first hour, they are taken to
-// count from the start of the run, and zero returns 0. The axis then agrees with the times in anomalies and files.
-// Otherwise zero returns the earliest time.
+// zero returns the time that the axis labels as 0. Usually the history's clock counts from the start of the run, so its
+// first time is below one hour. Then zero returns 0, and the labels agree with the times in anomalies and files. For
+// any other clock, zero returns the earliest time of the run.
 func (a axis) zero() int64 {
 	if a.from >= 0 && a.from < int64(time.Hour) {
 		return 0
@@ -87,7 +88,7 @@ func (a axis) zero() int64 {
 // clock formats a time relative to a.zero().
 func (a axis) clock(at int64) string { return fmtNs(at - a.zero()) }
 
-// ticks returns ticks at round numbers.
+// ticks returns up to about ten ticks, at round times.
 func (a axis) ticks() []tick {
 	step := roundTime(max(1, float64(a.to-a.from)/10))
 	var out []tick
@@ -107,7 +108,7 @@ func roundTime(ns float64) float64 {
 				return s * 1e9
 			}
 		}
-		return math.Ceil(ns/86400e9) * 86400e9
+		return math.Ceil(ns/86400e9) * 86400e9 // whole days
 	}
 	return roundUp(ns)
 }
@@ -126,7 +127,7 @@ func roundUp(f float64) float64 {
 	return 10 * power
 }
 
-// fmtNs formats a duration with up to three digits.
+// fmtNs formats nanoseconds with up to three significant digits and a unit, or from two minutes on as [h:]mm:ss.
 func fmtNs(ns int64) string {
 	sign := ""
 	if ns < 0 {
@@ -160,7 +161,7 @@ func digits(f float64) string {
 	return strconv.FormatFloat(f, 'g', 3, 64)
 }
 
-// logScale gives c a logarithmic vertical axis that covers the durations [least, most]. It returns the function
+// logScale gives c a logarithmic vertical axis that covers [least, most] nanoseconds. It returns the function
 // that converts a duration to its coordinate.
 func (c *chart) logScale(least, most int64) (y func(ns int64) float64) {
 	exponent := func(ns int64) float64 { return math.Log10(float64(max(ns, 1000))) }

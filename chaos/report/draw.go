@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	dotsMax          = 20_000 // sampled dots in the latency chart; see sample
+	dotsMax          = 20_000 // size of the sample in the latency chart; see sample
 	notOKMax         = 8_000  // dots reserved for operations that failed or have an unknown outcome
 	laneHeight       = 18
-	rowsMax          = 40 // rows in the drawing of availability
+	rowsMax          = 40 // maximum number of rows in the drawing of availability
 	rowHeight        = 14
 	nameMax          = 20  // maximum length of a row name, in characters
 	colors           = 8   // number of fault colors in page.css
-	labeledFaultsMax = 40  // number of faults above which bands are faint and have no labels
-	linePoints       = 140 // approximate maximum of points in a line
+	labeledFaultsMax = 40  // with more faults, bands are faint and have no labels beside them
+	linePoints       = 140 // approximate maximum number of points in a line
 )
 
 // drawing makes the charts of one run.
@@ -35,20 +35,20 @@ type drawing struct {
 // lane is a row in the drawing of faults. It shows the faults of one name.
 type lane struct {
 	Name  string
-	TextY int
+	TextY int // baseline of the name
 }
 
-// newDrawing gives each fault name a lane and a color, in the order in which the names first occur. It also creates a band
-// for each fault.
+// newDrawing gives each fault name a lane and a color, in the order in which the names first occur. It also creates a
+// band for each fault.
 func newDrawing(r *Run, s *summary) *drawing {
 	d := &drawing{r: r, s: s, a: axis{s.from, s.to}}
-	by := map[string]int{}
+	laneOf := map[string]int{}
 	for i := range d.r.Faults {
 		f := &d.r.Faults[i]
-		n, ok := by[f.Name]
+		n, ok := laneOf[f.Name]
 		if !ok {
 			n = len(d.lanes)
-			by[f.Name] = n
+			laneOf[f.Name] = n
 			d.lanes = append(d.lanes, lane{Name: f.Name, TextY: top + (n+1)*laneHeight - 6})
 		}
 		end := cmp.Or(f.End, d.a.to)
@@ -56,12 +56,12 @@ func newDrawing(r *Run, s *summary) *drawing {
 		b := band{X: coord(x0), Width: coord(max(x1-x0, 1.5)), Y: top + n*laneHeight, Color: n % colors,
 			Effective: f.Effective, Open: f.End == 0, Text: d.tooltip(f, end)}
 		b.Faint = len(d.r.Faults) > labeledFaultsMax || !f.Effective
-		room := 6 * float64(utf8.RuneCountInString(f.Target))
+		labelWidth := 6 * float64(utf8.RuneCountInString(f.Target)) // about 6 units per character
 		b.LabelY = d.lanes[n].TextY
 		switch {
-		case room < x1-x0-6:
+		case labelWidth < x1-x0-6:
 			b.Label, b.LabelX = f.Target, coord(x0+4)
-		case x1+room+8 < d.freeUntil(f):
+		case x1+labelWidth+8 < d.freeUntil(f):
 			b.Label, b.LabelX, b.Beside = f.Target, coord(x1+5), true
 		}
 		d.bands = append(d.bands, b)
@@ -69,7 +69,8 @@ func newDrawing(r *Run, s *summary) *drawing {
 	return d
 }
 
-// freeUntil returns the x coordinate up to which a fault's label may extend in its lane.
+// freeUntil returns the x coordinate up to which a label beside f's band may extend: the start of the next band in the
+// lane, or the end of the plot. It returns 0 if the run has too many faults for such labels.
 func (d *drawing) freeUntil(f *history.Fault) float64 {
 	x := float64(left + plotWidth)
 	if len(d.r.Faults) > labeledFaultsMax {
@@ -86,18 +87,18 @@ func (d *drawing) freeUntil(f *history.Fault) float64 {
 
 // tooltip returns the tooltip of a band.
 func (d *drawing) tooltip(f *history.Fault, end int64) string {
-	seen := "visible effect"
+	effect := "visible effect"
 	if !f.Effective {
-		seen = "no visible effect"
+		effect = "no visible effect"
 	}
 	if f.Evidence != "" {
-		seen += ": " + f.Evidence
+		effect += ": " + f.Evidence
 	}
 	until := "not undone"
 	if f.End > 0 {
 		until = "to " + d.a.clock(end)
 	}
-	return fmt.Sprintf("%s, %s, from %s %s; %s", f.Name, f.Target, d.a.clock(f.Start), until, seen)
+	return fmt.Sprintf("%s, %s, from %s %s; %s", f.Name, f.Target, d.a.clock(f.Start), until, effect)
 }
 
 // latency draws a dot for each operation at the time of its call.
@@ -117,7 +118,7 @@ func (d *drawing) latency() chart {
 		}
 		n++
 		x, v := coord(d.a.x(op.Invoke)), coord(y(op.Return-op.Invoke))
-		switch op.Type {
+		switch op.Type { // draw a dot, a + or a ×
 		case history.OK:
 			fmt.Fprintf(&ok, "M%s %sh0", x, v)
 		case history.Info:
@@ -141,9 +142,9 @@ func (d *drawing) latency() chart {
 	return c
 }
 
-// sample chooses the operations for the latency chart: all of them if there are at most dotsMax. Otherwise it takes
-// evenly spaced samples of the successful and of the other operations, and adds the slowest successful operation at
-// each x coordinate. The result is indexed like d.s.byReturn.
+// sample chooses the operations for the latency chart; element i of the result is true if d.s.byReturn[i] is chosen. If
+// there are at most dotsMax operations, all are chosen. Otherwise sample takes one evenly spaced sample of the
+// acknowledged operations and one of the others. It then adds the slowest acknowledged operation at each x coordinate.
 func (d *drawing) sample() []bool {
 	ops := d.s.byReturn
 	drawn := make([]bool, len(ops))
@@ -153,7 +154,7 @@ func (d *drawing) sample() []bool {
 		wantNotOK = min(notOK, max(notOKMax, dotsMax-ok))
 		wantOK = min(ok, dotsMax-wantNotOK)
 	}
-	slowest := map[int]int{}
+	slowest := map[int]int{} // by x coordinate: an index in ops
 	nOK, nNotOK := 0, 0
 	for i, op := range ops {
 		if op.Type != history.OK {
@@ -174,7 +175,7 @@ func (d *drawing) sample() []bool {
 	return drawn
 }
 
-// windows divides the run into windows of at least 100 ms, one for each point of a line.
+// windows divides the run into windows of at least 100 ms, one for each point of a line. size is in nanoseconds.
 func (d *drawing) windows() (size int64, n int) {
 	size = int64(roundTime(max(float64(d.a.to-d.a.from)/linePoints, float64(100*time.Millisecond))))
 	return size, int((d.a.to-d.a.from)/size) + 1

@@ -31,7 +31,7 @@ type junitResult struct {
 	Text    string `xml:",chardata"`
 }
 
-// JUnit writes the outcome as JUnit XML. The last case is the run itself.
+// JUnit writes the outcome as JUnit XML. The last test case holds the outcome of the whole run.
 func JUnit(w io.Writer, r *Run) error {
 	s := junitSuite{Name: r.Name, Time: fmt.Sprintf("%.3f", r.Ended.Sub(r.Began).Seconds()),
 		Began: r.Began.UTC().Format("2006-01-02T15:04:05"), Facts: r.Facts}

@@ -17,12 +17,12 @@ var styleText string
 
 // Maximum lengths of the lists on the page. The other files of the report have the complete lists.
 const (
-	anomaliesMax = 60
-	anomalyOps   = 12 // operations shown for each anomaly
-	faultsMax    = 300
-	eventsMax    = 500
-	groupsMax    = 25
-	opCharsMax   = 600 // characters of an operation
+	anomaliesMax  = 60
+	anomalyOpsMax = 12 // operations shown for each anomaly
+	faultsMax     = 300
+	eventsMax     = 500
+	groupsMax     = 25
+	opCharsMax    = 600 // characters of an operation
 )
 
 // page is the data of the template.
@@ -31,14 +31,14 @@ type page struct {
 	Outcome   Outcome
 	Headline  string
 	Reasons   []string
-	Took      string
+	Took      string // duration of the run
 	Figures   []Fact // the key numbers at the top of the page
 	Lanes     []lane
 	Bands     chart // the drawing of faults
 	Charts    []chart
 	Strip     strip // the drawing of availability
 	Anomalies []anomaly
-	// The fields More* count the items that were cut from each list.
+	// Each field whose name starts with More counts the items that the page omits from a list.
 	MoreAnomalies int
 	FaultRows     []history.Fault
 	MoreFaults    int
@@ -77,7 +77,7 @@ func newPage(d *drawing) *page {
 	if took := r.Ended.Sub(r.Began); took > 0 {
 		p.Took = fmtNs(int64(took))
 	}
-	p.figures(s)
+	p.setFigures(s)
 	if len(r.Faults) > 0 {
 		p.Lanes = d.lanes
 		p.Bands = newChart("Faults", len(d.lanes)*laneHeight, d.a, d.bands)
@@ -86,7 +86,7 @@ func newPage(d *drawing) *page {
 		p.Charts = []chart{d.latency(), d.rate(), d.quantiles()}
 		p.Strip = d.strip()
 	}
-	p.anomalies()
+	p.setAnomalies()
 	p.FaultRows = firstOf(r.Faults, faultsMax, &p.MoreFaults)
 	p.EventRows = firstOf(r.Events, eventsMax, &p.MoreEvents)
 	p.Groups = firstOf(s.groups, groupsMax, &p.MoreGroups)
@@ -99,7 +99,7 @@ func headline(o Outcome, r *Run, s *summary) string {
 		faults := "without faults"
 		if n := len(r.Faults); n > 0 {
 			faults = fmt.Sprintf("during %s, of which %d had a visible effect",
-				plural(n, "fault"), r.effective())
+				plural(n, "fault"), r.effectiveFaults())
 		}
 		return fmt.Sprintf("No guarantee was violated: %s passed on %s, %s.",
 			plural(len(r.Verdicts), "checker"), plural(s.counts.All(), "operation"), faults)
@@ -130,7 +130,7 @@ func plural(n int, noun string) string {
 // share formats the share of acknowledged operations. It rounds down, so that 100 % means all.
 func share(c history.Counts) string { return fmt.Sprintf("%.2f %%", float64(c.OK*1e4/c.All())/100) }
 
-func (p *page) figures(s *summary) {
+func (p *page) setFigures(s *summary) {
 	c := s.counts
 	p.Figures = []Fact{{"operations", fmt.Sprint(c.All())}}
 	if c.All() > 0 {
@@ -142,11 +142,12 @@ func (p *page) figures(s *summary) {
 		}
 	}
 	if n := len(p.Faults); n > 0 {
-		p.Figures = append(p.Figures, Fact{"visible faults", fmt.Sprintf("%d of %d", p.effective(), n)})
+		visible := fmt.Sprintf("%d of %d", p.effectiveFaults(), n)
+		p.Figures = append(p.Figures, Fact{"visible faults", visible})
 	}
 }
 
-func (p *page) anomalies() {
+func (p *page) setAnomalies() {
 	for i := range p.Verdicts {
 		v := &p.Verdicts[i]
 		for _, a := range v.Anomalies {
@@ -155,7 +156,7 @@ func (p *page) anomalies() {
 				continue
 			}
 			one := anomaly{Checker: title(v), Name: a.Name, Text: a.Text, Open: len(p.Anomalies) < 3}
-			for _, op := range firstOf(a.Ops, anomalyOps, &one.MoreOps) {
+			for _, op := range firstOf(a.Ops, anomalyOpsMax, &one.MoreOps) {
 				one.Ops = append(one.Ops, clip(op.String()))
 			}
 			p.Anomalies = append(p.Anomalies, one)

@@ -16,7 +16,7 @@ type Run struct {
 	Name  string    `json:"name"` // short description of the run
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
-	// Facts are the seed, the options and the machines, in the order in which they are shown.
+	// Facts describe the run, for example its seed, options and machines. The page shows them in this order.
 	Facts []Fact `json:"facts,omitempty"`
 	// Reproduce has the commands that repeat the run.
 	Reproduce []string `json:"reproduce,omitempty"`
@@ -65,13 +65,13 @@ type Skipped struct {
 	Reason string `json:"reason"`
 }
 
-// Event is a change in the cluster: a new leader, a split, a node that came back.
+// Event is a change in the cluster, such as a new leader, a split, or a restarted node.
 type Event struct {
 	At   int64  `json:"at_ns"`
 	Text string `json:"text"`
 }
 
-// Budget is a limit and the measured value.
+// Budget is a limit on a measurement, with the measured value. OK is true if the value is within the limit.
 type Budget struct {
 	Name  string `json:"name"`
 	Limit string `json:"limit"`
@@ -86,41 +86,41 @@ type Outcome string
 const (
 	Pass    Outcome = "pass"
 	Fail    Outcome = "fail"    // a checker found an anomaly, or a budget was exceeded
-	Aborted Outcome = "aborted" // it was ended early
+	Aborted Outcome = "aborted" // the run was ended early
 	Void    Outcome = "void"    // inconclusive: too few operations or effective faults
 )
 
 // Conclude returns the outcome, and the reasons if it is not a pass. Failures take precedence, even in a run that
 // was ended early.
 func (r *Run) Conclude() (Outcome, []string) {
-	broken, doubts := slices.Clone(r.Problems), slices.Clone(r.Doubts)
+	failures, doubts := slices.Clone(r.Problems), slices.Clone(r.Doubts)
 	for i := range r.Verdicts {
 		v := &r.Verdicts[i]
 		switch v.Outcome {
 		case check.Pass:
 		case check.Fail:
-			broken = append(broken, fmt.Sprintf("%s failed: %s", title(v), v.Reason))
+			failures = append(failures, fmt.Sprintf("%s failed: %s", title(v), v.Reason))
 		default:
 			doubts = append(doubts, fmt.Sprintf("%s is %s: %s", title(v), v.Outcome, v.Reason))
 		}
 	}
 	for _, b := range r.Budgets {
 		if !b.OK {
-			broken = append(broken,
+			failures = append(failures,
 				fmt.Sprintf("budget %s: %s, the limit is %s", b.Name, b.Value, b.Limit))
 		}
 	}
 	if len(r.Verdicts) == 0 {
 		doubts = append(doubts, "no checker judged the run")
 	}
-	if effective := r.effective(); len(r.Faults) > 0 && effective == 0 {
+	if effective := r.effectiveFaults(); len(r.Faults) > 0 && effective == 0 {
 		doubts = append(doubts, fmt.Sprintf("none of %d faults had a visible effect", len(r.Faults)))
 	}
 	switch {
-	case len(broken) > 0 && r.Aborted != "":
-		return Fail, append(broken, "it was ended early: "+r.Aborted)
-	case len(broken) > 0:
-		return Fail, broken
+	case len(failures) > 0 && r.Aborted != "":
+		return Fail, append(failures, "it was ended early: "+r.Aborted)
+	case len(failures) > 0:
+		return Fail, failures
 	case r.Aborted != "":
 		return Aborted, []string{r.Aborted}
 	case len(doubts) > 0:
@@ -138,8 +138,8 @@ func (r *Run) Err() error {
 	return errors.Join(fmt.Errorf("%s: %s: %q", r.Name, outcome, reasons), judge.Err(r.Verdicts))
 }
 
-// effective returns the number of faults with a visible effect.
-func (r *Run) effective() int {
+// effectiveFaults returns the number of faults with a visible effect.
+func (r *Run) effectiveFaults() int {
 	n := 0
 	for i := range r.Faults {
 		if r.Faults[i].Effective {

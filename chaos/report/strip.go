@@ -10,7 +10,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// strip is the drawing of availability. It has a row for each group of keys and a cell for each window of time.
+// strip is the drawing of availability. It has a row for each group (see Run.Group) and a cell for each window of time.
 type strip struct {
 	chart
 	Rows []row
@@ -24,8 +24,8 @@ type row struct {
 	Paths      []path
 }
 
-// levels returns the legend for the share of operations that succeeded in a window, the best first. Empty windows
-// are not drawn.
+// levels returns the legend of the cells, the best level first. A cell's level depends on the share of its operations
+// that were acknowledged. A cell without operations is not drawn.
 func levels() []legendItem {
 	return []legendItem{
 		{"a0", "all"}, {"a1", "95 % and more"}, {"a2", "80 %"}, {"a3", "50 %"}, {"a4", "some"},
@@ -33,7 +33,7 @@ func levels() []legendItem {
 	}
 }
 
-// level returns the index in levels() for a share of successful operations, or -1 for an empty window.
+// level returns the index in levels() for a share of acknowledged operations, or -1 if the share is negative.
 func level(share float64) int {
 	least := []float64{1, .95, .8, .5, math.SmallestNonzeroFloat64, 0}
 	return slices.IndexFunc(least, func(l float64) bool { return share >= l })
@@ -81,11 +81,13 @@ func (d *drawing) cells(g *groupStats, size int64, y int) []path {
 	return out
 }
 
-// shares returns the share of successful operations among those that ended in each window. If none ended in a window,
-// its share is 0 if an operation was in progress throughout the window, and -1 otherwise.
+// shares divides the time after from into n windows of size nanoseconds. For each window, it returns the share of
+// acknowledged operations among those that ended in it. If no operation ended in a window, the share is 0 if an
+// operation was in progress throughout the window, and -1 otherwise.
 func shares(ops []*history.Op, from, size int64, n int) []float64 {
 	ended := make([]history.Counts, n)
-	waits := make([]int, n+1) // the sum of waits[:i+1] counts operations spanning window i
+	// The sum of waits[:i+1] is the number of operations in progress throughout window i.
+	waits := make([]int, n+1)
 	for _, op := range ops {
 		i, j := (op.Invoke-from)/size, (op.Return-from)/size
 		ended[j].Add(op)
@@ -110,7 +112,7 @@ func shares(ops []*history.Op, from, size int64, n int) []float64 {
 	return out
 }
 
-// shorten shortens a name to fit in the margin left of the plot.
+// shorten cuts out the middle of a long name, so that the name fits in the margin left of the plot.
 func shorten(name string) string {
 	if utf8.RuneCountInString(name) <= nameMax {
 		return name

@@ -28,7 +28,7 @@ func quantilesOf(times []int64) quantiles {
 	return quantiles{at(.5), at(.95), at(.99), at(.999), times[len(times)-1]}
 }
 
-// groupStats has the counts and the longest gap of one group of keys.
+// groupStats has the counts and the longest gap of one group of operations (see Run.Group).
 type groupStats struct {
 	Name string `json:"group"`
 	history.Counts
@@ -51,13 +51,13 @@ type summary struct {
 
 func summarize(r *Run) *summary {
 	s := &summary{counts: history.CountAll(r.Ops)}
-	var moments, times []int64
+	var moments, latencies []int64
 	for i := range r.Ops {
 		op := &r.Ops[i]
 		moments = append(moments, op.Invoke, op.Return)
 		s.byReturn = append(s.byReturn, op)
 		if op.Type == history.OK {
-			times = append(times, op.Return-op.Invoke)
+			latencies = append(latencies, op.Return-op.Invoke)
 		}
 	}
 	for _, f := range r.Faults {
@@ -70,7 +70,7 @@ func summarize(r *Run) *summary {
 		s.from, s.to = slices.Min(moments), slices.Max(moments)
 	}
 	s.to = max(s.to, s.from+1)
-	s.latency = quantilesOf(times)
+	s.latency = quantilesOf(latencies)
 	slices.SortStableFunc(s.byReturn, func(a, b *history.Op) int {
 		return cmp.Compare(a.Return, b.Return)
 	})
@@ -85,16 +85,16 @@ func (s *summary) findGroups(r *Run) {
 			return cmp.Or(strings.TrimSpace(op.Workload+" "+op.Tenant), "all")
 		}
 	}
-	by := map[string]int{}
+	indexOf := map[string]int{}
 	for _, gap := range check.Gaps(r.Ops, group) { // the longest first
-		if _, seen := by[gap.Group]; !seen {
-			by[gap.Group] = len(s.groups)
+		if _, seen := indexOf[gap.Group]; !seen {
+			indexOf[gap.Group] = len(s.groups)
 			g := groupStats{Name: gap.Group, Gap: gap.To - gap.From, GapAt: gap.From}
 			s.groups = append(s.groups, g)
 		}
 	}
 	for _, op := range s.byReturn {
-		if i, ok := by[group(op)]; ok {
+		if i, ok := indexOf[group(op)]; ok {
 			s.groups[i].Add(op)
 			s.groups[i].ops = append(s.groups[i].ops, op)
 		}

@@ -44,7 +44,7 @@ func writeFile(path string, r *Run, write func(io.Writer, *Run) error) error {
 	return cmp.Or(write(w, r), w.Flush(), f.Close())
 }
 
-// JSON writes the outcome, counts and measurements of a run, and the run without its operations.
+// JSON writes the outcome, counts and measurements of a run, followed by the fields of r except Ops and Group.
 func JSON(w io.Writer, r *Run) error {
 	outcome, reasons := r.Conclude()
 	s := summarize(r)
