@@ -18,11 +18,11 @@ import (
 
 const (
 	paceDefault = 40 * time.Millisecond
-	// lateMax is how far a client may fall behind Config.Rate. The client skips older operations.
+	// lateMax is how far a client may fall behind the schedule of Config.Rate. Operations overdue by more are skipped.
 	lateMax = 5 * time.Second
 )
 
-// Config of a Load.
+// Config configures a Load.
 type Config struct {
 	// Stores by tenant name; "" is for operations without a tenant. Required.
 	Stores map[string]workload.Store
@@ -34,7 +34,7 @@ type Config struct {
 	// a slow response, a client works without pauses until it has caught up, but skips operations that are more than 5 s
 	// overdue. If Rate is 0, the load is a closed loop, in which clients pause for Pace.
 	Rate float64
-	// Seed for drawing operations. Runs in real time are not reproducible anyway.
+	// Seed seeds the random choice of operations. It does not make a run reproducible, because the timing varies.
 	Seed uint64
 }
 
@@ -58,7 +58,7 @@ func (c *Config) validate() error {
 // Load runs the clients of all workloads.
 type Load struct {
 	Began time.Time // time 0 of the history
-	cfg   Config    // if Rate is set, Start derives Pace from it
+	cfg   Config    // if cfg.Rate is set, Start derives cfg.Pace from that rate
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
@@ -67,8 +67,8 @@ type Load struct {
 	lastClient int          // number of the newest client
 }
 
-// Start carries out the Setup of each workload, retrying each operation until it succeeds or ctx ends, and then
-// starts the clients. They run until Stop, even if ctx ends.
+// Start executes the Setup of each workload, retrying each operation until it succeeds or ctx ends, and then
+// starts the clients. The clients run until Stop, even if ctx ends.
 func Start(ctx context.Context, cfg Config) (*Load, error) {
 	cfg.Pace = cmp.Or(cfg.Pace, paceDefault)
 	if err := cfg.validate(); err != nil {
@@ -100,11 +100,11 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 
 // runClient runs one client until ctx ends. slot is its index among the clients of the workload.
 func (l *Load) runClient(ctx context.Context, w workload.Workload, slot int, r *rand.Rand) {
-	number, pace := 0, int64(l.cfg.Pace)
-	due := l.Now() + r.Int64N(pace) // so that the clients do not start together
+	number, pace := 0, int64(l.cfg.Pace) // for number, see the parameter client of execute
+	due := l.Now() + r.Int64N(pace)      // time of the next operation; random, to stagger the clients
 	for (wait.Real{}).Sleep(ctx, time.Duration(due-l.Now())) == nil {
 		op := l.draw(w, r, slot)
-		l.carryOut(context.Background(), w, &number, &op)
+		l.execute(context.Background(), w, &number, &op)
 		if l.cfg.Rate > 0 {
 			due = max(due+pace, l.Now()-int64(lateMax))
 		} else {
@@ -113,16 +113,16 @@ func (l *Load) runClient(ctx context.Context, w workload.Workload, slot int, r *
 	}
 }
 
-// complete carries operations out in order, and retries each until it succeeds or ctx ends.
+// complete executes operations in order, and retries each until it succeeds or ctx ends.
 func (l *Load) complete(ctx context.Context, w workload.Workload, ops []history.Op) error {
 	number := 0
-	exec := func(op *history.Op) { l.carryOut(ctx, w, &number, op) }
+	exec := func(op *history.Op) { l.execute(ctx, w, &number, op) }
 	return workload.Complete(ctx, wait.Real{}, ops, exec)
 }
 
-// carryOut carries out one operation and records it. *client is the client's number in the history, or 0 if carryOut
+// execute executes one operation and records it. *client is the client's number in the history, or 0 if execute
 // must assign a new number. It is 0 before the client's first operation, and after an operation of unknown outcome.
-func (l *Load) carryOut(ctx context.Context, w workload.Workload, client *int, op *history.Op) {
+func (l *Load) execute(ctx context.Context, w workload.Workload, client *int, op *history.Op) {
 	op.Invoke = l.Now()
 	workload.Exec(ctx, l.cfg.Stores[op.Tenant], op)
 	l.mu.Lock()
@@ -154,7 +154,7 @@ func (l *Load) Stop() {
 	l.wg.Wait()
 }
 
-// Final carries out the final reads of each workload and retries each until it succeeds or ctx ends. Call it after
+// Final executes the final reads of each workload and retries each until it succeeds or ctx ends. Call it after
 // Stop, when all faults are over.
 func (l *Load) Final(ctx context.Context) error {
 	for _, w := range l.cfg.Workloads {

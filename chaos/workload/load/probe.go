@@ -17,7 +17,7 @@ const probePace = 50 * time.Millisecond
 // Probe writes to keys at a fixed rate and records when each write was acknowledged. It does not wait for one write
 // before it starts the next, so the rate stays the same while the cluster hangs.
 type Probe struct {
-	cl    workload.Store
+	store workload.Store
 	keys  [][]byte
 	began time.Time
 	stop  context.CancelFunc
@@ -25,13 +25,14 @@ type Probe struct {
 
 	mu     sync.Mutex
 	ops    []history.Op
-	lastOK []int64 // by key: when the last write was acknowledged
+	lastOK []int64 // lastOK[i] is the time of the last acknowledgement for keys[i]
 }
 
 // StartProbe starts to write to keys until Stop. Each key should be in a range of its own.
-func StartProbe(cl workload.Store, keys [][]byte) *Probe {
+func StartProbe(store workload.Store, keys [][]byte) *Probe {
 	ctx, stop := context.WithCancel(context.Background())
-	p := &Probe{cl: cl, keys: keys, began: time.Now(), stop: stop, lastOK: make([]int64, len(keys))}
+	p := &Probe{store: store, keys: keys, began: time.Now(), stop: stop,
+		lastOK: make([]int64, len(keys))}
 	for i := range keys {
 		p.wg.Go(func() { p.run(ctx, i) })
 	}
@@ -51,10 +52,11 @@ func (p *Probe) run(ctx context.Context, key int) {
 	}
 }
 
+// put writes the number n to p.keys[key], and records the operation.
 func (p *Probe) put(key, n int) {
 	op := history.Op{Kind: history.Write, Key: string(p.keys[key]), Arg: strconv.Itoa(n)}
 	op.Invoke = p.Now()
-	workload.Exec(context.Background(), p.cl, &op)
+	workload.Exec(context.Background(), p.store, &op)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if op.Return = p.Now(); op.Type == history.OK {
@@ -73,7 +75,7 @@ func (p *Probe) Stop() []history.Op {
 // Now returns the time since the probe started, in nanoseconds.
 func (p *Probe) Now() int64 { return time.Since(p.began).Nanoseconds() }
 
-// Silence returns the time since a key's last acknowledged write, for the key that has waited longest.
+// Silence returns the longest time that any key has now gone without an acknowledged write.
 func (p *Probe) Silence() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
