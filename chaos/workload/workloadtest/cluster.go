@@ -17,7 +17,7 @@ import (
 type Faults struct {
 	// LostAnswer applies a write but reports an unknown outcome.
 	LostAnswer float64
-	// Late reports an unknown outcome and applies the write later, if its conditions hold then.
+	// Late reports an unknown outcome and applies the write later, if the write's conditions still hold.
 	Late float64
 	// Refused fails a call without effect.
 	Refused float64
@@ -30,7 +30,7 @@ type Faults struct {
 	Twice float64
 	// Stale answers a read from an old state.
 	Stale float64
-	// Torn reads each of several keys at a different timestamp, and applies only a part of a transaction.
+	// Torn reads some keys of a multi-key read from an old state, or applies only a part of a transaction.
 	Torn float64
 	// Unchecked applies a write although its condition does not hold.
 	Unchecked float64
@@ -40,14 +40,14 @@ type Faults struct {
 	Swapped float64
 	// Immortal returns a value after it has expired.
 	Immortal float64
-	// Forgetful appends a record although the stream already has a record with that client id.
+	// Forgetful appends a record although the stream already has a record with the same id.
 	Forgetful float64
 	// Garbled changes one bit of a value that is read.
 	Garbled float64
 }
 
-// networkDelayMax is the longest delay of a request or a response, writeDelayMax the longest delay of a late or
-// repeated write, and staleAge the age of the state that a stale read sees.
+// networkDelayMax is the longest delay of a request or a response. writeDelayMax is the longest delay of a late or
+// repeated write. staleAge is the age of the state that a stale read sees.
 const (
 	networkDelayMax = 4 * time.Millisecond
 	writeDelayMax   = 2 * time.Second
@@ -99,6 +99,7 @@ func (c *Cluster) nextLocked() uint64 {
 
 func millisOf(ts uint64) int64 { return proto.Timestamp(ts).Physical() }
 
+// chanceLocked returns true with probability p.
 func (c *Cluster) chanceLocked(p float64) bool { return p > 0 && c.r.Float64() < p }
 
 // call runs serve under the lock, between the network delays of the request and the response.

@@ -12,9 +12,9 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// read calls f under the lock, with a tenant and a read timestamp, and returns the timestamp to report. Normally the
-// tenant is t, and both timestamps are the parameter at, or the current timestamp if at is 0. The fault Foreign passes
-// another tenant to f, and the fault Stale an older timestamp.
+// read calls f under the lock, and passes it the tenant and the timestamp at which to read. Normally these are t and
+// at; if at is 0, the current timestamp is used. The fault Foreign passes another tenant, and the fault Stale an older
+// timestamp if at is 0. read returns the timestamp to report to the client, which no fault changes.
 func (t *tenant) read(ctx context.Context, at uint64, f func(*tenant, uint64)) (uint64, error) {
 	c := t.c
 	err := c.call(ctx, func() error {
@@ -32,7 +32,7 @@ func (t *tenant) read(ctx context.Context, at uint64, f func(*tenant, uint64)) (
 	return at, err
 }
 
-// appendItemLocked appends a key to items if it exists at readTS.
+// appendItemLocked appends the item of a key to items, if the key exists at readTS.
 func (t *tenant) appendItemLocked(items []client.Item, key []byte, readTS uint64) []client.Item {
 	if t.c.chanceLocked(t.c.faults.Torn) {
 		readTS = min(readTS, staleAt())
@@ -43,7 +43,7 @@ func (t *tenant) appendItemLocked(items []client.Item, key []byte, readTS uint64
 	return items
 }
 
-// garbledLocked returns a copy of a value, with one bit flipped if the fault happens.
+// garbledLocked returns a copy of a value, with one bit flipped if the fault Garbled occurs.
 func (c *Cluster) garbledLocked(value []byte) []byte {
 	value = bytes.Clone(value)
 	if len(value) > 0 && c.chanceLocked(c.faults.Garbled) {

@@ -33,10 +33,10 @@ type tenant struct {
 
 // mode says how a write is applied.
 type mode struct {
-	dry       bool // compute the result, but store nothing
+	dryRun    bool // compute the result, but store nothing
 	unchecked bool // ignore the conditions
 	torn      bool // apply only the first half of the mutations
-	duplicate bool // append a record even if its client id exists already
+	duplicate bool // append a record even if the stream already has its id
 }
 
 // newestLocked returns the version of a key at a timestamp, or the zero version if the key does not exist then.
@@ -76,7 +76,7 @@ func (t *tenant) Commit(
 			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{}) })
 			return rpcerr.Ambiguous("not answered")
 		}
-		how := mode{dry: lost, unchecked: c.chanceLocked(f.Unchecked), torn: c.chanceLocked(f.Torn)}
+		how := mode{dryRun: lost, unchecked: c.chanceLocked(f.Unchecked), torn: c.chanceLocked(f.Torn)}
 		if done, err = t.applyLocked(x, how); err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func (t *tenant) applyLocked(x client.Transaction, how mode) (done client.Writte
 		r := t.appendLocked(a.Stream, a.Records[0], now, how) // workloads append single records
 		done.Appended = append(done.Appended, client.Appended{FirstSeq: r.Seq, Version: r.Version})
 	}
-	if how.dry {
+	if how.dryRun {
 		return done, nil
 	}
 	if how.torn && len(x.Mutations) > 1 {
@@ -134,7 +134,7 @@ func (t *tenant) Append(
 	return done.Appended[0], nil
 }
 
-// appendLocked appends r and returns it with its number. If its id exists already, it returns the earlier record.
+// appendLocked appends r and returns it with its number. If the stream already has the id, it returns that record.
 func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode) client.Record {
 	s := t.streams[name]
 	i := slices.IndexFunc(s, func(old client.Record) bool { return old.ClientID == r.ClientID })
@@ -142,7 +142,7 @@ func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode
 		return s[i]
 	}
 	r.Seq, r.Version = uint64(len(s))+1, now
-	if how.dry {
+	if how.dryRun {
 		return r
 	}
 	s = append(s, r)
