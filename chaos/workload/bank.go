@@ -64,7 +64,7 @@ func (w *bank) Draw(r *rand.Rand, _ int) history.Op {
 	return op
 }
 
-// Ended implements Workload.
+// Ended implements Workload. It keeps the timestamp of each acknowledged read of the current state.
 func (w *bank) Ended(op *history.Op) {
 	if op.Type != history.OK || op.At == 0 || op.Past || op.Writes() {
 		return

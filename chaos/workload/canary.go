@@ -7,11 +7,11 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// edgeItems is the number of keys that a scan of the "canary" workload asks for.
-const edgeItems = 20
+// canaryScanLimit is the number of keys that a scan of the "canary" workload asks for.
+const canaryScanLimit = 20
 
 // newCanary makes a workload in which several tenants use the same keys and stream names, and must never see each
-// other's data. Each tenant's operations are also checked as in register, set and streams.
+// other's data. Each tenant's operations are also checked as in the workloads "register", "set" and "streams".
 func newCanary(o Options) Workload {
 	if len(o.Tenants) == 0 {
 		o.Tenants = []string{"a", "b"}
@@ -46,7 +46,7 @@ func newCanary(o Options) Workload {
 		}
 		// Scan the tenant's first or last keys, which are stored next to another tenant's keys.
 		op := w.op(history.Scan, "")
-		op.Limit, op.Backward = edgeItems, r.IntN(2) == 0
+		op.Limit, op.Backward = canaryScanLimit, r.IntN(2) == 0
 		return op
 	}
 	return w

@@ -1,6 +1,6 @@
 // Package workload defines the operations of the clients in a run. The simulator, tests with real processes and live
-// clusters all use the same workloads. A Workload draws random operations, and Exec executes one operation on a Store.
-// The workloads are:
+// clusters all use the same workloads. A Workload draws (generates) random operations, and Exec executes one operation
+// on a Store. The workloads are:
 //
 //	register     reads, writes and compare-and-sets of single keys, with a few clients for each key
 //	monotonic    one client writes increasing values, the others read them
@@ -19,14 +19,16 @@
 // A workload reads no clock, opens no connection, and draws only from the random source that it is given, so a
 // simulation can replay it. Package load runs workloads in real time.
 //
-// The life of one operation. (1) Draw creates the operation. Most workloads move on to a new key after a number of
-// operations, which keeps the checks cheap. (2) The runner sets the client's number and the times, and calls Exec. (3)
-// Ended reports the result to the workload. (4) After the run, the operations from Final read all data, and package
-// judge chooses the checkers by the kinds of the operations.
+// The life of one operation:
+//  1. Draw creates the operation. Most workloads move on to a new key after a number of operations, so that the
+//     history of each key is cheap to check.
+//  2. The runner (package load or the simulator) sets the client's number and the times, and calls Exec.
+//  3. The runner passes the result to Ended.
+//  4. After the run, the operations from Final read all data, and package judge checks the history.
 //
 // Invariants.
-//   - I1. Keys, streams and values begin with Options.Prefix, and no value is written twice. Exceptions: the balances
-//     of bank, the values of counters and cursors, and list elements, which are unique only in their workload.
+//   - I1. Keys, streams and values begin with Options.Prefix, and no value is written twice. Balances, counters and
+//     cursors are exempt, because they are plain numbers. List elements are unique only within their workload.
 //   - I2. Draw, Ended and Final depend only on the random source and on the sequence of results that Ended got, not
 //     on map order or a clock.
 //   - I3. An error means that the operation had no effect, unless the error is an *rpcerr.AmbiguousError.

@@ -16,7 +16,7 @@ import (
 )
 
 // appendAttempts is the maximum number of attempts to append a record. Like a messaging client, a workload resends the
-// record under the same client id while the outcome is unknown.
+// record under the same id (client.Record.ClientID) while the outcome is unknown.
 const appendAttempts = 3
 
 // listSeparator separates the elements of a list that is stored as one value. Elements must not contain it.
@@ -29,14 +29,14 @@ const listSeparator = " "
 //
 //	read, write    Get, Put
 //	cas            Get, which sets Expect, then a Put on condition that the key's version is unchanged
-//	append         an Append of one record with Arg as its client id; Op.With may select a Commit or a batch instead
+//	append         an Append of one record with Arg as its id; Op.With may select a Commit or a batch instead
 //	stream         a Read of all records
 //	add            a Put of the element under its own key
 //	set            a scan of all elements at one timestamp
 //	incr           Get, then a Put of the sum on condition that the key is unchanged
 //	count          Get
-//	txn            BatchGet of its keys at one timestamp (At, if Past), and, if it writes, a Commit on condition
-//	               that all these keys are unchanged; or an interactive transaction (Way)
+//	txn            a BatchGet of its keys at one timestamp; then, if it writes, a Commit on condition that all these
+//	               keys are unchanged. Op.Way may select an interactive transaction instead.
 //	scan           a page of the tenant's first or last keys
 //	advance        Get, and, if the cursor is lower, a Put on condition that it is unchanged; retried on conflict
 //	pull           one page of a stream
@@ -79,8 +79,8 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 	}
 }
 
-// Outcome classifies an error. An ambiguous write may still take effect; any other error means that the operation had
-// no effect.
+// Outcome returns the outcome and the error text to record for an operation that returned err. After an
+// *rpcerr.AmbiguousError the write may still take effect. Any other error means that the operation had no effect.
 func Outcome(err error) (history.Type, string) {
 	var ambiguous *rpcerr.AmbiguousError
 	switch {
@@ -130,7 +130,7 @@ func execCAS(ctx context.Context, s Store, op *history.Op) (err error) {
 
 func execAppend(ctx context.Context, s Store, op *history.Op) {
 	records := []client.Record{{ClientID: op.Arg, Body: addCanary(op, body(op.Arg))}}
-	unknown := false
+	unknown := false // an attempt had an unknown outcome
 	for range appendAttempts {
 		done, err := appendOnce(ctx, s, op, records)
 		if op.Type, op.Err = Outcome(err); op.Type == history.OK {
@@ -152,8 +152,8 @@ func execAppend(ctx context.Context, s Store, op *history.Op) {
 //   - PartRead: a Commit that also requires that the plain key with the stream's name does not exist.
 //   - PartWrite: a Commit that also deletes that key.
 //
-// The two Commits differ in where the store keeps the transaction's outcome: with the stream for PartRead, and with the
-// key for PartWrite. Neither leaves a value that the checkers would see.
+// A transaction records its outcome in one place. With PartRead that place is next to the stream, and with PartWrite it
+// is next to the deleted key. Neither Commit leaves a value that the checkers would see.
 func appendOnce(
 	ctx context.Context, s Store, op *history.Op, records []client.Record,
 ) (client.Appended, error) {
@@ -174,7 +174,7 @@ func appendOnce(
 	done, err := s.Commit(ctx, t)
 	var conflict *rpcerr.StreamConflictError
 	if errors.As(err, &conflict) && conflict.DuplicateSeq != 0 {
-		return client.Appended{FirstSeq: conflict.DuplicateSeq}, nil
+		return client.Appended{FirstSeq: conflict.DuplicateSeq}, nil // an earlier attempt took effect
 	}
 	if err != nil {
 		return client.Appended{}, err
@@ -217,8 +217,8 @@ func ScanPrefix(ctx context.Context, s Store, prefix string) (all client.ScanPag
 func execSet(ctx context.Context, s Store, op *history.Op) error {
 	page, err := ScanPrefix(ctx, s, op.Key+"/")
 	op.At = page.At
-	for _, i := range page.Items {
-		op.List = append(op.List, element(op, &i))
+	for _, item := range page.Items {
+		op.List = append(op.List, element(op, &item))
 	}
 	return err
 }

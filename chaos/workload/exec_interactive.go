@@ -12,8 +12,9 @@ import (
 // txnAttempts is the maximum number of attempts of an interactive transaction.
 const txnAttempts = 3
 
-// execInteractive carries out the reads and appends of op one by one. Unlike applySteps, it relies on the client
-// library for read-your-writes. op gets the results of the last attempt.
+// execInteractive executes the reads and appends of op one by one, in an interactive transaction. A step sees the
+// earlier writes of its transaction only through the client library, which is thus tested too. op gets the results of
+// the last attempt.
 func execInteractive(ctx context.Context, c *client.Client, op *history.Op) error {
 	attempts, o := 0, client.TxnOptions{Snapshot: op.Way == history.Snapshot}
 	done, err := c.TxnWith(ctx, o, func(tx *client.Tx) error {
@@ -23,7 +24,7 @@ func execInteractive(ctx context.Context, c *client.Client, op *history.Op) erro
 		versions := map[string]uint64{}
 		for i := range op.Txn {
 			m := &op.Txn[i]
-			item, err := readIn(ctx, tx, op.Way, m.Key)
+			item, err := readKey(ctx, tx, op.Way, m.Key)
 			if err != nil && !errors.Is(err, client.ErrNotFound) {
 				return err
 			}
@@ -46,7 +47,8 @@ func execInteractive(ctx context.Context, c *client.Client, op *history.Op) erro
 	return err
 }
 
-func readIn(ctx context.Context, tx *client.Tx, way history.Way, key string) (client.Item, error) {
+// readKey reads a key in tx, with a Get or a scan, as way selects.
+func readKey(ctx context.Context, tx *client.Tx, way history.Way, key string) (client.Item, error) {
 	if way != history.ByScans {
 		return tx.Get(ctx, []byte(key))
 	}

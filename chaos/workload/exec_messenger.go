@@ -58,9 +58,9 @@ func execInbox(ctx context.Context, s Store, op *history.Op) error {
 	if err != nil {
 		return err
 	}
-	for _, i := range cursors.Items {
-		name := strings.TrimPrefix(string(i.Key), op.Key+"/")
-		at, valueErr := parseSeq(stripCanary(op, i.Value))
+	for _, item := range cursors.Items {
+		name := strings.TrimPrefix(string(item.Key), op.Key+"/")
+		at, valueErr := parseSeq(stripCanary(op, item.Value))
 		end, err := s.Read(ctx, op.Arg+name, client.ReadOptions{Limit: 1, Reverse: true})
 		if err := cmp.Or(valueErr, err); err != nil {
 			return err

@@ -19,7 +19,7 @@ const (
 type fork struct {
 	*base
 	group   int // number of the group that is being written
-	written int // keys of the group for which a write was drawn
+	written int // number of writes drawn for this group so far
 }
 
 func newFork(o Options) Workload { return &fork{base: newBase("fork", o, 5)} }
@@ -46,7 +46,7 @@ func (w *fork) Draw(r *rand.Rand, slot int) history.Op {
 	if w.written == len(forkPrefixes()) {
 		w.group, w.written = w.group+1, 0
 	}
-	// The order rotates, so that the last key is not always the last one written.
+	// Each group starts at a different key, so that the keys are not always written in ascending order.
 	n := (w.written + w.group) % len(forkPrefixes())
 	w.written++
 	return w.write(history.Write, w.keysOf(w.group)[n], slot)

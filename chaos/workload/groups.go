@@ -8,12 +8,13 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// groupSize is the number of clients that share a key, including one that mostly reads (see mustRead). With more
-// clients, counters would have too many conflicts, and the check of a register would be slow.
+// groupSize is the number of clients that share a key. One of them mostly reads (see mustRead). With more clients,
+// counters would have too many conflicts, and the check of a register would be slow.
 const groupSize = 3
 
-// inGroups divides the clients into groups of the given size, and gives each group one rotating key. draw receives the
-// key of the client's group. name is a part of the keys, and read is the kind of operation that reads a whole key.
+// inGroups divides the clients into groups of the given size, and gives each group one rotating key. The key's name is
+// b.prefix, then name, then the group's number. For read, see newKey. draw generates a client's next operation, and
+// receives the key of the client's group.
 func (b *base) inGroups(size int, name string, read history.Kind,
 	draw func(r *rand.Rand, slot int, k *rotating) history.Op) Workload {
 	for i := range (b.Clients() + size - 1) / size {

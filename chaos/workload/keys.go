@@ -12,14 +12,14 @@ import (
 // base implements Workload for operations on keys that are replaced from time to time (see rotating). Workloads with
 // more state embed it.
 type base struct {
-	Options // with the number of clients and the tenants filled in
+	Options // newBase fills in Clients and Tenants
 	name    string
 	// prefix is the prefix of the workload's values and of most of its keys: Options.Prefix followed by the workload's
 	// name.
 	prefix     string
 	valueCount int // number of unique values generated so far
 	keys       []*rotating
-	draw       func(r *rand.Rand, slot int) history.Op
+	draw       func(r *rand.Rand, slot int) history.Op // generates the operations for Draw
 }
 
 // newBase returns a workload with the given number of clients for each tenant. o.Clients, if set, overrides the total
@@ -57,7 +57,7 @@ func (b *base) Ended(op *history.Op) {
 	}
 }
 
-// Final implements Workload. It reads all generations of the rotating keys.
+// Final implements Workload. It reads the current and all earlier keys of each rotating key.
 func (b *base) Final() []history.Op { return b.readAll(b.keys) }
 
 func (b *base) readAll(keys []*rotating) (ops []history.Op) {
@@ -83,7 +83,7 @@ func (b *base) write(kind history.Kind, key string, slot int) history.Op {
 	return op
 }
 
-// In one out of readerWriteOneIn operations, a reader (see mustRead) acts like the other clients, and so may write.
+// Once in readerWriteOneIn operations, a reader (see mustRead) acts like the other clients and may write.
 const readerWriteOneIn = 16
 
 // mustRead reports whether the client with index slot must read this time. size is the number of clients that share a
@@ -107,8 +107,8 @@ type rotating struct {
 	generation, ops, unknowns int
 }
 
-// newKey adds a rotating key. read is the kind of operation that reads the whole key. It selects the limits at which
-// the key is replaced.
+// newKey adds a rotating key. read is the kind of operation that reads the whole key, such as history.Set for a set.
+// This kind also determines after how many operations the key is replaced.
 func (b *base) newKey(tenant, name string, read history.Kind) *rotating {
 	k := &rotating{tenant: tenant, name: name, readKind: read, unknownsMax: math.MaxInt}
 	switch read {
@@ -145,7 +145,7 @@ func (r *rotating) keyForRead() string {
 	return r.current()
 }
 
-// In one out of oldReadOneIn calls, pick chooses among all generations instead of returning the current key.
+// Once in oldReadOneIn calls, pick chooses among all generations instead of returning the current key.
 const oldReadOneIn = 5
 
 // pick returns the current key, or sometimes an earlier one.
@@ -168,12 +168,14 @@ func (r *rotating) keys() (keys []string) {
 	return keys
 }
 
-// SplitKeys returns the keys at which to split a tenant's ranges, so that the transactions of workloads whose
-// Options.Prefix is p involve several ranges.
-func SplitKeys(p string) [][]byte { return [][]byte{[]byte(p + "f"), []byte(p + "t")} }
+// SplitKeys returns the keys at which to split a tenant's ranges, so that transactions involve several ranges. prefix
+// is the Options.Prefix of the workloads.
+func SplitKeys(prefix string) [][]byte {
+	return [][]byte{[]byte(prefix + "f"), []byte(prefix + "t")}
+}
 
-// spread returns key number i of a group. Once the ranges are split at SplitKeys, consecutive keys are in different
-// ranges.
+// spread returns key number i of a group of keys. After the prefix, the keys start with a, m and z in turn. Once the
+// ranges are split at SplitKeys, consecutive keys are therefore in different ranges.
 func spread(prefix, group string, i int) string {
 	return fmt.Sprintf("%s%c/%s/%d", prefix, "amz"[i%3], group, i)
 }

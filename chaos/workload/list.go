@@ -17,9 +17,9 @@ const (
 type list struct {
 	*base
 	lists *rotating // the common part of the lists' keys
-	// skew makes each transaction read all lists and append to one, so most conflicts are on keys that were only read.
+	// skew makes each transaction read all lists and append to one, which provokes write skew.
 	skew bool
-	ways []history.Way // each transaction draws one of them
+	ways []history.Way // Draw picks one at random for each transaction
 }
 
 func newList(name string, skew bool, ways ...history.Way) func(Options) Workload {

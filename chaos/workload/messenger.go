@@ -12,7 +12,7 @@ import (
 const (
 	messengerClients = 6
 	devices          = 3   // clients (devices) of one user
-	conversations    = 6   // per tenant; the first conversation is the busiest
+	conversations    = 6   // number of conversations per tenant; the first is the busiest
 	pullRecords      = 20  // page size when pulling new messages or scrolling back
 	latestRecords    = 50  // page size when opening a conversation
 	resendOneIn      = 100 // one send in this many repeats the previous send under the same id
@@ -21,10 +21,10 @@ const (
 	resendWithin = 50
 	// presenceTTLMs is the usual time to live of a presence value (a user's online status).
 	presenceTTLMs = 500
-	// presenceLongMs is the time to live of some presence values. It tests that a value does not reappear when the value
-	// that overwrote it expires first.
+	// presenceLongMs is the time to live of some presence values. If a short-lived value overwrites such a value and
+	// then expires, the older value must not reappear.
 	presenceLongMs = 20_000
-	editKeys       = 4 // editable messages of a conversation
+	editKeys       = 4 // number of editable messages in a conversation
 )
 
 // messenger is a workload with the operations of a messaging application, in realistic proportions. It sends and
@@ -48,7 +48,7 @@ type messengerTenant struct {
 
 func newMessenger(o Options) Workload {
 	w := &messenger{base: newBase("messenger", o, messengerClients, o.Tenants...)}
-	w.users, w.draw = w.user(w.Clients()-1)+1, w.mix
+	w.users, w.draw = w.user(w.Clients()-1)+1, w.drawOp
 	for _, name := range w.Tenants {
 		var t messengerTenant
 		for c := range conversations {
@@ -63,13 +63,14 @@ func newMessenger(o Options) Workload {
 	return w
 }
 
+// user returns the number of the user to which a client belongs, within the client's tenant.
 func (w *messenger) user(slot int) int { return slot / len(w.Tenants) / devices }
 
-// mix draws an operation.
-func (w *messenger) mix(r *rand.Rand, slot int) history.Op {
+// drawOp draws an operation for the client with index slot.
+func (w *messenger) drawOp(r *rand.Rand, slot int) history.Op {
 	w.drawn++
 	t, user := &w.states[slot%len(w.states)], w.user(slot)
-	c := min(r.IntN(conversations), r.IntN(conversations))
+	c := min(r.IntN(conversations), r.IntN(conversations)) // favors low numbers
 	op, membership := w.op(history.Pull, w.stream(c)), t.members[c*w.users+user]
 	switch percent := r.IntN(200) / 2; {
 	case percent < 20:
@@ -101,6 +102,7 @@ func conversation(c int) string { return fmt.Sprintf("c%d", c) }
 
 func (w *messenger) stream(c int) string { return w.prefix + "c/" + conversation(c) }
 
+// send returns an append of a new message to conversation c, or sometimes a resend of the tenant's last message.
 func (w *messenger) send(r *rand.Rand, t *messengerTenant, slot, c int) history.Op {
 	if t.lastSend.Key != "" && w.drawn-t.lastSendAt <= resendWithin && r.IntN(resendOneIn) == 0 {
 		op := w.op(history.Append, t.lastSend.Key)
@@ -123,7 +125,8 @@ func (w *messenger) inbox(user int) history.Op {
 	return op
 }
 
-// edit returns a transaction that either changes a message and appends to the conversation's change log, or reads both.
+// edit returns a transaction on a message and on the change log of its conversation. Both are lists. The transaction
+// either appends to both or reads both.
 func (w *messenger) edit(r *rand.Rand, prefix string) history.Op {
 	keys := []string{prefix + "/log", fmt.Sprintf("%s/%d", prefix, r.IntN(editKeys))}
 	if r.IntN(2) == 0 {

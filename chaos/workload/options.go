@@ -11,14 +11,15 @@ import (
 
 // Options of a workload. The zero value is valid.
 type Options struct {
-	// Prefix of all keys, streams and values. Two workloads of one name in the same tenant need different prefixes.
+	// Prefix of all keys, streams and values. Two instances of a workload in one tenant need different prefixes.
 	Prefix string
 	// Clients is the number of clients. 0: the workload's default.
 	Clients int
 	// Tenant is the tenant of the operations. If it is set, all values begin with the tenant's canary (see
 	// check.CanaryValue).
 	Tenant string
-	// Tenants is used by the workloads "canary" (default: "a" and "b") and "messenger" (default: Tenant).
+	// Tenants lists the tenants of the two workloads that use several. The default is "a" and "b" for the workload
+	// "canary", and only Tenant for the workload "messenger".
 	Tenants []string
 	// KeyOps is the number of operations on a key before a new key replaces it. Higher numbers make longer streams and
 	// lists, and more expensive checks. 0: the workload's default.
@@ -35,20 +36,20 @@ func Tenants(w Workload) []string {
 
 // constructors returns the constructor of each workload, by name.
 func constructors() map[string]func(Options) Workload {
-	strictWays := []history.Way{history.Batched, history.ByGets, history.ByScans}
+	serializable := []history.Way{history.Batched, history.ByGets, history.ByScans}
 	return map[string]func(Options) Workload{
 		"bank":        newBank,
 		"canary":      newCanary,
 		"counter":     newCounter,
 		"fork":        newFork,
-		"list-append": newList("list-append", false, strictWays...),
+		"list-append": newList("list-append", false, serializable...),
 		"messenger":   newMessenger,
 		"monotonic":   newMonotonic,
 		"register":    newRegister,
 		"set":         newSet,
 		"snapshot":    newList("snapshot", false, history.Snapshot),
 		"streams":     newStreams,
-		"write-skew":  newList("write-skew", true, strictWays...),
+		"write-skew":  newList("write-skew", true, serializable...),
 	}
 }
 

@@ -27,10 +27,10 @@ func stripCanary(op *history.Op, value []byte) string {
 // BodyMark is the prefix of the body of each record that a workload appends.
 const BodyMark = "message "
 
-// body returns the body of the record with this client id.
+// body returns the body of the record with this id.
 func body(id string) string { return BodyMark + id }
 
-// recordID returns the client id of a record. If the record has the wrong body, it returns a description of the record
+// recordID returns the id of a record. If the record has the wrong body, it returns a description of the record
 // instead, which the checkers then report as an id that was never written.
 func recordID(op *history.Op, r *client.Record) string {
 	if got := stripCanary(op, r.Body); got != body(r.ClientID) {

@@ -23,10 +23,10 @@ type Workload interface {
 	// Draw returns the next operation of a client. slot is the client's index, from 0 to Clients()-1. The caller fills
 	// in the operation's Client, times and outcome.
 	Draw(r *rand.Rand, slot int) history.Op
-	// Ended reports the result of an operation from Draw or Setup.
+	// Ended gives the workload the result of one of its operations.
 	Ended(op *history.Op)
-	// Final returns the reads that check the final state. They are retried until they succeed, after all clients have
-	// stopped and all faults are over.
+	// Final returns the reads that check the final state. The caller runs them after all clients have stopped and all
+	// faults are over, and retries each until it succeeds.
 	Final() []history.Op
 }
 
