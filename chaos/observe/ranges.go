@@ -68,13 +68,10 @@ func (rs Ranges) TermSum() (sum uint64) {
 }
 
 // StartingAt returns the ranges that begin with one of these keys.
-func (rs Ranges) StartingAt(starts [][]byte) (out Ranges) {
-	for _, r := range rs {
-		if slices.ContainsFunc(starts, func(s []byte) bool { return bytes.Equal(s, r.Start) }) {
-			out = append(out, r)
-		}
-	}
-	return out
+func (rs Ranges) StartingAt(starts [][]byte) Ranges {
+	return slices.DeleteFunc(slices.Clone(rs), func(r *vipkvpb.RangeInfo) bool {
+		return !slices.ContainsFunc(starts, func(s []byte) bool { return bytes.Equal(s, r.Start) })
+	})
 }
 
 // Replicas returns how many replicas each node has, by node number.
@@ -135,7 +132,7 @@ func (v *View) WaitCaughtUp(ctx context.Context) error {
 // WaitCaughtUpWhile is like WaitCaughtUp, but calls guard before each poll, and fails at once if guard returns an
 // error.
 func (v *View) WaitCaughtUpWhile(ctx context.Context, guard func() error) error {
-	if err := pause(ctx, ReportAgeMax); err != nil {
+	if err := Sleep(ctx, ReportAgeMax); err != nil {
 		return err
 	}
 	goal := map[uint64]uint64{}

@@ -126,12 +126,12 @@ func WaitFor(ctx context.Context, limit time.Duration, label string,
 // Poll calls done until it returns true, the limit has passed, or ctx ends. It returns the last result of done.
 func Poll(ctx context.Context, limit time.Duration, done func() bool) bool {
 	for until := time.Now().Add(limit); !done(); {
-		if time.Now().After(until) || pause(ctx, pollEvery) != nil {
+		if time.Now().After(until) || Sleep(ctx, pollEvery) != nil {
 			return false
 		}
 	}
 	return true
 }
 
-// pause waits for d. It returns early with an error if ctx ends.
-func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
+// Sleep waits for d. It returns early with an error if ctx ends.
+func Sleep(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
