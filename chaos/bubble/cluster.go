@@ -55,16 +55,13 @@ type Cluster struct {
 	opts       Options
 	subnet     int // third byte of the nodes' addresses; the clients' host has subnet+1
 	clientHost *Host
-	// identityCount numbers the identity directories, so that each gets a new name.
-	identityCount int
-	members       []*member
-	unpowered     []*process // runs that a power loss has ended; Close waits for their goroutines
+	members    []*member
+	unpowered  []*process // runs that a power loss has ended; Close waits for their goroutines
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
 type member struct {
-	addr    string // IP address of the node's host
-	host    *Host  // nil after a loss of power
+	host    *Host // nil after a loss of power
 	dirs    Dirs
 	running *process     // nil while the node does not run
 	skewMs  atomic.Int64 // how many milliseconds the node's wall clock is fast; negative: slow
@@ -121,10 +118,11 @@ func (c *Cluster) keyfile() string {
 	return filepath.Join(c.opts.Dir, "keyfile")
 }
 
-func (c *Cluster) addrOf(n int) string { return fmt.Sprintf("127.0.%d.%d", c.subnet, n) }
-
 // Addr returns the address of node n's host.
-func (c *Cluster) Addr(n int) string { return c.members[n-1].addr }
+func (c *Cluster) Addr(n int) string { return fmt.Sprintf("127.0.%d.%d", c.subnet, n) }
+
+// at returns the address of a port of node n.
+func (c *Cluster) at(n, port int) string { return fmt.Sprintf("%s:%d", c.Addr(n), port) }
 
 // ClientAddr returns the address of the host that all clients share.
 func (c *Cluster) ClientAddr() string { return fmt.Sprintf("127.0.%d.1", c.subnet+1) }
@@ -164,7 +162,7 @@ func (c *Cluster) Start(n int) error {
 func (c *Cluster) launch(n int, bootstrap bool) *process {
 	m := c.members[n-1]
 	if m.host == nil {
-		m.host = c.Net.AddHost(m.addr)
+		m.host = c.Net.AddHost(c.Addr(n))
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &process{cancel: cancel, done: make(chan error, 1), ready: make(chan node.Addresses, 1)}
@@ -181,10 +179,9 @@ func (c *Cluster) launch(n int, bootstrap bool) *process {
 
 func (c *Cluster) config(n int) node.Config {
 	m := c.members[n-1]
-	at := func(port int) string { return fmt.Sprintf("%s:%d", m.addr, port) }
 	cfg := node.Config{
 		DataDir: dataDir, Keyfile: c.keyfile(), Version: "bubble", Net: m.host, FS: m.dirs.Disk,
-		Listen: at(clientPort), ListenPeer: at(peerPort), ListenHTTP: at(httpPort),
+		Listen: c.at(n, clientPort), ListenPeer: c.at(n, peerPort), ListenHTTP: c.at(n, httpPort),
 		Logger:   slog.New(slog.NewTextHandler(c.opts.Log, nil)).With("node", n),
 		Tunables: node.DefaultTunables(), Identity: string(m.dirs.Identity),
 		WallMs: func() int64 { return time.Now().UnixMilli() + m.skewMs.Load() },
@@ -209,9 +206,9 @@ func (c *Cluster) invite(n int) error {
 		return nil
 	}
 	var join []string
-	for _, other := range c.members {
-		if other != c.members[n-1] {
-			join = append(join, fmt.Sprintf("%s:%d", other.addr, peerPort))
+	for other := 1; other <= c.Len(); other++ {
+		if other != n {
+			join = append(join, c.at(other, peerPort))
 		}
 	}
 	return node.Invite(c.keyfile(), c.Dirs(1).Identity, c.Dirs(n).Identity, join)
@@ -249,18 +246,15 @@ func (c *Cluster) PowerLoss(nodes ...int) {
 	}
 }
 
-// Disk returns a node's file system.
-func (c *Cluster) Disk(n int) engine.FS { return c.members[n-1].dirs.Disk }
-
 // Running reports whether a node runs.
 func (c *Cluster) Running(n int) bool { return c.members[n-1].running != nil }
 
 // Isolate cuts all links of a node in both directions. If spareClients is true, the links to the clients keep working.
 func (c *Cluster) Isolate(n int, spareClients bool) {
-	for _, other := range c.members {
-		if other != c.members[n-1] {
-			c.Net.Cut(c.Addr(n), other.addr)
-			c.Net.Cut(other.addr, c.Addr(n))
+	for other := 1; other <= c.Len(); other++ {
+		if other != n {
+			c.Net.Cut(c.Addr(n), c.Addr(other))
+			c.Net.Cut(c.Addr(other), c.Addr(n))
 		}
 	}
 	if !spareClients {
@@ -287,7 +281,7 @@ func (c *Cluster) Close() error {
 func (c *Cluster) ClientOptions() client.Options {
 	o := client.Options{Dial: c.clientHost.Dial}
 	for n := range max(c.opts.EndpointCount, len(c.members)) {
-		o.Endpoints = append(o.Endpoints, fmt.Sprintf("%s:%d", c.addrOf(n+1), clientPort))
+		o.Endpoints = append(o.Endpoints, c.at(n+1, clientPort))
 	}
 	return o
 }

@@ -1,6 +1,7 @@
 package bubble
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"os"
@@ -61,14 +62,9 @@ func (p *pipe) wakeAtLocked(at time.Time) {
 
 // dropLocked removes all segments that have not arrived by now.
 func (p *pipe) dropLocked(now time.Time) {
-	for i := range p.segments {
-		if p.segments[i].at.After(now) {
-			for _, lost := range p.segments[i:] {
-				p.size -= len(lost.data)
-			}
-			p.segments = p.segments[:i]
-			return
-		}
+	for len(p.segments) > 0 && p.segments[len(p.segments)-1].at.After(now) {
+		p.size -= len(p.segments[len(p.segments)-1].data)
+		p.segments = p.segments[:len(p.segments)-1]
 	}
 }
 
@@ -184,17 +180,13 @@ func (c *conn) scheduleResetLocked() {
 	time.AfterFunc(time.Until(at), func() { // fires once, so it need not be stopped
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if c.err == nil {
-			c.resetLocked()
-		}
+		c.resetLocked()
 	})
 }
 
 // breakLocked makes all further reads and writes of c fail with err, without notifying the other end.
 func (c *conn) breakLocked(err error) {
-	if c.err == nil {
-		c.err = err
-	}
+	c.err = cmp.Or(c.err, err)
 	c.pendingSince = time.Time{}
 	delete(c.host.net.conns, c)
 	c.in.cond.Broadcast()

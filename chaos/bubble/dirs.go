@@ -2,6 +2,7 @@ package bubble
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -39,8 +40,7 @@ func (c *Cluster) EmptyDirs() Dirs {
 
 // newIdentity returns an unused path for an identity directory.
 func (c *Cluster) newIdentity() identity.Dir {
-	c.identityCount++
-	return identity.Dir(filepath.Join(c.opts.Dir, fmt.Sprintf("identity%d", c.identityCount)))
+	return identity.Dir(filepath.Join(c.opts.Dir, "identity-"+rand.Text()))
 }
 
 // Dirs returns the directories of a node.
@@ -60,7 +60,7 @@ func (c *Cluster) Copy(n int) (Dirs, error) {
 // CountVersions counts a tenant's engine keys on a node that is not running: all versions, and any records of
 // transactions.
 func (c *Cluster) CountVersions(n int, tenant proto.TenantID) (count int, err error) {
-	e, err := engine.OpenPebble(dataDir, engine.Options{FS: c.Disk(n)})
+	e, err := engine.OpenPebble(dataDir, engine.Options{FS: c.Dirs(n).Disk})
 	if err != nil {
 		return 0, err
 	}
@@ -88,9 +88,8 @@ func (c *Cluster) ReplaceDirs(n int, d Dirs) (old Dirs) {
 
 // AddStopped adds a node with the given directories and returns its number. It does not start the node.
 func (c *Cluster) AddStopped(d Dirs) int {
-	n := len(c.members) + 1
-	c.members = append(c.members, &member{addr: c.addrOf(n), dirs: d})
-	return n
+	c.members = append(c.members, &member{dirs: d})
+	return c.Len()
 }
 
 // Launch starts a node without waiting until it serves. Use it for a node that the cluster may refuse. With bootstrap,
@@ -104,7 +103,7 @@ func (c *Cluster) Launch(n int, bootstrap bool) {
 
 // Certificate returns the certificate that a node presents to clients.
 func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, error) {
-	raw, err := c.clientHost.Dial(ctx, fmt.Sprintf("%s:%d", c.Addr(n), clientPort))
+	raw, err := c.clientHost.Dial(ctx, c.at(n, clientPort))
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +122,7 @@ func (c *Cluster) NotReadyReason(ctx context.Context, n int) (reason string, err
 		return c.clientHost.Dial(ctx, addr)
 	}
 	t := &http.Transport{DisableKeepAlives: true, DialContext: dial}
-	return proc.NotReadyReason(ctx, t, fmt.Sprintf("%s:%d", c.Addr(n), httpPort))
+	return proc.NotReadyReason(ctx, t, c.at(n, httpPort))
 }
 
 // CopyToDisk writes the data directories of copies (see Copy) to the real file system. addr(i) gives the peer address
@@ -155,9 +154,7 @@ func (c *Cluster) RestoreStopped(copies []Dirs) (r *Cluster, err error) {
 		return nil, err
 	}
 	r.AdminFile = c.AdminFile
-	onDisk, err := r.CopyToDisk(copies, func(i int) string {
-		return fmt.Sprintf("%s:%d", r.addrOf(i+1), peerPort)
-	})
+	onDisk, err := r.CopyToDisk(copies, func(i int) string { return r.at(i+1, peerPort) })
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func take(t *testing.T, c *bubble.Cluster) (s sample) {
 	runtime.ReadMemStats(&m)
 	s.goroutines, s.heap = runtime.NumGoroutine(), m.HeapAlloc
 	for n := 1; n <= c.Len(); n++ {
-		s.disk += stored(t, c.Disk(n), "/data")
+		s.disk += stored(t, c.Dirs(n).Disk, "/data")
 	}
 	return s
 }

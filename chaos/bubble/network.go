@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 const (
@@ -222,13 +222,13 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 			}
 			c := h.net.connectLocked(h, l)
 			h.net.mu.Unlock()
-			if err := pause(ctx, trip); err != nil {
+			if err := observe.Sleep(ctx, trip); err != nil {
 				return fail(errors.Join(err, c.Close()))
 			}
 			return c, nil
 		}
 		h.net.mu.Unlock()
-		if err := pause(ctx, 200*time.Millisecond); err != nil { // then the SYN is retried
+		if err := observe.Sleep(ctx, 200*time.Millisecond); err != nil { // then the SYN is retried
 			return fail(err)
 		}
 	}
@@ -295,6 +295,3 @@ func (l *listener) closeLocked() {
 }
 
 func (l *listener) Addr() net.Addr { return l.addr }
-
-// pause waits for d. It returns early with an error if ctx ends.
-func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
