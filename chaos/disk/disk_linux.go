@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,7 +30,7 @@ type Disk struct {
 	loop          *os.File  // the loop device
 	mount         string    // directory at which the file system is mounted
 	watchdog      *exec.Cmd // the watchdog process; nil unless the disk is frozen
-	watchdogStdin *os.File  // the watchdog's input; closing it thaws the disk
+	watchdogStdin io.Closer // the watchdog's input; closing it thaws the disk
 	down          bool      // true between PowerOff and PowerOn
 }
 
@@ -139,8 +140,7 @@ func (d *Disk) Device() (string, error) {
 
 // Close thaws and unmounts the disk and releases its resources. No process may be using the disk.
 func (d *Disk) Close() error {
-	var errs []error
-	errs = append(errs, d.Thaw())
+	errs := []error{d.Thaw()}
 	if d.mounted() {
 		errs = append(errs, d.Unmount())
 	}

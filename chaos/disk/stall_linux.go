@@ -27,19 +27,17 @@ func (d *Disk) Freeze(limit time.Duration) error {
 	if d.watchdogStdin != nil {
 		return errors.New("the disk is frozen already")
 	}
-	in, out, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	defer in.Close()
 	seconds := strconv.FormatFloat(limit.Seconds(), 'f', -1, 64)
 	d.watchdog = exec.Command("sh", "-c", watchdogScript, "sh", d.mount, seconds)
-	d.watchdog.Stdin = in
 	d.watchdog.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that it outlives this program
-	if err := d.watchdog.Start(); err != nil {
-		return errors.Join(fmt.Errorf("start the watchdog: %w", err), out.Close())
+	stdin, err := d.watchdog.StdinPipe()
+	if err == nil {
+		err = d.watchdog.Start()
 	}
-	d.watchdogStdin = out
+	if err != nil {
+		return fmt.Errorf("start the watchdog: %w", err)
+	}
+	d.watchdogStdin = stdin
 	if err := d.ioctl(freezeIoctl, 0); err != nil {
 		return errors.Join(fmt.Errorf("freeze: %w", err), d.Thaw())
 	}
