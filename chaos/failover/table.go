@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 )
 
 // Trial is the measurement of one fault. Times are in milliseconds.
@@ -59,9 +58,7 @@ func gapText(t Trial) string {
 	return seconds(t.Gap)
 }
 
-func seconds(ms int64) string {
-	return fmt.Sprintf("%.2f s", (time.Duration(ms) * time.Millisecond).Seconds())
-}
+func seconds(ms int64) string { return fmt.Sprintf("%.2f s", float64(ms)/1000) }
 
 // Markdown returns the table in Markdown.
 func (t *Table) Markdown() string {
