@@ -21,7 +21,7 @@ const (
 	prefix = "vkchaos-"
 	// unlimited is the value that removes a limit on CPU time or memory.
 	unlimited = "-1"
-	period    = 100_000 // interval to which a CPU quota applies, in microseconds
+	period    = 100_000 // the kernel's default interval for a CPU quota, in microseconds
 )
 
 // controllers returns the controllers that a Group needs.

@@ -10,9 +10,6 @@ func (g *Group) LimitCPU(share float64) error {
 	quota := unlimited
 	if share > 0 {
 		quota = strconv.Itoa(int(share * period))
-		if err := g.write("cpu", "cpu.cfs_period_us", strconv.Itoa(period)); err != nil {
-			return err
-		}
 	}
 	return g.write("cpu", "cpu.cfs_quota_us", quota)
 }
