@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -84,14 +85,14 @@ func (d *apiDriver) split(a Aim) (Injection, error) {
 
 // disconnect closes the connections of all clients of the run, which then make new ones.
 func (d *apiDriver) disconnect() Injection {
-	n := atomic.Int32{}
+	closed := 0
 	return Injection{
 		Text:   "close the connections of the run's clients",
 		Target: "clients",
 		Undo:   Undo{Text: "nothing: the clients connect again"},
-		Inject: func(context.Context) error { n.Store(d.conns.close()); return nil },
+		Inject: func(context.Context) error { closed = d.conns.close(); return nil },
 		Effective: func(context.Context) (bool, string) {
-			return n.Load() > 0, fmt.Sprintf("%d connections were closed", n.Load())
+			return closed > 0, fmt.Sprintf("%d connections were closed", closed)
 		},
 	}
 }
@@ -132,7 +133,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 // hammer reads and writes a key once.
 func hammer(ctx context.Context, s workload.Store, key []byte) error {
 	if _, err := s.Get(ctx, key); err != nil && !errors.Is(err, client.ErrNotFound) {
-		_ = pause(ctx, 10*time.Millisecond) // then the caller tries again
+		_ = observe.Sleep(ctx, 10*time.Millisecond) // then the caller tries again
 		return err
 	}
 	_, err := s.Put(ctx, key, []byte("hot"), client.PutOptions{})

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/kv/client"
@@ -64,7 +65,7 @@ func startDemo(t *testing.T) *demo {
 				return d
 			}
 		}
-		if !p.Running() || pause(ctx, 100*time.Millisecond) != nil {
+		if !p.Running() || observe.Sleep(ctx, 100*time.Millisecond) != nil {
 			t.Fatalf("the demo is not ready: %s", b)
 		}
 	}

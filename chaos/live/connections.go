@@ -25,7 +25,7 @@ func (c *connections) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // close closes all connections and returns how many of them were open.
-func (c *connections) close() (n int32) {
+func (c *connections) close() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, conn := range c.open {

@@ -41,10 +41,8 @@ type Injection struct {
 // BuiltinDriver returns the name of the driver that injects a fault without user-written commands: "processes" or
 // "api". "" means that there is none.
 func BuiltinDriver(fault string) string {
-	for _, d := range []Driver{&Processes{}, &apiDriver{}} {
-		if d.Can(fault) {
-			return d.Name()
-		}
+	if d := driverFor(fault, []Driver{&Processes{}, &apiDriver{}}); d != nil {
+		return d.Name()
 	}
 	return ""
 }

@@ -112,13 +112,10 @@ func (d *Exec) validate(vars map[string]string) error {
 	return nil
 }
 
-// safeWord matches addresses that are safe in a shell command: they contain no special characters.
-func safeWord() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9\[][A-Za-z0-9_.:\[\]%-]*$`) }
-
 // render fills in a template. It refuses node addresses and localities with special characters, because the result goes
 // to a shell.
 func render(name, text string, a Aim) (string, error) {
-	safe := safeWord()
+	safe := regexp.MustCompile(`^[A-Za-z0-9\[][A-Za-z0-9_.:\[\]%-]*$`)
 	for _, n := range append([]Node{a.Node}, a.Peers...) {
 		names := []string{n.Host, n.ClientAddress, n.PeerAddress, n.HTTPAddress}
 		for _, s := range append(names, slices.Collect(maps.Values(n.Locality))...) {

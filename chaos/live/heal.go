@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 const (
@@ -78,7 +81,7 @@ func healRemaining(ctx context.Context, path string, log io.Writer) error {
 		if err := Heal(ctx, path, log); !errors.Is(err, ErrInUse) {
 			return err
 		}
-		if err := pause(ctx, guardPollInterval); err != nil {
+		if err := observe.Sleep(ctx, guardPollInterval); err != nil {
 			return err
 		}
 	}
@@ -104,15 +107,29 @@ func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.W
 	return errors.Join(errs...)
 }
 
-// startGuarding starts the guard, if the run has one. release closes the run's journal and then waits for the guard.
-// The order matters: if an undo has failed, the guard waits for the journal's lock to try it again.
-func (r *run) startGuarding() (release func() error, err error) {
+// startGuard starts the guard process, if the run has one. The guard finishes when its standard input is closed, by
+// release or because this process dies. release closes the run's journal and then waits for the guard. The order
+// matters: if an undo has failed, the guard waits for the journal's lock to try it again.
+func (r *run) startGuard() (release func() error, err error) {
 	if len(r.o.Guard) == 0 {
 		return r.journal.Close, nil
 	}
-	releaseGuard, err := startGuard(r.o.Guard)
+	cmd := inOwnSession(r.o.Guard)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	stdin, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start the guard: %w", err), r.journal.Close())
 	}
-	return func() error { return errors.Join(r.journal.Close(), releaseGuard()) }, nil
+	return func() error {
+		closeErr := r.journal.Close()
+		err := errors.Join(stdin.Close(), cmd.Wait())
+		if err != nil {
+			err = fmt.Errorf("the guard process failed: %w: %s", err, strings.TrimSpace(stderr.String()))
+		}
+		return errors.Join(closeErr, err)
+	}, nil
 }

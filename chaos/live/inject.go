@@ -39,6 +39,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		f.Nodes = append(f.Nodes, n.ID)
 	}
 	var active []*activeFault
+	var hit, evidence []string
 	hold := time.Duration(0) // stays 0 if every injection fails, so that the undo follows at once
 	f.Effective = true
 	targets := nodes
@@ -51,18 +52,19 @@ func (r *run) inject(ctx context.Context, s *planned) {
 			hold = s.Hold
 		} else {
 			f.Effective = false
-			f.Evidence = join(f.Evidence, err.Error())
+			evidence = append(evidence, err.Error())
 			r.logf("%s on %v FAILED: %v", s.fault.Name, n, err)
 		}
 		if i != nil {
 			active = append(active, i)
-			f.Target = join(f.Target, i.Target)
+			hit = append(hit, i.Target)
 		}
 	}
 	if len(active) == 0 {
-		r.skip(s, f.Evidence)
+		r.skip(s, strings.Join(evidence, ", "))
 		return
 	}
+	f.Target = strings.Join(hit, ", ")
 	r.logf("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
 	until := time.Now().Add(hold)
 	for _, i := range active {
@@ -71,28 +73,20 @@ func (r *run) inject(ctx context.Context, s *planned) {
 			return i.effective
 		})
 	}
-	_ = pause(ctx, time.Until(until)) // if ctx ends, undo early
+	_ = observe.Sleep(ctx, time.Until(until)) // if ctx ends, undo early
 	for _, i := range active {
 		if effective, why := i.Effective(context.WithoutCancel(ctx)); effective || !i.effective {
 			i.effective, i.evidence = effective, why // newer evidence wins, but a seen effect stays
 		}
 		f.Effective = f.Effective && i.effective
-		f.Evidence = join(f.Evidence, i.evidence)
+		evidence = append(evidence, i.evidence)
 		r.end(ctx, s, i)
 	}
-	f.End = r.work.Now()
+	f.End, f.Evidence = r.work.Now(), strings.Join(evidence, ", ")
 	r.logf("%s on %s is over: %s", s.fault.Name, f.Target, f.Evidence)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.work.Report.Faults = append(r.work.Report.Faults, f)
-}
-
-// join joins two texts with a comma, unless one of them is empty.
-func join(a, b string) string {
-	if a == "" || b == "" {
-		return a + b
-	}
-	return a + ", " + b
 }
 
 // aim returns the Aim for injecting fault s into node n.
@@ -116,7 +110,7 @@ func (r *run) reserve(ctx context.Context, s *planned, rnd *rand.Rand) (
 		}
 		// Waiting cannot help if the fault takes all nodes out of service.
 		neverSafe := s.target.Kind == nemesis.All && s.fault.RisksQuorum && !r.p.AllowQuorumLoss
-		if neverSafe || time.Now().After(until) || pause(ctx, pollInterval) != nil {
+		if neverSafe || time.Now().After(until) || observe.Sleep(ctx, pollInterval) != nil {
 			return nil, nil, reason
 		}
 	}
@@ -187,7 +181,7 @@ func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool)
 		} else if time.Since(begin) >= settleTime {
 			return took, true
 		}
-		if pause(ctx, pollInterval) != nil {
+		if observe.Sleep(ctx, pollInterval) != nil {
 			return took, false
 		}
 	}
@@ -256,7 +250,7 @@ func (r *run) end(ctx context.Context, s *planned, i *activeFault) {
 			return
 		}
 		errs = append(errs, err)
-		_ = pause(ctx, time.Second) // cannot fail, because ctx cannot be cancelled
+		_ = observe.Sleep(ctx, time.Second) // cannot fail, because ctx cannot be cancelled
 	}
 	r.logf("%s on %s is NOT undone: %v", s.fault.Name, i.Target, errors.Join(errs...))
 	r.mu.Lock()
@@ -265,11 +259,11 @@ func (r *run) end(ctx context.Context, s *planned, i *activeFault) {
 }
 
 func (r *run) skip(s *planned, reason string) {
-	r.logf("%s at %s is skipped: %s", s.fault.Name, s.target, reason)
+	r.logf("%s at %s is skipped: %s", s.fault.Name, s.Target, reason)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.work.Report.Skipped = append(r.work.Report.Skipped,
-		report.Skipped{Fault: s.fault.Name, Target: s.target.String(), Reason: reason})
+		report.Skipped{Fault: s.fault.Name, Target: s.Target, Reason: reason})
 }
 
 // watchStopIf ends the run when too many of the probes' writes are not acknowledged.
@@ -279,7 +273,7 @@ func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
 		return
 	}
 	began := time.Now()
-	for pause(ctx, stopIfInterval) == nil {
+	for observe.Sleep(ctx, stopIfInterval) == nil {
 		if time.Since(began) < r.p.StopIf.For {
 			continue
 		}
@@ -291,25 +285,4 @@ func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
 			return
 		}
 	}
-}
-
-// startGuard starts the guard process. The guard finishes when its standard input is closed. That happens when release
-// is called, or when this process dies.
-func startGuard(argv []string) (release func() error, err error) {
-	cmd := inOwnSession(argv)
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	return func() error {
-		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
-			return fmt.Errorf("the guard process failed: %w: %s", err, strings.TrimSpace(stderr.String()))
-		}
-		return nil
-	}, nil
 }

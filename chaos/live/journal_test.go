@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 // touch returns an undo that creates a file, as proof that it ran.
@@ -215,7 +217,7 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	for !ok() {
-		if pause(ctx, 20*time.Millisecond) != nil {
+		if observe.Sleep(ctx, 20*time.Millisecond) != nil {
 			t.Fatal(what + ": not after 30 s")
 		}
 	}
@@ -229,7 +231,7 @@ func TestRunUnlocksItsJournalBeforeItWaitsForTheGuard(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "journal")
 	r := &run{journal: openJournal(t, path)}
 	r.o.Guard = []string{"sh", "-c", `cat; flock -n "$0" true`, path}
-	release, err := r.startGuarding()
+	release, err := r.startGuard()
 	if err != nil {
 		t.Fatal(err)
 	}

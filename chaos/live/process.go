@@ -52,14 +52,6 @@ func (p *ProcessID) signal(s syscall.Signal) error {
 	return nil
 }
 
-// resume continues a stopped process. If the process has ended, there is nothing to do.
-func (p *ProcessID) resume() error {
-	if err := p.signal(syscall.SIGCONT); !errors.Is(err, errGone) {
-		return err
-	}
-	return nil
-}
-
 // findListener returns the process on this host that listens at an address.
 func findListener(addr string) (ProcessID, error) {
 	if runtime.GOOS != "linux" {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
@@ -46,8 +47,6 @@ type Options struct {
 	// Guard is the command line of the guard, a process that undoes the faults if the run dies or hangs. That process
 	// must call the function Guard with the journal's path and its own standard input. Empty: no guard.
 	Guard []string
-	// Drivers are additional drivers. They take precedence over those of the plan.
-	Drivers []Driver
 	// Progress receives human-readable messages. Nil: they are discarded.
 	Progress io.Writer
 }
@@ -113,7 +112,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 	}
 	r := &run{c: c, p: p, o: o, clients: map[string]*client.Client{}}
 	r.mu.busy = map[uint64]bool{}
-	drivers := slices.Concat(o.Drivers, p.drivers(), []Driver{&apiDriver{r}})
+	drivers := append(p.drivers(), &apiDriver{r})
 	if r.steps, err = r.p.schedule(drivers); err != nil {
 		return nil, &PlanError{err}
 	}
@@ -202,7 +201,7 @@ func (r *run) runWithGuard(ctx context.Context, v *view) (rep *report.Run, err e
 	if r.journal, err = OpenJournal(r.o.Journal); err != nil {
 		return nil, err
 	}
-	release, err := r.startGuarding()
+	release, err := r.startGuard()
 	if err != nil {
 		return nil, err
 	}
@@ -252,17 +251,17 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 // injectAll injects each fault at its time, until the plan is over or ctx ends. When it returns, all faults are
 // undone or listed as problems in the report.
 func (r *run) injectAll(ctx context.Context) {
-	if pause(ctx, r.p.WarmUp) != nil {
+	if observe.Sleep(ctx, r.p.WarmUp) != nil {
 		return
 	}
 	began := time.Now()
 	injections := sync.WaitGroup{}
 	defer injections.Wait()
 	for i := range r.steps {
-		if pause(ctx, time.Until(began.Add(r.steps[i].At))) != nil {
+		if observe.Sleep(ctx, time.Until(began.Add(r.steps[i].At))) != nil {
 			return
 		}
 		injections.Go(func() { r.inject(ctx, &r.steps[i]) })
 	}
-	_ = pause(ctx, time.Until(began.Add(r.p.Duration))) // if ctx ends, the run ends early
+	_ = observe.Sleep(ctx, time.Until(began.Add(r.p.Duration))) // if ctx ends, the run ends early
 }

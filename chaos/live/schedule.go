@@ -21,7 +21,7 @@ type planned struct {
 
 func (s *planned) String() string {
 	return fmt.Sprintf("%7s  %-15s at %-12s for %-6v by %s",
-		s.At.Round(100*time.Millisecond), s.fault.Name, s.target, s.Hold.Round(100*time.Millisecond),
+		s.At.Round(100*time.Millisecond), s.fault.Name, s.Target, s.Hold.Round(100*time.Millisecond),
 		s.driver.Name())
 }
 
@@ -146,12 +146,10 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 // drawTarget returns a random target that is in allowed and that the fault supports. If there is none, it returns the
 // fault's default target.
 func drawTarget(f nemesis.Fault, allowed []string, r *rand.Rand) string {
-	var both []string
-	for _, t := range allowed {
-		if _, err := (Step{Fault: f.Name, Target: t}).parse(); err == nil {
-			both = append(both, t)
-		}
-	}
+	both := slices.DeleteFunc(slices.Clone(allowed), func(t string) bool {
+		_, err := Step{Fault: f.Name, Target: t}.parse()
+		return err != nil
+	})
 	if len(both) == 0 {
 		return string(f.Targets[0])
 	}

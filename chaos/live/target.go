@@ -2,7 +2,6 @@ package live
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 
@@ -44,15 +43,13 @@ func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]
 	if nodes := v.find(match); len(nodes) > 0 {
 		return nodes, nil
 	}
-	return nil, fmt.Errorf("no node matches the target %s", t)
+	return nil, errors.New("no node matches the target")
 }
 
 // rangesOf returns the ranges that hold keys of a tenant.
-func (v *view) rangesOf(tenant proto.TenantID) (out observe.Ranges) {
-	for _, r := range v.ranges {
-		if _, _, ok := keys.Clip(tenant, r.Start, r.End); ok {
-			out = append(out, r)
-		}
-	}
-	return out
+func (v *view) rangesOf(tenant proto.TenantID) observe.Ranges {
+	return slices.DeleteFunc(slices.Clone(v.ranges), func(r *vipkvpb.RangeInfo) bool {
+		_, _, ok := keys.Clip(tenant, r.Start, r.End)
+		return !ok
+	})
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/observe"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -24,7 +23,7 @@ const (
 type Undo struct {
 	// Text is a human-readable description.
 	Text string `json:"text"`
-	// Continue is a stopped process to resume.
+	// Continue is a stopped process to resume, unless it has ended.
 	Continue *ProcessID `json:"continue,omitempty"`
 	// Run is a command to run, with its arguments.
 	Run []string `json:"run,omitempty"`
@@ -39,7 +38,7 @@ type Undo struct {
 // Do carries out the undo.
 func (u *Undo) Do(ctx context.Context) error {
 	if u.Continue != nil {
-		if err := u.Continue.resume(); err != nil {
+		if err := u.Continue.signal(syscall.SIGCONT); err != nil && !errors.Is(err, errGone) {
 			return fmt.Errorf("%s: %w", u.Text, err)
 		}
 	}
@@ -98,6 +97,3 @@ func inOwnSession(argv []string) *exec.Cmd {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return cmd
 }
-
-// pause waits for d. It returns early with an error if ctx ends.
-func pause(ctx context.Context, d time.Duration) error { return wait.Real{}.Sleep(ctx, d) }
