@@ -194,14 +194,3 @@ func ParseTarget(s string) (Target, error) {
 	return t, fmt.Errorf("unknown target %q: want one, minority, leader, leader:KEY, placement, "+
 		"all, node:ID, range or clients", s)
 }
-
-// String returns the form that ParseTarget reads.
-func (t Target) String() string {
-	switch {
-	case t.Kind == Leader && t.Key != "":
-		return string(t.Kind) + ":" + t.Key
-	case t.Kind == Numbered:
-		return string(t.Kind) + ":" + strconv.FormatUint(t.Node, 10)
-	}
-	return string(t.Kind)
-}

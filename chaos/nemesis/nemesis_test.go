@@ -35,9 +35,13 @@ func TestVocabulary(t *testing.T) {
 }
 
 func TestParseTarget(t *testing.T) {
-	for _, good := range []string{"one", "minority", "leader", "leader:a:b", "placement", "all", "node:12", "range",
-		"clients"} {
-		if got, err := nemesis.ParseTarget(good); err != nil || got.String() != good {
+	for good, want := range map[string]nemesis.Target{
+		"one": {Kind: nemesis.One}, "minority": {Kind: nemesis.Minority}, "leader": {Kind: nemesis.Leader},
+		"leader:a:b": {Kind: nemesis.Leader, Key: "a:b"}, "placement": {Kind: nemesis.Placement},
+		"all": {Kind: nemesis.All}, "node:12": {Kind: nemesis.Numbered, Node: 12},
+		"range": {Kind: nemesis.Range}, "clients": {Kind: nemesis.Harness},
+	} {
+		if got, err := nemesis.ParseTarget(good); err != nil || got != want {
 			t.Errorf("%q: %v %v", good, got, err)
 		}
 	}
