@@ -59,14 +59,14 @@ func (c *Cluster) site(n int) (s proc.Site, err error) {
 		return s, err
 	}
 	m := &machine{}
-	c.machines[n] = m
 	m.disk, err = disk.New(filepath.Join(c.dir, "disk"+strconv.Itoa(n)), diskBytes)
 	if err != nil {
 		return s, err
 	}
 	if m.group, err = limits.New("node" + strconv.Itoa(n)); err != nil {
-		return s, err
+		return s, errors.Join(err, m.disk.Close())
 	}
+	c.machines[n] = m
 	return proc.Site{
 		IP: c.Net.Addr(host).String(), Data: filepath.Join(m.disk.Path(), "data"),
 		Enter: func() error { return errors.Join(m.group.Enter(), c.Net.Enter(host)) },
@@ -77,20 +77,13 @@ func (c *Cluster) site(n int) (s proc.Site, err error) {
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, m := range c.machines {
-		if m.disk != nil {
-			errs = append(errs, m.disk.Thaw())
-		}
+		errs = append(errs, m.disk.Thaw())
 	}
 	if c.Cluster != nil {
 		errs = append(errs, c.Cluster.Close())
 	}
 	for _, m := range c.machines {
-		if m.disk != nil {
-			errs = append(errs, m.disk.Close())
-		}
-		if m.group != nil {
-			errs = append(errs, m.group.Close())
-		}
+		errs = append(errs, m.disk.Close(), m.group.Close())
 	}
 	if c.Net != nil {
 		errs = append(errs, c.Net.Close())

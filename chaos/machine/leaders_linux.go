@@ -7,7 +7,6 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -28,7 +27,7 @@ func moveLeaders(ctx context.Context, in *injection) error {
 	var mover sync.WaitGroup
 	var moved int
 	mover.Go(func() {
-		for (wait.Real{}).Sleep(ctx, movePause) == nil {
+		for observe.Sleep(ctx, movePause) == nil {
 			if in.moveLeader(ctx, admin) {
 				moved++
 			}

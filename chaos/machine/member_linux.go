@@ -19,7 +19,7 @@ func wipe(ctx context.Context, in *injection) error {
 		return err
 	}
 	in.c.gone[lost] = true
-	if err := in.c.machines[lost].disk.Reformat(); err != nil {
+	if err := in.disk.Reformat(); err != nil {
 		return err
 	}
 	fresh, err := in.c.AddNode(ctx)

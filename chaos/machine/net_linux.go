@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/netns"
-	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/chaos/observe"
 )
 
 // The worst properties of a link in a bad network (see badLink), and the parameters of swizzle.
@@ -107,7 +107,7 @@ func swizzle(ctx context.Context, in *injection) error {
 	cutting.Go(func() {
 		for _, link := range all {
 			in.c.Net.Cut(link.from, link.to)
-			if (wait.Real{}).Sleep(held, swizzleStep) != nil {
+			if observe.Sleep(held, swizzleStep) != nil {
 				return
 			}
 		}

@@ -136,10 +136,9 @@ func fillDisk(ctx context.Context, in *injection) error {
 			for writing.Err() == nil && p.Running() {
 				_, _ = source.Read(value) // never fails
 				_, err := cl.Put(writing, fillKey(i), value, client.PutOptions{})
-				var noSpace *rpcerr.DiskFullError
 				if err == nil {
 					written.Add(1)
-				} else if errors.As(err, &noSpace) {
+				} else if _, full := errors.AsType[*rpcerr.DiskFullError](err); full {
 					refused.Add(1)
 				}
 			}
