@@ -72,7 +72,10 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 	if !ok {
 		return nil, 0
 	}
-	link, c := r.mu.links[p], r.countersLocked(p)
+	if r.mu.counters[p] == nil {
+		r.mu.counters[p] = &Counters{}
+	}
+	link, c := r.mu.links[p], r.mu.counters[p]
 	if len(r.mu.pattern) > 0 && bytes.Contains(packet, r.mu.pattern) {
 		c.Matched++
 	}
@@ -106,15 +109,6 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 		c.Passed++
 	}
 	return to, now
-}
-
-func (r *router) countersLocked(p pair) *Counters {
-	c := r.mu.counters[p]
-	if c == nil {
-		c = &Counters{}
-		r.mu.counters[p] = c
-	}
-	return c
 }
 
 func (r *router) delayLocked(to io.Writer, packet []byte, delay time.Duration) {

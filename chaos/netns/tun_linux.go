@@ -20,7 +20,7 @@ const (
 // openTun creates a TUN device in the calling thread's namespace, with this address in a /24 network, and returns the
 // file through which the router reads and writes the device's packets.
 func openTun(addr netip.Addr) (*os.File, error) {
-	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open /dev/net/tun: %w", err)
 	}
@@ -39,9 +39,6 @@ func setUpTun(fd int, addr netip.Addr) error {
 	req.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, req); err != nil {
 		return fmt.Errorf("make a tun device: %w", err)
-	}
-	if err := unix.SetNonblock(fd, true); err != nil {
-		return err
 	}
 	address := func(ip ...byte) func(*unix.Ifreq) error {
 		return func(r *unix.Ifreq) error { return r.SetInet4Addr(ip) }
