@@ -169,20 +169,6 @@ func (c *Cluster) Running(n int) bool {
 // Retune replaces Options.Set. A node gets the new tunables at its next start.
 func (c *Cluster) Retune(set ...string) { c.opts.Set = set }
 
-// Args returns the command line of a node.
-func (c *Cluster) Args(n int) []string {
-	at := c.nodes[n-1]
-	args := []string{"start", "--data", c.DataDir(n), "--keyfile", c.Keyfile(),
-		"--listen", at.client, "--listen-peer", at.peer, "--listen-http", at.http}
-	if n == 1 {
-		args = append(args, "--init", "--admin-credential-out", c.AdminFile)
-	}
-	for _, s := range c.opts.Set {
-		args = append(args, "--set", s)
-	}
-	return args
-}
-
 // Identity returns a node's identity directory.
 func (c *Cluster) Identity(n int) identity.Dir { return identity.DirFor(c.DataDir(n)) }
 
@@ -248,6 +234,15 @@ func (c *Cluster) Launch(n int, extraArgs ...string) error {
 
 // launch starts a process as node n. If an argument occurs twice, the later one wins.
 func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
+	at := c.nodes[n-1]
+	args := []string{"start", "--data", c.DataDir(n), "--keyfile", c.Keyfile(),
+		"--listen", at.client, "--listen-peer", at.peer, "--listen-http", at.http}
+	if n == 1 {
+		args = append(args, "--init", "--admin-credential-out", c.AdminFile)
+	}
+	for _, s := range c.opts.Set {
+		args = append(args, "--set", s)
+	}
 	var env []string
 	if c.opts.Env != nil {
 		env = c.opts.Env(n)
@@ -255,8 +250,8 @@ func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	if c.opts.Clocks {
 		env = append(env, "VIPKV_FAULT_CLOCK="+c.clockFile(n))
 	}
-	return Spec{Binary: c.opts.Binary, Args: append(c.Args(n), extraArgs...), Env: env, Log: c.Log(n),
-		Enter: c.nodes[n-1].site.Enter}.Start()
+	return Spec{Binary: c.opts.Binary, Args: append(args, extraArgs...), Env: env, Log: c.Log(n),
+		Enter: at.site.Enter}.Start()
 }
 
 // AddNode starts one more node, waits until the cluster reports it as live, and returns its number, which is also its
@@ -420,19 +415,14 @@ func Tail(file string, size int) (string, error) {
 
 // FreeAddresses returns n loopback addresses that are not in use now.
 func FreeAddresses(n int) (addrs []string, err error) {
-	var open []net.Listener
-	defer func() {
-		for _, l := range open {
-			err = errors.Join(err, l.Close())
-		}
-	}()
 	for draws := 0; len(addrs) < n; draws++ {
 		if draws == portDraws {
 			return nil, errors.New("no free ports")
 		}
 		a := fmt.Sprintf("127.0.0.1:%d", portsFrom+rand.IntN(portsTo-portsFrom))
 		if l, err := net.Listen("tcp", a); err == nil {
-			open, addrs = append(open, l), append(addrs, a)
+			defer l.Close() // stays open until the end, so that the port is not drawn twice
+			addrs = append(addrs, a)
 		}
 	}
 	return addrs, nil

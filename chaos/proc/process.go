@@ -44,7 +44,13 @@ func (s Spec) Start() (*Process, error) {
 	started := make(chan error, 1)
 	run := func() error {
 		defer out.Close()
-		err := p.start(s.Enter)
+		var err error
+		if s.Enter != nil {
+			err = s.Enter()
+		}
+		if err == nil {
+			err = p.cmd.Start()
+		}
 		started <- err
 		if err == nil {
 			_ = p.cmd.Wait() // the result is in ProcessState
@@ -58,15 +64,6 @@ func (s Spec) Start() (*Process, error) {
 		return nil, fmt.Errorf("start %s: %w", s.Binary, err)
 	}
 	return p, nil
-}
-
-func (p *Process) start(enter func() error) error {
-	if enter != nil {
-		if err := enter(); err != nil {
-			return err
-		}
-	}
-	return p.cmd.Start()
 }
 
 // PID returns the process id.
