@@ -42,14 +42,6 @@ func Main(run func() int) int {
 	return code
 }
 
-// runOutside calls run without a sandbox, and records the reason for Missing.
-func runOutside(run func() int, why string) int {
-	if err := os.Setenv(insideEnv, "no namespaces: "+why); err != nil {
-		panic(err)
-	}
-	return run()
-}
-
 // runInside starts this program in new namespaces and waits for its end. The new process keeps its temporary files in
 // dir.
 func runInside(dir string) (code int, err error) {
@@ -75,9 +67,7 @@ func runInside(dir string) (code int, err error) {
 			_ = cmd.Process.Signal(s) // fails if the child has ended
 		}
 	}()
-	err = cmd.Wait()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
+	if err := cmd.Wait(); cmd.ProcessState == nil {
 		return 0, err
 	}
 	if code = cmd.ProcessState.ExitCode(); code < 0 {

@@ -35,3 +35,11 @@ func Required() bool {
 	v := os.Getenv(requireEnv)
 	return v != "" && v != "0"
 }
+
+// runOutside calls run without a sandbox, and records why there is none. Missing returns that reason.
+func runOutside(run func() int, why string) int {
+	if err := os.Setenv(insideEnv, "no namespaces: "+why); err != nil {
+		panic(err)
+	}
+	return run()
+}
