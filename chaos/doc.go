@@ -1,14 +1,14 @@
 // Package chaos is the test harness that injects faults into a cluster and checks the results that its clients
 // observed. All code is in its subpackages. ADR 0010 explains why there are several runners.
 //
-// A runner provides a cluster and injects faults into it. All runners share:
+// A runner provides a cluster and injects faults into it. The runners share these packages:
 //
 //	history   the file format for the clients' operations, their results, and the injected faults
 //	workload  generates the clients' operations; workload/load runs them in real time
-//	nemesis   the names of all faults
+//	nemesis   the catalogue of faults that vipkv chaos run knows by name
 //	observe   connects to real nodes, reads their health, ranges and leaders, and waits for conditions on them
-//	check     checks a history; check/cycle finds cycles of transactions; judge selects the checkers for a file
-//	mutants   the seeded bugs that the checkers must find
+//	check     checks a history; check/cycle finds cycles of transactions; judge selects a history's checkers
+//	mutants   the seeded bugs: bugs that are put into the product on purpose, and that the checkers must find
 //	report    writes an HTML page for people, and JSON and JUnit files for programs
 //
 // The runners, from the cheapest to the most realistic:
@@ -20,18 +20,22 @@
 //	machine   real processes on machines made of namespaces, loop devices and control groups (netns, disk, limits,
 //	          sandbox): power losses, one-way cuts, stalls; package failover measures write outages on them
 //	soak      real processes for hours, to find leaks of memory and other resources
-//	live      an existing cluster, with drivers that inject the faults: vipkv chaos run. live.Session also runs
-//	          and judges the workloads of bubble, proc, machine and soak
+//	live      an existing cluster, with drivers that inject the faults: vipkv chaos run
+//
+// The runners bubble, proc, machine and soak also use live.Session, to run their workloads and check the history.
 //
 // The code of a node never imports the harness. The harness uses hooks in the node (package proto/fault, and the
 // environment variables of a build with the tag chaos), and a test checks that the release binary does not contain
 // these hooks.
 //
-// The life of one run. (1) A cluster starts, or exists already. (2) The operations of each Workload.Setup are carried
-// out, then the clients start, and each operation is recorded. (3) Faults are injected, and each ends after a time. (4)
-// All faults are over, and the cluster must become healthy by itself. (5) The reads of each Workload.Final check the
-// final state. (6) The checkers judge the history; the simulator also checks the internal state of the nodes. (7) If
-// too few operations succeeded, or a fault had no visible effect, the run proves nothing and is called void.
+// The life of one run:
+//  1. A cluster starts, or exists already.
+//  2. The operations of each Workload.Setup are carried out. Then the clients start, and each operation is recorded.
+//  3. Faults are injected, and each ends after a time.
+//  4. When all faults are over, the cluster must become healthy by itself.
+//  5. The reads of each Workload.Final fetch the final state.
+//  6. The checkers judge the history. The simulator also checks the internal state of the nodes.
+//  7. If too few operations succeeded, or a fault had no visible effect, the run proves nothing and is called void.
 //
 // Invariants.
 //   - I1. An operation that ends with an ambiguous error is recorded with an unknown outcome. Any other error is
