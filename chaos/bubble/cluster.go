@@ -23,14 +23,14 @@ const (
 	clientPort, peerPort, httpPort = 1, 2, 3
 
 	dataDir     = "/data"
-	waitTimeout = 10 * time.Minute // limit for a node's start and other waits, in virtual time
+	waitTimeout = 10 * time.Minute // timeout of a node's start and of all waits, in virtual time
 )
 
 // Options of a Cluster.
 type Options struct {
 	// Dir is a real directory for the keyfile, the admin credential and the nodes' identities. Required.
 	Dir string
-	// Neighbor, when set, is a running cluster. The new one shares its network and keyfile, in another subnet.
+	// Neighbor, when set, is a running cluster. The new cluster shares its network and keyfile, but has another subnet.
 	Neighbor *Cluster
 	// Seed determines the network's delays. Nothing else is reproducible.
 	Seed uint64
@@ -39,7 +39,7 @@ type Options struct {
 	// EndpointCount is the minimum number of node addresses that a client gets. By default, a client
 	// knows only the nodes that exist when it is opened. Set it if nodes will be added later.
 	EndpointCount int
-	// UntrackedDisks selects faster disks that do not track synced data, and so do not support PowerLoss or Copy.
+	// UntrackedDisks selects faster disks that do not track which data is synced. They do not support PowerLoss or Copy.
 	UntrackedDisks bool
 	// WrapFS, when set, wraps a node's file system at each start of the node.
 	WrapFS func(n int, fs engine.FS) engine.FS
@@ -56,7 +56,7 @@ type Cluster struct {
 	subnet     int // third byte of the nodes' addresses; the clients' host has subnet+1
 	clientHost *Host
 	members    []*member
-	unpowered  []*process // runs that a power loss has ended; Close waits for their goroutines
+	unpowered  []*process // cancelled by PowerLoss; Close waits for their goroutines
 }
 
 // member is one node. Nodes count from 1, so node n is members[n-1].
@@ -64,14 +64,14 @@ type member struct {
 	host    *Host // nil after a loss of power
 	dirs    Dirs
 	running *process     // nil while the node does not run
-	skewMs  atomic.Int64 // how many milliseconds the node's wall clock is fast; negative: slow
+	skewMs  atomic.Int64 // offset of the node's wall clock; positive: it is ahead
 }
 
-// process is one run of a node, from its start to its end.
+// process is one call of node.Run, the equivalent of an operating system process.
 type process struct {
 	cancel context.CancelFunc
 	done   chan error          // result of node.Run, capacity 1
-	ready  chan node.Addresses // capacity 1
+	ready  chan node.Addresses // receives a value when the node serves, capacity 1
 }
 
 // New starts a cluster with the given number of nodes, and waits until it is healthy. Node 1
@@ -121,8 +121,8 @@ func (c *Cluster) keyfile() string {
 // Addr returns the address of node n's host.
 func (c *Cluster) Addr(n int) string { return fmt.Sprintf("127.0.%d.%d", c.subnet, n) }
 
-// at returns the address of a port of node n.
-func (c *Cluster) at(n, port int) string { return fmt.Sprintf("%s:%d", c.Addr(n), port) }
+// hostPort returns the address of a port of node n.
+func (c *Cluster) hostPort(n, port int) string { return fmt.Sprintf("%s:%d", c.Addr(n), port) }
 
 // ClientAddr returns the address of the host that all clients share.
 func (c *Cluster) ClientAddr() string { return fmt.Sprintf("127.0.%d.1", c.subnet+1) }
@@ -158,7 +158,7 @@ func (c *Cluster) Start(n int) error {
 	}
 }
 
-// launch starts node n. With bootstrap, a node with empty directories creates a new cluster.
+// launch starts node n. If bootstrap is true, a node with empty directories creates a new cluster.
 func (c *Cluster) launch(n int, bootstrap bool) *process {
 	m := c.members[n-1]
 	if m.host == nil {
@@ -181,9 +181,10 @@ func (c *Cluster) config(n int) node.Config {
 	m := c.members[n-1]
 	cfg := node.Config{
 		DataDir: dataDir, Keyfile: c.keyfile(), Version: "bubble", Net: m.host, FS: m.dirs.Disk,
-		Listen: c.at(n, clientPort), ListenPeer: c.at(n, peerPort), ListenHTTP: c.at(n, httpPort),
-		Logger:   slog.New(slog.NewTextHandler(c.opts.Log, nil)).With("node", n),
-		Tunables: node.DefaultTunables(), Identity: string(m.dirs.Identity),
+		Listen: c.hostPort(n, clientPort), ListenPeer: c.hostPort(n, peerPort),
+		ListenHTTP: c.hostPort(n, httpPort),
+		Logger:     slog.New(slog.NewTextHandler(c.opts.Log, nil)).With("node", n),
+		Tunables:   node.DefaultTunables(), Identity: string(m.dirs.Identity),
 		WallMs: func() int64 { return time.Now().UnixMilli() + m.skewMs.Load() },
 	}
 	cfg.CacheBytes = 8 << 20
@@ -196,7 +197,7 @@ func (c *Cluster) config(n int) node.Config {
 	return cfg
 }
 
-// SetClock makes the wall clock of node n wrong by d: fast if d is positive, slow if negative.
+// SetClock offsets the wall clock of node n by d. If d is positive, the clock is ahead. 0 removes the offset.
 func (c *Cluster) SetClock(n int, d time.Duration) { c.members[n-1].skewMs.Store(d.Milliseconds()) }
 
 // invite prepares node n's identity directory, so that the node joins the cluster when it starts. It does nothing if
@@ -208,7 +209,7 @@ func (c *Cluster) invite(n int) error {
 	var join []string
 	for other := 1; other <= c.Len(); other++ {
 		if other != n {
-			join = append(join, c.at(other, peerPort))
+			join = append(join, c.hostPort(other, peerPort))
 		}
 	}
 	return node.Invite(c.keyfile(), c.Dirs(1).Identity, c.Dirs(n).Identity, join)
@@ -221,13 +222,13 @@ func (c *Cluster) Stop(n int) error {
 	m.running = nil
 	p.cancel()
 	if err := <-p.done; err != nil {
-		return fmt.Errorf("node %d ended with: %w", n, err)
+		return fmt.Errorf("stop node %d: %w", n, err)
 	}
 	return nil
 }
 
-// PowerLoss cuts the power of nodes at one moment: they leave the network at once, and their disks keep only synced
-// data (I1). The goroutines of the nodes end later, without reaching any other host.
+// PowerLoss cuts the power of the given nodes simultaneously. They leave the network at once, and their disks keep only
+// synced data (I1). Their goroutines end later, but can no longer reach any other host.
 func (c *Cluster) PowerLoss(nodes ...int) {
 	for _, n := range nodes {
 		m := c.members[n-1]
@@ -281,14 +282,15 @@ func (c *Cluster) Close() error {
 func (c *Cluster) ClientOptions() client.Options {
 	o := client.Options{Dial: c.clientHost.Dial}
 	for n := range max(c.opts.EndpointCount, len(c.members)) {
-		o.Endpoints = append(o.Endpoints, c.at(n+1, clientPort))
+		o.Endpoints = append(o.Endpoints, c.hostPort(n+1, clientPort))
 	}
 	return o
 }
 
 // WaitHealthy waits until exactly the given number of nodes are live, and each range has a leader and all its replicas.
 func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
-	return c.WaitStatus(ctx, waitTimeout, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
+	const label = "wait for a healthy cluster"
+	return c.WaitStatus(ctx, waitTimeout, label, func(s *vipkvpb.StatusResponse) string {
 		if observe.UnhealthyReason(s, live) != "" || len(observe.LiveNodes(s)) > live {
 			return fmt.Sprintf("want %d live nodes: %v", live, s)
 		}
@@ -296,10 +298,10 @@ func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
 	})
 }
 
-// LastRangeLeader waits until the last range in key order has a leader on a running node, and returns that node. The
-// last range holds tenants' data.
+// LastRangeLeader waits until the last range in key order has a leader on a running node, and returns that node.
+// Tenants' data is at the end of the key space, so this range holds some of it.
 func (c *Cluster) LastRangeLeader(ctx context.Context) (n int, err error) {
-	err = c.WaitRanges(ctx, waitTimeout, "a leader", func(ranges observe.Ranges) string {
+	err = c.WaitRanges(ctx, waitTimeout, "find the leader", func(ranges observe.Ranges) string {
 		if n = int(ranges[len(ranges)-1].LeaderStore); n == 0 || !c.Running(n) {
 			return fmt.Sprintf("no running leader; the reported store is %d", n)
 		}

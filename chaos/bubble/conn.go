@@ -18,7 +18,7 @@ type conn struct {
 	local, remote *net.TCPAddr
 
 	err           error     // why this end no longer works; nil: it works
-	pendingSince  time.Time // when the oldest unacknowledged data was sent; zero: there is none
+	pendingSince  time.Time // since when sent data is unacknowledged; zero: there is none
 	readDeadline  time.Time
 	writeDeadline time.Time
 }
@@ -40,7 +40,7 @@ type segment struct {
 
 func newPipe(n *Network) *pipe { return &pipe{cond: sync.NewCond(&n.mu)} }
 
-// addLocked queues s. It arrives no earlier than the segment before it.
+// addLocked queues s. If necessary, it delays s so that the segments arrive in order.
 func (p *pipe) addLocked(s segment) {
 	if s.at.Before(p.lastArrival) {
 		s.at = p.lastArrival
@@ -51,7 +51,7 @@ func (p *pipe) addLocked(s segment) {
 	p.wakeAtLocked(s.at)
 }
 
-// wakeAtLocked wakes the goroutines that wait on the pipe, at the given time.
+// wakeAtLocked arranges that the pipe's waiting reader and writer wake up at the given time.
 func (p *pipe) wakeAtLocked(at time.Time) {
 	if d := time.Until(at); d > 0 {
 		time.AfterFunc(d, p.cond.Broadcast) // fires once, so it need not be stopped
@@ -94,14 +94,14 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// arrivedLocked reports whether data can be read. Data that is due while the link is cut is held back until the link is
-// restored.
+// arrivedLocked reports whether data can be read. Data whose arrival time is after a cut of the link is held back until
+// the link is restored.
 func (c *conn) arrivedLocked() bool {
 	if len(c.in.segments) == 0 || time.Now().Before(c.in.segments[0].at) {
 		return false
 	}
-	cut := c.host.net.linkLocked(c.peer.host.addr, c.host.addr).cutAt
-	return cut.IsZero() || !c.in.segments[0].at.After(cut)
+	cutAt := c.host.net.linkLocked(c.peer.host.addr, c.host.addr).cutAt
+	return cutAt.IsZero() || !c.in.segments[0].at.After(cutAt)
 }
 
 // takeLocked moves arrived data into b.
@@ -153,7 +153,7 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 }
 
 // startAckTimerLocked starts the timeout for unacknowledged data, unless that timeout is already running. If it
-// expires, this end breaks.
+// expires, this end fails with ETIMEDOUT.
 func (c *conn) startAckTimerLocked() {
 	if !c.pendingSince.IsZero() {
 		return
@@ -172,9 +172,9 @@ func (c *conn) startAckTimerLocked() {
 // scheduleResetLocked resets this end after one round trip. This imitates TCP, where a host that receives data for a
 // closed connection answers with a reset.
 func (c *conn) scheduleResetLocked() {
-	n, there, here := c.host.net, c.peer.host.addr, c.host.addr
-	at := n.arrivalLocked(here, there).Add(n.linkLocked(there, here).delay)
-	if at.Before(c.in.lastArrival) {
+	n, remote, local := c.host.net, c.peer.host.addr, c.host.addr
+	at := n.arrivalLocked(local, remote).Add(n.linkLocked(remote, local).delay)
+	if at.Before(c.in.lastArrival) { // the reset must not overtake data
 		at = c.in.lastArrival
 	}
 	time.AfterFunc(time.Until(at), func() { // fires once, so it need not be stopped
@@ -193,7 +193,7 @@ func (c *conn) breakLocked(err error) {
 	c.out.cond.Broadcast()
 }
 
-// resetLocked breaks this end, because the other end no longer exists.
+// resetLocked breaks this end with ECONNRESET, as a TCP reset does.
 func (c *conn) resetLocked() { c.breakLocked(syscall.ECONNRESET) }
 
 // Close implements net.Conn. The other end reads the data in flight and then EOF; if it writes, it gets a reset.

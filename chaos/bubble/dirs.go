@@ -57,8 +57,8 @@ func (c *Cluster) Copy(n int) (Dirs, error) {
 	return to, proc.CopyDir(string(from.Identity), string(to.Identity))
 }
 
-// CountVersions counts a tenant's engine keys on a node that is not running: all versions, and any records of
-// transactions.
+// CountVersions counts a tenant's keys in the storage engine of node n, which must not be running. Each version of a
+// key counts, and so does each transaction record.
 func (c *Cluster) CountVersions(n int, tenant proto.TenantID) (count int, err error) {
 	e, err := engine.OpenPebble(dataDir, engine.Options{FS: c.Dirs(n).Disk})
 	if err != nil {
@@ -92,8 +92,8 @@ func (c *Cluster) AddStopped(d Dirs) int {
 	return c.Len()
 }
 
-// Launch starts a node without waiting until it serves. Use it for a node that the cluster may refuse. With bootstrap,
-// a node with empty directories creates a new cluster.
+// Launch starts a node without waiting until it serves. Use it for a node that the cluster may refuse. If bootstrap is
+// true, a node with empty directories creates a new cluster.
 func (c *Cluster) Launch(n int, bootstrap bool) {
 	if c.Running(n) {
 		panic("bubble: cannot launch a running node")
@@ -103,7 +103,7 @@ func (c *Cluster) Launch(n int, bootstrap bool) {
 
 // Certificate returns the certificate that a node presents to clients.
 func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, error) {
-	raw, err := c.clientHost.Dial(ctx, c.at(n, clientPort))
+	raw, err := c.clientHost.Dial(ctx, c.hostPort(n, clientPort))
 	if err != nil {
 		return nil, err
 	}
@@ -122,11 +122,11 @@ func (c *Cluster) NotReadyReason(ctx context.Context, n int) (reason string, err
 		return c.clientHost.Dial(ctx, addr)
 	}
 	t := &http.Transport{DisableKeepAlives: true, DialContext: dial}
-	return proc.NotReadyReason(ctx, t, c.at(n, httpPort))
+	return proc.NotReadyReason(ctx, t, c.hostPort(n, httpPort))
 }
 
-// CopyToDisk writes the data directories of copies (see Copy) to the real file system. addr(i) gives the peer address
-// to record for copies[i].
+// CopyToDisk writes the data directories of copies (see Copy) to the real file system, and returns them as input for
+// node.Restore. addr(i) is the peer address that the node restored from copies[i] will have.
 func (c *Cluster) CopyToDisk(copies []Dirs, addr func(i int) string) (out []node.Copy, err error) {
 	dir, err := os.MkdirTemp(c.opts.Dir, "copies")
 	if err != nil {
@@ -154,7 +154,7 @@ func (c *Cluster) RestoreStopped(copies []Dirs) (r *Cluster, err error) {
 		return nil, err
 	}
 	r.AdminFile = c.AdminFile
-	onDisk, err := r.CopyToDisk(copies, func(i int) string { return r.at(i+1, peerPort) })
+	onDisk, err := r.CopyToDisk(copies, func(i int) string { return r.hostPort(i+1, peerPort) })
 	if err != nil {
 		return nil, err
 	}

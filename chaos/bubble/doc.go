@@ -7,16 +7,15 @@
 // fires first. A failure leaves only its log and its goroutine dump. Package sim repeats a run from its seed; package
 // proc runs real processes with real clocks.
 //
-// The life of a scenario:
+// The life of a scenario, which is one test:
 //  1. Each test runs the test binary again, to get a process of its own. This is needed because some libraries keep
 //     channels in global state, and a channel created in one bubble must not be used in another.
 //  2. In the bubble, New starts the nodes of a Cluster, each with a Host on the Network and a file system that can
 //     simulate a crash.
-//  3. Package load runs workloads, whose clients share one more host. Meanwhile the scenario cuts
-//     links, cuts the power, stops and starts nodes, replaces a node's directories, skews clocks,
-//     or runs other clusters on the same network.
-//  4. The scenario ends all faults, package load reads all data back, and the checkers check the
-//     history.
+//  3. A live.Session runs the workloads. All their clients share a Host of their own. Meanwhile the scenario cuts
+//     links, cuts the power, stops and starts nodes, replaces a node's directories, skews clocks, or runs other
+//     clusters on the same network.
+//  4. The scenario ends all faults, and the session reads all data back and checks the history.
 //  5. Close stops all clients and nodes. synctest fails the test if a goroutine is left.
 //
 // Invariants.

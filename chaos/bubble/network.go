@@ -19,7 +19,7 @@ const (
 	// windowBytes is how many bytes one direction of a connection buffers. When the buffer is full, writers wait, as with
 	// TCP.
 	windowBytes = 1 << 20
-	// backlog is how many connections may wait for Accept. Further ones are refused.
+	// backlog is how many connections may wait for Accept. Further connections are refused.
 	backlog = 128
 	// userTimeout is how long sent bytes may stay unacknowledged before the sender drops the connection. On a real
 	// network, gRPC sets this timeout with the socket option TCP_USER_TIMEOUT. This network applies it to every
@@ -66,9 +66,9 @@ type Host struct {
 	listeners map[int]*listener // by port
 }
 
-// AddHost adds a host at addr, and panics if a running host has that address. Connections to an earlier host at addr
-// stay broken. The remote end of such a connection is reset at once if it has unacknowledged data, and otherwise after
-// its next write.
+// AddHost adds a host at addr, and panics if a running host has that address. If an earlier host at addr has lost
+// power, its connections stay broken. The surviving end of such a connection is reset at once if it has unacknowledged
+// data, and otherwise after its next write.
 func (n *Network) AddHost(addr string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -108,7 +108,8 @@ func (n *Network) linkLocked(from, to string) *link {
 	return l
 }
 
-// Cut stops all data from one host to another until Heal. Neither host gets an error for it.
+// Cut holds back all data from one host to another until Heal. The hosts are not notified, but a connection fails if
+// its data stays unacknowledged for userTimeout.
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -213,7 +214,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	for {
 		h.net.mu.Lock()
-		trip := h.net.linkLocked(h.addr, name).delay + h.net.linkLocked(name, h.addr).delay
+		roundTrip := h.net.linkLocked(h.addr, name).delay + h.net.linkLocked(name, h.addr).delay
 		if !h.down && h.net.reachableLocked(h.addr, name) {
 			l := h.net.hosts[name].listeners[port]
 			if l == nil || len(l.queue) >= backlog {
@@ -222,25 +223,25 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 			}
 			c := h.net.connectLocked(h, l)
 			h.net.mu.Unlock()
-			if err := observe.Sleep(ctx, trip); err != nil {
+			if err := observe.Sleep(ctx, roundTrip); err != nil {
 				return fail(errors.Join(err, c.Close()))
 			}
 			return c, nil
 		}
 		h.net.mu.Unlock()
-		if err := observe.Sleep(ctx, 200*time.Millisecond); err != nil { // then the SYN is retried
+		if err := observe.Sleep(ctx, 200*time.Millisecond); err != nil { // the interval between SYNs
 			return fail(err)
 		}
 	}
 }
 
-// connectLocked makes a connection and queues its far end for Accept.
+// connectLocked makes a connection, queues the server's end for Accept, and returns the client's end.
 func (n *Network) connectLocked(from *Host, l *listener) *conn {
 	n.lastPort++
 	local := &net.TCPAddr{IP: net.ParseIP(from.addr), Port: n.lastPort}
-	there, back := newPipe(n), newPipe(n)
-	a := &conn{host: from, in: back, out: there, local: local, remote: l.addr}
-	b := &conn{host: l.host, in: there, out: back, local: l.addr, remote: local}
+	forward, back := newPipe(n), newPipe(n)
+	a := &conn{host: from, in: back, out: forward, local: local, remote: l.addr}
+	b := &conn{host: l.host, in: forward, out: back, local: l.addr, remote: local}
 	a.peer, b.peer = b, a
 	n.conns[a], n.conns[b] = struct{}{}, struct{}{}
 	l.queue = append(l.queue, b)
