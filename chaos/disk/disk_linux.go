@@ -18,14 +18,14 @@ const (
 	// commit=600 makes the kernel write the journal every ten minutes instead of every five seconds. So in practice only a
 	// sync writes the journal.
 	mountOptions = "commit=600"
-	unsyncedName = "vkchaos-unsynced" // unsynced file, which must not survive a power loss
+	unsyncedName = "vkchaos-unsynced" // file that PowerOff writes without a sync
 	fillerName   = "vkchaos-filler"   // file with which Fill takes up the free space
 	loopTries    = 20                 // attempts to get a free loop device
 )
 
 // Disk is an ext4 file system on a loop device of its own.
 type Disk struct {
-	image         *os.File  // the file is removed after the loop device is attached
+	image         *os.File  // the image file; unlinked, but still open
 	size          int64     // of the image, in bytes
 	loop          *os.File  // the loop device
 	mount         string    // directory at which the file system is mounted
@@ -34,8 +34,8 @@ type Disk struct {
 	down          bool      // true between PowerOff and PowerOn
 }
 
-// New creates a disk of the given size in bytes and mounts it at dir, which it creates. The sparse image file is in the
-// parent directory of dir.
+// New creates a disk of the given size in bytes, creates the directory dir, and mounts the disk there. The sparse image
+// file is in the parent directory of dir.
 func New(dir string, bytes int64) (d *Disk, err error) {
 	d = &Disk{mount: dir, size: bytes}
 	defer func() {
@@ -62,6 +62,7 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 	return d, d.mountDevice()
 }
 
+// format creates an empty ext4 file system that reserves no blocks for root.
 func format(path string) error {
 	out, err := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", path).CombinedOutput()
 	if err != nil {
@@ -95,7 +96,7 @@ func attachLoop(image *os.File) (*os.File, error) {
 		if err = errors.Join(err, loop.Close()); !errors.Is(err, unix.EBUSY) {
 			return nil, fmt.Errorf("attach a loop device: %w", err)
 		}
-		// EBUSY means that another process took the device first. Try the next free one.
+		// EBUSY means that another process took the device first. Try the next free device.
 	}
 	return nil, errors.New("no free loop device")
 }
@@ -109,7 +110,7 @@ func (d *Disk) mountDevice() error {
 	return nil
 }
 
-// Unmount unmounts the disk, which must be unused. Writes to the mount point then go to the parent file system.
+// Unmount unmounts the disk. No process may be using it. Writes to the mount point then go to the parent file system.
 func (d *Disk) Unmount() error {
 	if err := unix.Unmount(d.mount, 0); err != nil {
 		return fmt.Errorf("unmount %s: %w", d.mount, err)
@@ -117,8 +118,8 @@ func (d *Disk) Unmount() error {
 	return nil
 }
 
-// Remount removes the files that were written to the directory since Unmount, and mounts the disk again. No process may
-// be using the directory.
+// Remount removes the files that were written to the mount point since Unmount, and mounts the disk again. No process
+// may be using the mount point.
 func (d *Disk) Remount() error {
 	if d.mounted() {
 		return fmt.Errorf("remount %s: already mounted", d.mount)

@@ -11,10 +11,10 @@
 // To make writes slow, use package limits. To make single operations fail, build vipkv with the tag chaos and set the
 // environment variable VIPKV_FAULT_FS.
 //
-// A Disk leaves nothing behind, no matter how the program ends. The image file is removed once it is attached, the
-// device detaches itself when its last user is gone, and the mount is in the program's own mount namespace (package
-// sandbox). A frozen file system would keep processes from ending, so a child process, the watchdog, thaws it after a
-// timeout, or when this program ends.
+// A Disk leaves nothing behind, no matter how the program ends. The image file is unlinked as soon as the loop device
+// has opened it, the device detaches itself when its last user is gone, and the mount is in the program's own mount
+// namespace (package sandbox). A process that is blocked on a frozen file system cannot be killed. So Freeze starts a
+// child process, the watchdog, which thaws the file system after a timeout, or when this program ends.
 //
 // A Disk must be used by one goroutine.
 //

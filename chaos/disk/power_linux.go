@@ -23,8 +23,8 @@ func (d *Disk) PowerOff() error {
 	return nil
 }
 
-// PowerOn mounts the disk again and checks that unsynced data was lost. It returns a sentence about that check, for the
-// report of the run. No process may be using the disk.
+// PowerOn mounts the disk again and checks that unsynced data was lost. evidence describes the result of that check,
+// for the run's report. No process may be using the disk.
 func (d *Disk) PowerOn() (evidence string, err error) {
 	if !d.down {
 		return "", errors.New("power on: the disk was not powered off")

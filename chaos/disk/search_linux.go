@@ -24,7 +24,7 @@ func (d *Disk) Search(pattern []byte) (found int, err error) {
 		return 0, err
 	}
 	defer unix.Munmap(image)
-	for at := int64(0); ; {
+	for at := int64(0); ; { // search only the allocated parts of the sparse image
 		at, err = d.image.Seek(at, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {
 			return found, nil // the rest of the image is a hole

@@ -24,7 +24,7 @@ func (d *Disk) Fill() error {
 	if err != nil {
 		return err
 	}
-	// The file's own metadata needs space too, so retry with less.
+	// The file's own metadata needs space too, so after ENOSPC retry with 64 KiB less.
 	for size := free; size > 0; size -= 64 << 10 {
 		err = unix.Fallocate(int(f.Fd()), 0, s.Size(), size)
 		if !errors.Is(err, unix.ENOSPC) {
@@ -40,7 +40,7 @@ func (d *Disk) Fill() error {
 // RemoveFiller frees the space that Fill took.
 func (d *Disk) RemoveFiller() error { return os.RemoveAll(filepath.Join(d.mount, fillerName)) }
 
-// FreeBytes returns how many bytes can be written.
+// FreeBytes returns the free space of the disk.
 func (d *Disk) FreeBytes() (int64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(d.mount, &s); err != nil {

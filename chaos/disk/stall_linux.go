@@ -54,17 +54,17 @@ func (d *Disk) Thaw() error {
 		err = nil // the watchdog has thawed the disk, or it was never frozen
 	}
 	err = errors.Join(err, d.watchdogStdin.Close())
-	_ = d.watchdog.Wait() // its fsfreeze fails, because the disk is already thawed
+	_ = d.watchdog.Wait() // ignore its error: fsfreeze -u fails on a thawed disk
 	d.watchdogStdin, d.watchdog = nil, nil
 	return err
 }
 
 // ioctl sends an ioctl to the file system.
 func (d *Disk) ioctl(request uint, argument int) error {
-	at, err := os.Open(d.mount)
+	dir, err := os.Open(d.mount)
 	if err != nil {
 		return err
 	}
-	defer at.Close()
-	return unix.IoctlSetPointerInt(int(at.Fd()), request, argument)
+	defer dir.Close()
+	return unix.IoctlSetPointerInt(int(dir.Fd()), request, argument)
 }
