@@ -6,8 +6,8 @@
 // for Bench.Hold.
 //
 // The result of a trial is its gap: the longest time during the fault in which some key had no acknowledged write. If
-// the gap has not ended when the fault ends, the table shows it as a lower bound, such as "> 14.90 s". The table also
-// shows the gap in the seconds before the fault, as a measure of the machine's load.
+// the gap has not ended when the fault ends, the table shows it as a lower bound, such as "> 14.90 s". For comparison,
+// the table also shows the gap in the seconds before the fault, which indicates how busy the host is.
 //
 // The package does not check the gaps against limits. It only checks that the fault had an effect and that the cluster
 // becomes healthy again.

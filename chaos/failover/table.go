@@ -12,18 +12,18 @@ import (
 type Trial struct {
 	Target   string `json:"target"`   // the nodes that the fault hit
 	Evidence string `json:"evidence"` // observation that proves the fault's effect
-	Gap      int64  `json:"gap_ms"`   // longest wait for an acknowledgement during the fault
+	Gap      int64  `json:"gap_ms"`   // gap during the fault; see the package comment
 	// Open is true if writes had not resumed by the end of the fault. Gap is then only a lower bound.
 	Open   bool  `json:"open,omitempty"`
 	Quiet  int64 `json:"quiet_ms"` // gap in the seconds before the fault
 	After  int64 `json:"after_ms"` // gap after the end of the fault
 	Writes int   `json:"acked"`    // acknowledged writes
-	Failed int   `json:"failed"`   // writes that the client gave up
+	Failed int   `json:"failed"`   // writes that failed or have an unknown outcome
 	// Errors counts the failed writes by error text.
 	Errors map[string]int `json:"errors,omitempty"`
 }
 
-// Row holds all trials of one kind of failure. Row.Mode is Mode.Name, and Row.Text is Mode.Text.
+// Row holds the name and the description of one Mode, and all its trials.
 type Row struct {
 	Mode   string  `json:"mode"`
 	Text   string  `json:"text"`
@@ -34,13 +34,13 @@ type Row struct {
 type Table struct {
 	When   string `json:"when"`
 	Host   string `json:"host"`
-	Build  string `json:"build"`
+	Build  string `json:"build"`   // commit of the measured binary
 	Ranges int    `json:"ranges"`  // number of ranges under load
 	Hold   int64  `json:"hold_ms"` // maximum duration of a fault
 	Rows   []Row  `json:"rows"`
 }
 
-// compareGaps compares two gaps. An open gap counts as longer than any that ended.
+// compareGaps orders two trials by their gaps. An open gap (see Trial.Open) counts as longer than any other.
 func compareGaps(a, b Trial) int {
 	if a.Open != b.Open {
 		if a.Open {
@@ -98,7 +98,7 @@ func WriteInto(file, text string) error {
 	before, rest, ok := strings.Cut(string(b), beginMarker)
 	_, after, ok2 := strings.Cut(rest, endMarker)
 	if !ok || !ok2 {
-		return fmt.Errorf("%s has no lines %q and %q", file, beginMarker, endMarker)
+		return fmt.Errorf("%s lacks the marker %q or %q", file, beginMarker, endMarker)
 	}
 	whole := before + beginMarker + "\n\n" + text + "\n" + endMarker + after
 	return os.WriteFile(file, []byte(whole), 0o644)

@@ -29,15 +29,16 @@ const (
 // Mode is one kind of failure.
 type Mode struct {
 	Name, Text string // short name, and description for the table
-	// Duration, if not 0, is the fixed duration of the fault, and the mode gets only one trial. If it is 0, the fault
-	// lasts until writes resume.
+	// Duration is the fixed duration of the fault. A mode with a fixed duration gets only one trial. If Duration is 0,
+	// the fault lasts until writes succeed steadily.
 	Duration time.Duration
 	fault    string // name of the fault in package machine
-	aim      aim
+	aim      aim    // the nodes that the fault hits
 }
 
-// aim selects the nodes that a fault hits. The leader is the node that leads the most ranges under load. The oracle
-// is the leader of the system range, which hands out timestamps.
+// aim selects the nodes that a fault hits. Here, the leader is the node that leads the most ranges under load. The
+// oracle is the node that hands out timestamps, because it leads the system range. If a fault cuts a link in one
+// direction, the first node is the sender.
 type aim int
 
 const (
@@ -45,7 +46,7 @@ const (
 	atOracle           // the oracle, which may also lead ranges under load
 	leaderToOther      // the leader and any other node
 	otherToLeader      // any other node and the leader
-	leaderToOracle     // the leader (chosen among the nodes other than the oracle) and the oracle
+	leaderToOracle     // the leader and the oracle; the oracle cannot be chosen as the leader
 )
 
 // Modes returns all modes.
@@ -78,7 +79,7 @@ func Modes() []Mode {
 	}
 }
 
-// Bench runs trials on a cluster. It writes to one tenant that has several ranges.
+// Bench runs trials on a cluster. It writes to several ranges of one tenant, called the ranges under load.
 type Bench struct {
 	Cluster *machine.Cluster
 	// Hold is the maximum duration of a fault.
@@ -153,16 +154,16 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	}
 	from := probe.Now()
 	var end int64
-	var silence time.Duration
-	done, err := b.Cluster.Inject(ctx, fault, nodes, b.rand, func() {
+	var silence time.Duration // Probe.Silence at the end of the fault
+	record, err := b.Cluster.Inject(ctx, fault, nodes, b.rand, func() {
 		b.hold(probe, m.Duration)
 		end, silence = probe.Now(), probe.Silence()
 	})
 	if err != nil {
 		return t, err
 	}
-	if !done.Effective {
-		return t, fmt.Errorf("%s had no visible effect: %s", m.Name, done.Evidence)
+	if !record.Effective {
+		return t, fmt.Errorf("%s had no visible effect: %s", m.Name, record.Evidence)
 	}
 	time.Sleep(coolDown)
 	stop := probe.Now()
@@ -175,16 +176,16 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 		}
 	}
 	gap := check.LongestGap(gaps, from, end)
-	// The gap is open if a key was still waiting when the fault ended, and that wait is the longest one.
+	// The gap is open if a key was still waiting when the fault ended, and no earlier wait was longer.
 	t.Gap, t.Open = gap.Milliseconds(), silence > steadyGap && silence >= gap-pollEvery
 	t.Quiet = check.LongestGap(gaps, from-int64(warmUp), from).Milliseconds()
 	t.After = check.LongestGap(gaps, end, stop).Milliseconds()
-	t.Target, t.Evidence = done.Target, done.Evidence
+	t.Target, t.Evidence = record.Target, record.Evidence
 	return t, b.settle(ctx)
 }
 
-// hold waits for the duration of the fault: a fixed time if one is given, otherwise until writes succeed steadily, but
-// at most for b.Hold.
+// hold returns when the fault should end. If fixed is not 0, that is after this time. Otherwise it is when writes
+// succeed steadily, but no earlier than holdAtLeast and no later than b.Hold.
 func (b *Bench) hold(probe *load.Probe, fixed time.Duration) {
 	if fixed > 0 {
 		time.Sleep(fixed)
