@@ -18,10 +18,10 @@ import (
 
 const (
 	root   = "/sys/fs/cgroup"
-	prefix = "vkchaos-"
+	prefix = "vkchaos-" // start of the name of each control group
 	// unlimited is the value that removes a limit on CPU time or memory.
-	unlimited = "-1"
-	period    = 100_000 // the kernel's default interval for a CPU quota, in microseconds
+	unlimited    = "-1"
+	periodMicros = 100_000 // the interval to which the kernel applies a CPU quota by default
 )
 
 // controllers returns the controllers that a Group needs.
@@ -64,8 +64,8 @@ func ownGroupDir(controller string) (string, error) {
 	return "", cmp.Or(err, fmt.Errorf("the cgroup v1 controller %s is not available", controller))
 }
 
-// Enter moves the calling thread into the groups. Processes that the thread starts later inherit them. Call it only in
-// sandbox.InThread.
+// Enter moves the calling thread into the groups. Processes that the thread starts later inherit them. Call Enter only
+// inside sandbox.InThread.
 func (g *Group) Enter() error {
 	for _, c := range controllers() {
 		if err := g.write(c, "tasks", strconv.Itoa(unix.Gettid())); err != nil {
@@ -104,7 +104,7 @@ func Sweep() error {
 	for _, c := range controllers() {
 		parent, err := ownGroupDir(c)
 		if err != nil {
-			continue // this controller has no groups
+			continue // the controller is not available, so there is nothing to remove
 		}
 		dirs, err := filepath.Glob(filepath.Join(parent, prefix+"*"))
 		if err != nil {
@@ -123,7 +123,7 @@ func Sweep() error {
 func (g *Group) write(controller, file, value string) error {
 	err := os.WriteFile(filepath.Join(g.dirs[controller], file), []byte(value), 0)
 	if err != nil {
-		return fmt.Errorf("control group: %s=%s: %w", file, value, err)
+		return fmt.Errorf("control group: set %s to %s: %w", file, value, err)
 	}
 	return nil
 }
@@ -137,5 +137,5 @@ func (g *Group) read(controller, file, name string) (n uint64, err error) {
 			return n, nil
 		}
 	}
-	return 0, cmp.Or(err, fmt.Errorf("control group: no %s in %s", name, file))
+	return 0, cmp.Or(err, fmt.Errorf("control group: file %s has no value %q", file, name))
 }

@@ -9,7 +9,7 @@ import (
 func (g *Group) LimitCPU(share float64) error {
 	quota := unlimited
 	if share > 0 {
-		quota = strconv.Itoa(int(share * period))
+		quota = strconv.Itoa(int(share * periodMicros))
 	}
 	return g.write("cpu", "cpu.cfs_quota_us", quota)
 }

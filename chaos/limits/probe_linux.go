@@ -8,6 +8,7 @@ func Probe() error {
 	if err != nil {
 		return err
 	}
+	// 7:0 is the first loop device.
 	return errors.Join(g.LimitCPU(0.5), g.LimitMemory(64<<20),
 		g.LimitWrites("7:0", 100), g.LimitWrites("7:0", 0), g.Close())
 }
