@@ -31,7 +31,8 @@ func (d *apiDriver) Prepare(_ context.Context, a Aim) (Injection, error) {
 	return d.faults()[a.Fault](a)
 }
 
-// transfer moves a range's leadership to another voter. If times > 1, leadership moves back and forth.
+// transfer prepares a fault that moves a random range's leadership to another voter. times is the number of transfers.
+// If it is more than 1, the leadership moves back and forth.
 func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 	ranges := a.view.rangesOf(d.tenant)
 	if len(ranges) == 0 {
@@ -51,8 +52,8 @@ func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 		Undo:   Undo{Text: "nothing: the placement driver balances leaders by itself"},
 		Inject: func(ctx context.Context) error {
 			for ; done < times; done++ {
-				at := []uint64{to, r.LeaderStore}[done%2]
-				if err := d.admin.TransferLeader(ctx, r.Id, at); err != nil {
+				store := []uint64{to, r.LeaderStore}[done%2]
+				if err := d.admin.TransferLeader(ctx, r.Id, store); err != nil {
 					return err
 				}
 			}
@@ -64,7 +65,7 @@ func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 	}, nil
 }
 
-// split splits a range at a random key of the run's workloads.
+// split prepares a fault that splits a range at a random key of the run's workloads.
 func (d *apiDriver) split(a Aim) (Injection, error) {
 	key := keys.Plain(d.tenant, []byte(d.sampleKey(a.rand)))
 	var at []byte
@@ -83,7 +84,7 @@ func (d *apiDriver) split(a Aim) (Injection, error) {
 	}, nil
 }
 
-// disconnect closes the connections of all clients of the run, which then make new ones.
+// disconnect prepares a fault that closes the connections of all the run's clients. The clients then reconnect.
 func (d *apiDriver) disconnect() Injection {
 	closed := 0
 	return Injection{
@@ -102,10 +103,10 @@ const (
 	hotOpsMin  = 20 // minimum number of operations for the fault to count as effective
 )
 
-// hotKey starts clients that read and write one key without a pause while the fault lasts.
+// hotKey prepares a fault in which additional clients read and write one key without a pause.
 func (d *apiDriver) hotKey(a Aim) Injection {
 	key := []byte(d.prefix + "hot")
-	n := &atomic.Int64{}
+	var ops atomic.Int64
 	return Injection{
 		Text:   fmt.Sprintf("%d clients read and write the key %s for %v", hotClients, key, a.Hold),
 		Target: "clients",
@@ -117,7 +118,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 				go func() { // ends with ctx, after the call in flight
 					for ctx.Err() == nil {
 						if hammer(ctx, d.clients[d.tenantName], key) == nil {
-							n.Add(1)
+							ops.Add(1)
 						}
 					}
 				}()
@@ -125,7 +126,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 			return nil
 		},
 		Effective: func(context.Context) (bool, string) {
-			return n.Load() >= hotOpsMin, fmt.Sprintf("%d operations on the key", n.Load())
+			return ops.Load() >= hotOpsMin, fmt.Sprintf("%d operations on the key", ops.Load())
 		},
 	}
 }
@@ -133,7 +134,7 @@ func (d *apiDriver) hotKey(a Aim) Injection {
 // hammer reads and writes a key once.
 func hammer(ctx context.Context, s workload.Store, key []byte) error {
 	if _, err := s.Get(ctx, key); err != nil && !errors.Is(err, client.ErrNotFound) {
-		_ = observe.Sleep(ctx, 10*time.Millisecond) // then the caller tries again
+		_ = observe.Sleep(ctx, 10*time.Millisecond) // back off before the caller tries again
 		return err
 	}
 	_, err := s.Put(ctx, key, []byte("hot"), client.PutOptions{})

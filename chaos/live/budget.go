@@ -25,7 +25,7 @@ func parsePercent(s string) (float64, error) {
 }
 
 // stopThreshold returns the fraction of failed probe writes, from 0 to 1, at which the run ends early. It returns 0 if
-// the plan has no such condition.
+// Plan.StopIf is not set.
 func (p *Plan) stopThreshold() (float64, error) {
 	if p.StopIf.Errors == "" {
 		return 0, nil
@@ -60,8 +60,8 @@ func (m *measurements) judge(budgets map[string]string) (out []report.Budget, er
 	return out, nil
 }
 
-// compare returns the measured value of a budget, and whether it is within the limit. A budget for which nothing was
-// measured counts as exceeded.
+// compare returns the measured value of a budget, and whether it is within the limit. A budget for gaps or errors
+// counts as exceeded if there was nothing to measure.
 func (m *measurements) compare(name, limit string) (value string, kept bool, err error) {
 	probed := len(m.probes) > 0
 	switch parts := strings.Split(name, "."); {
@@ -69,39 +69,39 @@ func (m *measurements) compare(name, limit string) (value string, kept bool, err
 		value, kept, err = atMost(m.longestGap(nil), limit)
 		return value, kept && probed, err
 	case len(parts) == 3 && parts[0] == "gap" && parts[2] == "max":
-		_, unknown := findFault(parts[1])
+		_, nameErr := findFault(parts[1])
 		matches := func(f history.Fault) bool { return f.Name == parts[1] && f.Effective }
 		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), matches))
 		value, kept, err = atMost(m.longestGap(matches), limit)
-		return fmt.Sprintf("%s in %d faults", value, n), kept && probed && n > 0, cmp.Or(unknown, err)
+		return fmt.Sprintf("%s in %d faults", value, n), kept && probed && n > 0, cmp.Or(nameErr, err)
 	case name == "recovery.max":
 		return atMost(m.recovery, limit)
 	case name == "errors.max":
-		most, err := parsePercent(limit)
+		maxPercent, err := parsePercent(limit)
 		all := max(1, len(m.probes))
 		failed := 100 * float64(all-history.CountAll(m.probes).OK) / float64(all)
-		return fmt.Sprintf("%.2f%%", failed), failed <= most && probed, err
+		return fmt.Sprintf("%.2f%%", failed), failed <= maxPercent && probed, err
 	case name == "ops.min":
-		least, err := strconv.ParseFloat(limit, 64)
-		return strconv.Itoa(m.ok), float64(m.ok) >= least, err
+		minOps, err := strconv.ParseFloat(limit, 64)
+		return strconv.Itoa(m.ok), float64(m.ok) >= minOps, err
 	}
 	return "", false, errors.New("want gap.max, gap.FAULT.max, recovery.max, errors.max or ops.min")
 }
 
 // atMost formats d and reports whether it is within limit.
 func atMost(d time.Duration, limit string) (value string, kept bool, err error) {
-	most, err := time.ParseDuration(limit)
-	if err == nil && most <= 0 {
+	bound, err := time.ParseDuration(limit)
+	if err == nil && bound <= 0 {
 		err = fmt.Errorf("%s is not positive", limit)
 	}
-	return d.Round(time.Millisecond).String(), d <= most, err
+	return d.Round(time.Millisecond).String(), d <= bound, err
 }
 
-// aftermath is how long after a fault's end a new gap still counts as caused by it.
+// aftermath is the time after a fault's end in which a gap is still attributed to that fault.
 const aftermath = 5 * time.Second
 
-// longestGap returns the longest time between two acknowledged writes of one key. It counts only gaps that overlap a
-// fault for which match returns true, or that fault's aftermath. If match is nil, it counts all gaps.
+// longestGap returns the longest gap, which is a time without an acknowledged write to one probe's key. If match is not
+// nil, it selects faults, and only gaps that overlap a selected fault or its aftermath count.
 func (m *measurements) longestGap(match func(history.Fault) bool) time.Duration {
 	for _, gap := range check.Gaps(m.probes, check.ByKey) { // the longest first
 		if match == nil || slices.ContainsFunc(m.faults, func(f history.Fault) bool {

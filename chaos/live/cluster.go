@@ -27,7 +27,7 @@ type Node struct {
 	ClientAddress string
 	PeerAddress   string
 	HTTPAddress   string
-	Locality      map[string]string
+	Locality      map[string]string // labels such as region and zone
 	// Vars are the plan's variables for this node, for use in templates.
 	Vars map[string]string
 
@@ -127,7 +127,7 @@ func (c Cluster) dial(ctx context.Context, credential string, timeout time.Durat
 		Plaintext: c.Plaintext, Timeout: timeout})
 }
 
-// answers reports whether node n itself answers a call.
+// answers reports whether node n answers a status request that is sent directly to it.
 func (c Cluster) answers(ctx context.Context, n Node) bool {
 	c.Endpoints = []string{n.ClientAddress}
 	cl, err := c.dial(ctx, c.AdminCredential, answerTimeout)

@@ -16,10 +16,10 @@ type Driver interface {
 	Prepare(ctx context.Context, a Aim) (Injection, error)
 }
 
-// Aim tells a driver which fault to prepare, on which node, and for how long.
+// Aim is the request to a driver to prepare a fault: which fault, on which node, and for how long.
 type Aim struct {
 	Fault string
-	Node  Node
+	Node  Node          // zero for a fault of a range or of the clients
 	Peers []Node        // all other nodes
 	Hold  time.Duration // how long the fault lasts
 
@@ -29,8 +29,8 @@ type Aim struct {
 
 // Injection is a fault that is ready to be injected.
 type Injection struct {
-	Text   string                          // human-readable command or action
-	Target string                          // the target, if it is not the node of the Aim
+	Text   string                          // describes the command or action of Inject
+	Target string                          // describes the target; empty: it is Aim.Node
 	Undo   Undo                            // ends the fault
 	Inject func(ctx context.Context) error // starts the fault
 	// Effective reports whether the fault had a visible effect, and describes the evidence. If Effective is nil,

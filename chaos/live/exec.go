@@ -15,20 +15,21 @@ import (
 
 // Template defines a fault by commands for sh. In each command, {{.ID}}, {{.Host}}, {{.ClientAddress}},
 // {{.PeerAddress}}, {{.HTTPAddress}}, {{.Locality.zone}} and {{.Vars.name}} describe the node, {{.Peers}} lists the
-// other nodes, {{.Seconds}} is the duration of the fault, and {{quote X}} quotes X for the shell.
+// other nodes, {{.Seconds}} is the duration of the fault, and {{quote X}} quotes X for the shell. Without a Check
+// command, the fault counts as effective when the node no longer answers.
 type Template struct {
 	Do    string `yaml:"do"`    // injects the fault
 	Undo  string `yaml:"undo"`  // ends the fault; must be harmless if the fault is not active
-	Check string `yaml:"check"` // exits with 0 while the fault lasts; empty: see Injection.Effective
+	Check string `yaml:"check"` // exits with 0 if the fault has an effect; optional
 }
 
 // Exec injects faults by running commands that the user writes. It covers the faults that have no built-in driver.
 type Exec struct {
 	Faults map[string]Template `yaml:"faults"` // by the name of the fault
-	// Wrapper is a command line to which each fault command is appended. Each of its words is a template. If Wrapper is
-	// empty, the commands run locally. For example, ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them on the node's host.
-	// The fault command is appended as a single argument, "sh -c '...'", so the wrapper must pass it to a shell, as ssh
-	// does.
+	// Wrapper is a command line through which the commands of Faults run. For example, ["ssh", "-oBatchMode=yes",
+	// "{{.Host}}"] runs them on the node's host. Each word of Wrapper is a template. A fault's command is appended as a
+	// single argument, "sh -c '...'", so the wrapper must pass it to a shell, as ssh does. If Wrapper is empty, the
+	// commands run locally.
 	Wrapper []string `yaml:"command"`
 }
 
@@ -52,27 +53,27 @@ func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 	if err := cmp.Or(doErr, undoErr, checkErr); err != nil {
 		return Injection{}, err
 	}
-	i := Injection{
+	injection := Injection{
 		Text:   strings.Join(do, " "),
 		Undo:   Undo{Text: strings.Join(undo, " "), Run: undo},
 		Inject: func(ctx context.Context) error { _, err := runCommand(ctx, do); return err },
 	}
 	if t.Check == "" {
-		return i, nil
+		return injection, nil
 	}
-	i.Effective = func(ctx context.Context) (bool, string) {
+	injection.Effective = func(ctx context.Context) (bool, string) {
 		out, err := runCommand(ctx, check)
 		if err != nil {
 			return false, "the check command failed: " + err.Error()
 		}
 		return true, strings.TrimSpace("the check command succeeded " + out)
 	}
-	return i, nil
+	return injection, nil
 }
 
-// argv returns the command line for one template.
-func (d *Exec) argv(a Aim, what, text string) ([]string, error) {
-	script, err := render(a.Fault+"."+what, text, a)
+// argv renders the template text and returns the command line that runs it. field names the template in errors.
+func (d *Exec) argv(a Aim, field, text string) ([]string, error) {
+	script, err := render(a.Fault+"."+field, text, a)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ import (
 
 const (
 	guardPollInterval = 500 * time.Millisecond // interval at which the guard reads the journal
-	guardGrace        = 15 * time.Second       // how long a fault may be overdue until the guard acts
+	guardGrace        = 15 * time.Second       // the guard undoes a fault that is this long overdue
 )
 
 // Heal undoes all faults that a journal lists as open (not yet undone), the newest first, and records each as closed.
@@ -47,9 +47,9 @@ func undoOne(ctx context.Context, j *Journal, o *OpenFault, log io.Writer) error
 	return j.End(o.ID, "healed")
 }
 
-// Guard watches a run from another process. While the run lives, Guard undoes faults that are long overdue, in case the
-// run hangs. When the run dies, Guard undoes all faults that are left. parent is a pipe that the run holds open, so EOF
-// means that the run has ended. Guard returns after the run has ended, or when ctx ends.
+// Guard watches a run from another process. While the run lives, Guard undoes faults that have lasted guardGrace longer
+// than planned, in case the run hangs. When the run dies, Guard undoes all faults that are left. parent is a pipe that
+// the run holds open, so EOF means that the run has ended. Guard returns after the run has ended, or when ctx ends.
 func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) error {
 	gone := make(chan struct{})
 	go func() { // ends with the run, because the kernel then closes the pipe
@@ -107,9 +107,9 @@ func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.W
 	return errors.Join(errs...)
 }
 
-// startGuard starts the guard process, if the run has one. The guard finishes when its standard input is closed, by
-// release or because this process dies. release closes the run's journal and then waits for the guard. The order
-// matters: if an undo has failed, the guard waits for the journal's lock to try it again.
+// startGuard starts the guard process, if the run has one. The guard finishes when its standard input is closed, which
+// also happens if this process dies. release closes the run's journal, closes that input, and waits for the guard. The
+// journal must be closed first: if an undo has failed, the guard needs the journal's lock to retry it.
 func (r *run) startGuard() (release func() error, err error) {
 	if len(r.o.Guard) == 0 {
 		return r.journal.Close, nil

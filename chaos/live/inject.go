@@ -22,7 +22,7 @@ type activeFault struct {
 	Injection
 	id        int    // number in the journal
 	effective bool   // true if the fault had a visible effect
-	evidence  string // the observation on which effective is based
+	evidence  string // the observation that shows the effect, or its absence
 }
 
 // inject injects one fault, waits for its hold time, and undoes it. If ctx ends, inject undoes the fault early.
@@ -39,15 +39,15 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		f.Nodes = append(f.Nodes, n.ID)
 	}
 	var active []*activeFault
-	var hit, evidence []string
+	var targetNames, evidence []string
 	hold := time.Duration(0) // stays 0 if every injection fails, so that the undo follows at once
 	f.Effective = true
 	targets := nodes
 	if len(nodes) == 0 { // a fault of a range or of the clients
-		targets = []Node{{}}
+		targets = []Node{{}} // inject it once, without a node
 	}
 	for _, n := range targets {
-		i, err := r.begin(ctx, s, v.aim(s, n, rnd))
+		a, err := r.begin(ctx, s, v.aim(s, n, rnd))
 		if err == nil {
 			hold = s.Hold
 		} else {
@@ -55,32 +55,33 @@ func (r *run) inject(ctx context.Context, s *planned) {
 			evidence = append(evidence, err.Error())
 			r.logf("%s on %v FAILED: %v", s.fault.Name, n, err)
 		}
-		if i != nil {
-			active = append(active, i)
-			hit = append(hit, i.Target)
+		if a != nil {
+			active = append(active, a)
+			targetNames = append(targetNames, a.Target)
 		}
 	}
 	if len(active) == 0 {
 		r.skip(s, strings.Join(evidence, ", "))
 		return
 	}
-	f.Target = strings.Join(hit, ", ")
+	f.Target = strings.Join(targetNames, ", ")
 	r.logf("%s on %s for %v", s.fault.Name, f.Target, hold.Round(100*time.Millisecond))
 	until := time.Now().Add(hold)
-	for _, i := range active {
+	for _, a := range active {
 		observe.Poll(ctx, min(effectTimeout, hold), func() bool {
-			i.effective, i.evidence = i.Effective(ctx)
-			return i.effective
+			a.effective, a.evidence = a.Effective(ctx)
+			return a.effective
 		})
 	}
 	_ = observe.Sleep(ctx, time.Until(until)) // if ctx ends, undo early
-	for _, i := range active {
-		if effective, why := i.Effective(context.WithoutCancel(ctx)); effective || !i.effective {
-			i.effective, i.evidence = effective, why // newer evidence wins, but a seen effect stays
+	for _, a := range active {
+		// Check again. The new result replaces the old one, unless only the old one showed an effect.
+		if effective, why := a.Effective(context.WithoutCancel(ctx)); effective || !a.effective {
+			a.effective, a.evidence = effective, why
 		}
-		f.Effective = f.Effective && i.effective
-		evidence = append(evidence, i.evidence)
-		r.end(ctx, s, i)
+		f.Effective = f.Effective && a.effective
+		evidence = append(evidence, a.evidence)
+		r.end(ctx, s, a)
 	}
 	f.End, f.Evidence = r.work.Now(), strings.Join(evidence, ", ")
 	r.logf("%s on %s is over: %s", s.fault.Name, f.Target, f.Evidence)
@@ -139,7 +140,7 @@ func (r *run) tryReserve(v *view, s *planned, rnd *rand.Rand) ([]Node, string) {
 	return nodes, ""
 }
 
-// free ends the reservation of nodes.
+// free marks nodes as no longer busy.
 func (r *run) free(nodes []Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,10 +149,10 @@ func (r *run) free(nodes []Node) {
 	}
 }
 
-// release makes nodes available for other faults. If their fault took them out of service, release first waits until
-// the cluster is healthy again or ctx ends, and records how long the recovery took. After recoveryTimeout the nodes
-// become available anyway, while the measurement goes on. This is safe, because reserve checks the quorums before each
-// fault.
+// release makes nodes available for other faults after the undo. If their fault took them out of service, release first
+// waits until the cluster is healthy again or ctx ends, and records how long the recovery took. If the recovery takes
+// longer than recoveryTimeout, the nodes become available before it ends. This is safe, because reserve checks the
+// quorums before each fault.
 func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	free := sync.OnceFunc(func() { r.free(nodes) })
 	defer free()
@@ -189,16 +190,16 @@ func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool)
 
 // begin prepares an injection, journals its undo, and injects the fault. If the injection fails after the journal
 // entry, begin returns the fault together with the error, because a part of it may have taken effect.
-func (r *run) begin(ctx context.Context, s *planned, a Aim) (*activeFault, error) {
-	injection, err := s.driver.Prepare(ctx, a)
+func (r *run) begin(ctx context.Context, s *planned, aim Aim) (*activeFault, error) {
+	injection, err := s.driver.Prepare(ctx, aim)
 	if err != nil {
 		return nil, err
 	}
 	if injection.Target == "" {
-		injection.Target = a.Node.String()
+		injection.Target = aim.Node.String()
 	}
 	if injection.Effective == nil {
-		injection.Effective = r.checkSilent(a.Node, s.target.Kind == nemesis.All)
+		injection.Effective = r.checkSilent(aim.Node, s.target.Kind == nemesis.All)
 	}
 	active := &activeFault{Injection: injection}
 	entry := OpenFault{Fault: s.fault.Name, Target: injection.Target,
@@ -213,13 +214,13 @@ func (r *run) begin(ctx context.Context, s *planned, a Aim) (*activeFault, error
 }
 
 // checkSilent returns the default for Injection.Effective: a check that node n does not answer although other nodes do.
-// If the fault hits all nodes, the other nodes need not answer.
-func (r *run) checkSilent(n Node, all bool) func(context.Context) (bool, string) {
+// If hitsAll is true, the fault hits all nodes, so the other nodes need not answer.
+func (r *run) checkSilent(n Node, hitsAll bool) func(context.Context) (bool, string) {
 	return func(ctx context.Context) (bool, string) {
 		if r.c.answers(ctx, n) {
 			return false, fmt.Sprintf("%v still answers (add a check command if that is expected)", n)
 		}
-		if all {
+		if hitsAll {
 			return true, fmt.Sprintf("%v does not answer", n)
 		}
 		ctx, cancel := context.WithTimeout(ctx, 2*answerTimeout)
@@ -233,15 +234,15 @@ func (r *run) checkSilent(n Node, all bool) func(context.Context) (bool, string)
 
 const undoAttempts = 3
 
-// end undoes a fault and closes it in the journal. If that fails repeatedly, the fault stays open there and the
-// report names it.
-func (r *run) end(ctx context.Context, s *planned, i *activeFault) {
+// end undoes a fault and closes it in the journal. If all attempts fail, the fault stays open in the journal, and the
+// report lists it as a problem.
+func (r *run) end(ctx context.Context, s *planned, a *activeFault) {
 	ctx = context.WithoutCancel(ctx)
 	var errs []error
 	for range undoAttempts {
-		err := i.Undo.Do(ctx)
+		err := a.Undo.Do(ctx)
 		if err == nil {
-			err = r.journal.End(i.id, "its hold time was over")
+			err = r.journal.End(a.id, "its hold time was over")
 		}
 		if err == nil {
 			r.mu.Lock()
@@ -252,12 +253,13 @@ func (r *run) end(ctx context.Context, s *planned, i *activeFault) {
 		errs = append(errs, err)
 		_ = observe.Sleep(ctx, time.Second) // cannot fail, because ctx cannot be cancelled
 	}
-	r.logf("%s on %s is NOT undone: %v", s.fault.Name, i.Target, errors.Join(errs...))
+	r.logf("%s on %s is NOT undone: %v", s.fault.Name, a.Target, errors.Join(errs...))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.work.Report.AddProblem(fmt.Errorf("undo %s on %s: %w", s.fault.Name, i.Target, errs[0]))
+	r.work.Report.AddProblem(fmt.Errorf("undo %s on %s: %w", s.fault.Name, a.Target, errs[0]))
 }
 
+// skip records that a planned fault was not injected.
 func (r *run) skip(s *planned, reason string) {
 	r.logf("%s at %s is skipped: %s", s.fault.Name, s.Target, reason)
 	r.mu.Lock()
@@ -268,8 +270,8 @@ func (r *run) skip(s *planned, reason string) {
 
 // watchStopIf ends the run when too many of the probes' writes are not acknowledged.
 func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
-	share, err := r.p.stopThreshold()
-	if err != nil || share == 0 {
+	threshold, err := r.p.stopThreshold()
+	if err != nil || threshold == 0 {
 		return
 	}
 	began := time.Now()
@@ -279,7 +281,7 @@ func (r *run) watchStopIf(ctx context.Context, stop context.CancelCauseFunc) {
 		}
 		written := r.probes.Since(r.probes.Now() - int64(r.p.StopIf.For)).OK
 		expected := r.p.StopIf.For.Seconds() * probeRate * float64(r.probeKeys())
-		if failed := 1 - float64(written)/expected; failed >= share {
+		if failed := 1 - float64(written)/expected; failed >= threshold {
 			stop(fmt.Errorf("stop-if: %.0f%% of the probes' writes were not acknowledged in the last %v",
 				100*failed, r.p.StopIf.For))
 			return

@@ -20,12 +20,12 @@ var ErrUnhealed = errors.New("an earlier run left faults behind")
 // ErrInUse means that another process has locked the journal.
 var ErrInUse = errors.New("another run is using this journal")
 
-// OpenFault is one fault that a journal lists as not undone.
+// OpenFault is a fault in the journal. It is open from just before its injection until its undo closes it.
 type OpenFault struct {
 	ID     int       `json:"id"`
 	Fault  string    `json:"fault"`
 	Target string    `json:"target"`
-	Until  time.Time `json:"until"` // when it should be undone at the latest
+	Until  time.Time `json:"until"` // planned end of the fault
 	Undo   Undo      `json:"undo"`
 }
 
@@ -44,7 +44,7 @@ type Journal struct {
 
 	mu   sync.Mutex
 	last int   // id of the newest fault
-	size int64 // bytes in complete lines; the next line overwrites an incomplete one
+	size int64 // offset for the next line, which is the end of the last complete line
 }
 
 // OpenJournal locks and empties a journal for a new run. It fails with ErrUnhealed if the journal has open faults,
@@ -88,8 +88,9 @@ func ReadJournal(path string) ([]OpenFault, error) {
 	return open, err
 }
 
-// readOpen returns the faults that are not closed, and the size of all complete lines. It ignores an incomplete last
-// line: that write was never synced, so its fault was not injected. Any other line that it cannot parse is an error.
+// readOpen returns the faults that are not closed, and the total size of the complete lines. It ignores an incomplete
+// last line, which was never synced: either its fault was not yet injected, or the fault stays open and is undone
+// again. Any other line that it cannot parse is an error.
 func readOpen(path string) (open []OpenFault, size int64, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -115,7 +116,7 @@ func readOpen(path string) (open []OpenFault, size int64, err error) {
 	}
 }
 
-// Begin records a fault that is about to be injected. When it returns nil, the record is synced.
+// Begin records a fault that is about to be injected. It syncs the record and returns the fault's id.
 func (j *Journal) Begin(o OpenFault) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -124,7 +125,7 @@ func (j *Journal) Begin(o OpenFault) (int, error) {
 	return o.ID, j.appendLocked(journalLine{Open: &o})
 }
 
-// End records that a fault is undone.
+// End records that a fault is undone. how gives the reason, for human readers of the file.
 func (j *Journal) End(id int, how string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -148,6 +149,7 @@ func (j *Journal) appendLocked(l journalLine) error {
 	return j.f.Sync()
 }
 
+// syncDir syncs the directory that contains path.
 func syncDir(path string) error {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {

@@ -16,10 +16,10 @@ import (
 type Plan struct {
 	// Suite provides defaults for the rest of the plan: smoke, failover, soak or all. Default smoke.
 	Suite string `yaml:"suite"`
-	// Seed of the faults and of the clients' operations. 0: a random one, which the report shows.
+	// Seed of the faults and of the clients' operations. 0: a random seed, which the report shows.
 	Seed uint64 `yaml:"seed"`
-	// Duration of the fault phase, extended to the length of the script if necessary. WarmUp comes before it; healing,
-	// final reads and checks come after it.
+	// Duration is the length of the fault phase. It is extended if Faults.Script needs more time. WarmUp is the time
+	// under load before that phase. Recovery, final reads and checks come after it.
 	Duration time.Duration `yaml:"duration"`
 	WarmUp   time.Duration `yaml:"warm-up"`
 	// Workloads are names from package workload.
@@ -34,7 +34,7 @@ type Plan struct {
 	Tenant Tenant `yaml:"tenant"`
 	// Driver selects the drivers that reach the nodes.
 	Driver DriverPlan `yaml:"driver"`
-	// Nodes holds template variables of single nodes, by node id.
+	// Nodes holds the variables that templates can use as {{.Vars.name}}, by node id and then by name.
 	Nodes map[uint64]map[string]string `yaml:"nodes"`
 	// Faults to inject.
 	Faults FaultPlan `yaml:"faults"`
@@ -57,7 +57,7 @@ type Tenant struct {
 	Credential string `yaml:"credential"`
 }
 
-// DriverPlan selects drivers. The first one that supports a fault injects it, in the order of the fields.
+// DriverPlan selects drivers. If several support a fault, the first in the order of the fields injects it.
 type DriverPlan struct {
 	Processes *Processes `yaml:"processes"`
 	Exec      *Exec      `yaml:"exec"`
@@ -74,7 +74,7 @@ type FaultPlan struct {
 type Swarm struct {
 	Every   time.Duration `yaml:"every"`   // mean time from the end of one fault to the next
 	Hold    time.Duration `yaml:"hold"`    // mean duration of a fault
-	Allow   []string      `yaml:"allow"`   // fault names; empty: all supported ones that lose no data
+	Allow   []string      `yaml:"allow"`   // names; empty: all supported faults that lose no data
 	Targets []string      `yaml:"targets"` // see nemesis.ParseTarget; default: one, leader, placement
 }
 
@@ -139,8 +139,8 @@ func (p *Plan) applySuite() error {
 // Complete returns a copy of the plan with defaults filled in and validated. It does not modify p.
 func (p Plan) Complete() (Plan, error) {
 	if s := p.Faults.Swarm; s != nil {
-		own := *s
-		p.Faults.Swarm = &own
+		copied := *s
+		p.Faults.Swarm = &copied
 	}
 	if err := p.applySuite(); err != nil {
 		return p, err
@@ -162,13 +162,14 @@ func (p Plan) Complete() (Plan, error) {
 func (p *Plan) checkSizes() error {
 	switch {
 	case p.Duration < 0 || p.Duration > durationMax || p.WarmUp < 0 || p.WarmUp > time.Hour:
-		return fmt.Errorf("duration %v or warm-up %v is out of bounds", p.Duration, p.WarmUp)
+		return fmt.Errorf("duration %v (at most %v) or warm-up %v (at most 1h) is out of bounds",
+			p.Duration, durationMax, p.WarmUp)
 	case p.Rate < 1 || p.Rate > 1e6:
-		return fmt.Errorf("rate %v is out of bounds", p.Rate)
+		return fmt.Errorf("rate %v is not between 1 and 1000000", p.Rate)
 	case p.Ranges < -1 || p.Ranges > rangesMax:
 		return fmt.Errorf("ranges: %d is not between -1 and %d", p.Ranges, rangesMax)
 	case p.StopIf.For < 0 || p.StopIf.For > time.Hour:
-		return fmt.Errorf("stop-if: %v is out of bounds", p.StopIf.For)
+		return fmt.Errorf("stop-if: for: %v is not between 0 and 1h", p.StopIf.For)
 	case (p.Tenant.Name == "") != (p.Tenant.Credential == ""):
 		return fmt.Errorf("tenant: give its name and its credential, or neither")
 	}
@@ -196,7 +197,8 @@ func (p *Plan) checkFaults() error {
 		return nil
 	}
 	if s.Every < time.Second || s.Hold <= 0 || s.Hold > holdMax/2 {
-		return fmt.Errorf("swarm: every (%v) or hold (%v) is out of bounds", s.Every, s.Hold)
+		return fmt.Errorf("swarm: every (%v, at least 1s) or hold (%v, at most %v) is out of bounds",
+			s.Every, s.Hold, holdMax/2)
 	}
 	for _, name := range s.Allow {
 		if _, err := findFault(name); err != nil {
@@ -211,7 +213,7 @@ func (p *Plan) checkFaults() error {
 	return nil
 }
 
-// findFault finds a fault by its primary name. Aliases are refused.
+// findFault returns the fault with this name. It refuses an alias, with an error that gives the proper name.
 func findFault(name string) (nemesis.Fault, error) {
 	f, ok := nemesis.Find(name)
 	if !ok {

@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// probe is a workload that measures availability. Each key has one client, which writes one value after the other. It
+// probe is a workload that measures availability. Each key has one client, which writes increasing numbers to it. probe
 // implements workload.Workload.
 type probe struct {
 	keys  []string

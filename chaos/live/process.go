@@ -26,7 +26,7 @@ type ProcessID struct {
 var errGone = errors.New("the process has ended")
 
 // state returns the process's state letter from /proc, such as R, S, D or T. It returns errGone if the process has
-// ended, even if another process now has its PID.
+// ended (including the states Z and X), even if another process now has its PID.
 func (p *ProcessID) state() (byte, error) {
 	var stat procfs.ProcStat
 	process, err := procfs.NewProc(p.PID)
@@ -77,13 +77,14 @@ func isLocal(ip netip.Addr) bool {
 	})
 }
 
-// socketAt returns the inode of the socket that listens at this address, or at all addresses with this port, or "".
+// socketAt returns the inode of the socket that listens at this address, or "" if there is none. A socket that listens
+// on the same port of all addresses also matches.
 func socketAt(at netip.AddrPort) string {
-	const listening = "0A"
+	const listening = "0A" // the state TCP_LISTEN
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		table, _ := os.ReadFile(file) // fails if the kernel has no such address family
 		for line := range strings.Lines(string(table)) {
-			f := strings.Fields(line)
+			f := strings.Fields(line) // 1: local address, 3: state, 9: inode
 			if len(f) < 10 || f[3] != listening {
 				continue
 			}

@@ -18,8 +18,9 @@ const (
 // Processes sends signals to node processes on this host. It finds a node's process by the node's client address, so
 // it needs no list of PIDs that could be out of date.
 type Processes struct {
-	// Start holds shell commands that start a node again, by node id, as templates like those of Exec. The key "default"
-	// is for all other nodes. A node without a command must be restarted from outside, for example by systemd.
+	// Start holds the shell commands that restart nodes, by node id. The key "default" is for all other nodes. The
+	// commands can use the variables described at Template. A node without a command must be restarted from outside, for
+	// example by systemd.
 	Start map[string]string `yaml:"start"`
 }
 
@@ -40,9 +41,9 @@ func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
 	if a.Fault == "pause" {
 		return d.pause(p), nil
 	}
-	signal, name, within := syscall.SIGKILL, "KILL", killTimeout
+	signal, name, timeout := syscall.SIGKILL, "KILL", killTimeout
 	if a.Fault == "restart" {
-		signal, name, within = syscall.SIGTERM, "TERM", stopTimeout
+		signal, name, timeout = syscall.SIGTERM, "TERM", stopTimeout
 	}
 	undo, err := d.restartUndo(a)
 	if err != nil {
@@ -56,7 +57,7 @@ func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
 		Text: fmt.Sprintf("kill -%s %d", name, p.PID),
 		Undo: undo,
 		Inject: func(ctx context.Context) error {
-			if err := p.signal(signal); err != nil || observe.Poll(ctx, within, ended) {
+			if err := p.signal(signal); err != nil || observe.Poll(ctx, timeout, ended) {
 				return err
 			}
 			return fmt.Errorf("process %d still runs", p.PID)

@@ -7,11 +7,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// quorumLoss names a range that would have no quorum if the given nodes failed in addition to those that are already
-// down, or returns "". A range without a known leader counts as having no quorum.
-func (v *view) quorumLoss(away map[uint64]bool) string {
+// quorumLoss checks whether every range keeps its quorum if the nodes in failing go down, in addition to the nodes that
+// are down already. If so, it returns "". Otherwise it describes the first range that does not. A range without a known
+// leader counts as having no quorum.
+func (v *view) quorumLoss(failing map[uint64]bool) string {
 	for _, r := range v.ranges {
-		if reason := v.rangeQuorumLoss(r, away); reason != "" {
+		if reason := v.rangeQuorumLoss(r, failing); reason != "" {
 			return fmt.Sprintf("range %d: %s", r.Id, reason)
 		}
 	}
@@ -20,7 +21,7 @@ func (v *view) quorumLoss(away map[uint64]bool) string {
 
 // rangeQuorumLoss returns why range r would have no quorum if the given nodes failed, or "". In a joint configuration
 // the old and the new voters each need a majority.
-func (v *view) rangeQuorumLoss(r *vipkvpb.RangeInfo, away map[uint64]bool) string {
+func (v *view) rangeQuorumLoss(r *vipkvpb.RangeInfo, failing map[uint64]bool) string {
 	if r.LeaderStore == 0 {
 		return "its leader is unknown"
 	}
@@ -29,14 +30,14 @@ func (v *view) rangeQuorumLoss(r *vipkvpb.RangeInfo, away map[uint64]bool) strin
 		incoming = vipkvpb.ReplicaRole_REPLICA_ROLE_INCOMING
 		outgoing = vipkvpb.ReplicaRole_REPLICA_ROLE_OUTGOING
 	)
-	for _, other := range []vipkvpb.ReplicaRole{outgoing, incoming} { // old voters, then new ones
+	for _, role := range []vipkvpb.ReplicaRole{outgoing, incoming} { // old voters, then new voters
 		voters, left := 0, 0
 		for _, p := range r.Replicas {
-			if p.Role != voter && p.Role != other {
+			if p.Role != voter && p.Role != role {
 				continue
 			}
 			voters++
-			remains := func(n Node) bool { return n.Store == p.StoreId && n.live && !away[n.ID] }
+			remains := func(n Node) bool { return n.Store == p.StoreId && n.live && !failing[n.ID] }
 			if slices.ContainsFunc(v.nodes, remains) && (p.Live || p.StoreId == r.LeaderStore) {
 				left++
 			}
@@ -49,7 +50,7 @@ func (v *view) rangeQuorumLoss(r *vipkvpb.RangeInfo, away map[uint64]bool) strin
 }
 
 // minoritySize returns how many nodes a fault with the target nemesis.Minority hits. That is the number of failures
-// that the range with the fewest voters tolerates, but at least 1.
+// that every range tolerates, but at least 1.
 func (v *view) minoritySize() int {
 	fewest := 0
 	for _, r := range v.ranges {

@@ -18,7 +18,7 @@ import (
 // opsMin is the minimum number of acknowledged operations for a run to pass.
 const opsMin = 100
 
-// describe adds to the report the facts known before the run.
+// describe adds the run's settings and a description of the cluster to the report.
 func (r *run) describe(v *view) {
 	rep := r.work.Report
 	rep.Name = "chaos run, suite " + r.p.Suite
@@ -44,7 +44,7 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 	defer cancel()
 	rep.AddProblem(r.probes.Final(ctx))
 	m := &measurements{faults: rep.Faults, recovery: r.mu.recovery, ok: history.CountAll(rep.Ops).OK}
-	// The probes have their own clock. shift converts their times to the clock of the workloads.
+	// The probes count time from their own start. Adding shift makes their times count from the start of the workloads.
 	probes, shift := r.probes.Ops(), r.probes.Began.Sub(r.work.Began).Nanoseconds()
 	for i := range probes {
 		probes[i].Invoke, probes[i].Return = probes[i].Invoke+shift, probes[i].Return+shift
@@ -71,7 +71,7 @@ func (r *run) conclude(ctx context.Context, cause error) (rep *report.Run, err e
 	return rep, err
 }
 
-// gapFacts reports for each fault the longest time without an acknowledged write, over all its injections.
+// gapFacts adds one fact to the report for each kind of fault: the longest gap that any of its injections caused.
 func (r *run) gapFacts(m *measurements) {
 	count := map[string]int{}
 	for _, f := range m.faults {
@@ -84,8 +84,8 @@ func (r *run) gapFacts(m *measurements) {
 	}
 }
 
-// groupOf returns the report row of an operation: one for each probed key, which has its own range, and one for each
-// workload.
+// groupOf returns the name of the row in which the report shows an operation. Each probe has a row, because it measures
+// one range. The other operations are grouped by workload and tenant.
 func groupOf(op *history.Op) string {
 	switch {
 	case op.Workload == probeName:

@@ -20,7 +20,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// ErrNotConfirmed means that the plan is disruptive and Options.Confirmed is not set.
+// ErrNotConfirmed means that the plan would disrupt the cluster, but Options.Confirmed is not set.
 var ErrNotConfirmed = errors.New("this plan disrupts the cluster")
 
 // UnhealthyError means that the cluster is not healthy at the start.
@@ -65,7 +65,7 @@ const (
 	stopIfInterval   = time.Second            // between two checks of Plan.StopIf
 )
 
-// run is the state of one run. Only the methods watchStopIf, inject and release get goroutines of their own.
+// run is the state of one call of Run. The methods watchStopIf, inject and release run in goroutines of their own.
 type run struct {
 	c       Cluster
 	p       Plan
@@ -75,7 +75,7 @@ type run struct {
 	steps   []planned // the schedule, in order of time
 	journal *Journal
 
-	tenant     proto.TenantID // the main tenant
+	tenant     proto.TenantID // the main tenant; some workloads use further tenants
 	tenantName string
 	clients    map[string]*client.Client // of the run's tenants, by name
 	conns      connections               // of those clients
@@ -85,9 +85,9 @@ type run struct {
 
 	releases sync.WaitGroup // goroutines that run release
 
-	mu struct { // also guards work.Report while faults are injected
+	mu struct { // also protects work.Report while faults are injected
 		sync.Mutex
-		busy     map[uint64]bool // nodes with a fault, or not yet recovered from one
+		busy     map[uint64]bool // ids of nodes that have a fault or are recovering from one
 		lastUndo time.Time       // when the last fault was undone
 
 		recovery   time.Duration // longest time from an undo until the cluster was healthy
@@ -107,7 +107,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 		return nil, &PlanError{err}
 	}
 	if p.Seed == 0 {
-		// The seed has at most 52 bits, so that programs that store numbers as floats do not round it.
+		// The seed is not 0. It has at most 52 bits, so that JSON readers that use floats do not round it.
 		p.Seed = rand.Uint64()>>12 | 1
 	}
 	r := &run{c: c, p: p, o: o, clients: map[string]*client.Client{}}
@@ -126,7 +126,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range v.nodes { // so that clients survive the loss of the configured endpoints
+	for _, n := range v.nodes { // add all nodes, in case a fault hits the given endpoints
 		if !slices.Contains(r.c.Endpoints, n.ClientAddress) {
 			r.c.Endpoints = append(slices.Clip(r.c.Endpoints), n.ClientAddress)
 		}
@@ -180,13 +180,13 @@ func (r *run) dryRun(ctx context.Context, v *view) error {
 			r.logf("         %s", s.fault.Text)
 		}
 		for _, n := range nodes {
-			j, err := s.driver.Prepare(ctx, v.aim(s, n, rnd))
+			injection, err := s.driver.Prepare(ctx, v.aim(s, n, rnd))
 			if err != nil {
 				r.logf("         %v: would fail: %v", n, err)
 				continue
 			}
-			r.logf("         %v: %s", n, j.Text)
-			r.logf("         undo:   %s", j.Undo.Text)
+			r.logf("         %v: %s", n, injection.Text)
+			r.logf("         undo:   %s", injection.Undo.Text)
 		}
 	}
 	r.logf("nothing was done: this was a dry run")
@@ -219,7 +219,7 @@ func (r *run) runWithGuard(ctx context.Context, v *view) (rep *report.Run, err e
 	return r.carryOut(ctx, v)
 }
 
-// carryOut runs the load and the faults, waits for the cluster to heal, reads everything back, and judges.
+// carryOut runs the load and the faults, waits for the cluster to recover, reads everything back, and judges the run.
 func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 	if err := r.startLoad(ctx); err != nil {
 		return nil, err
@@ -237,7 +237,7 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 	// The remaining steps run even if ctx was cancelled: an interruption only ends the fault phase early.
 	ctx = context.WithoutCancel(ctx)
 	err := waitHealthy(ctx, r.admin, healTimeout)
-	if r.mu.recovering { // no other goroutine is left
+	if r.mu.recovering { // needs no lock, because the goroutines that use r.mu have ended
 		r.mu.recovery = max(r.mu.recovery, time.Since(r.mu.lastUndo))
 	}
 	r.work.Report.AddProblem(err)

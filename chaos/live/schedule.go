@@ -91,18 +91,19 @@ func driverFor(fault string, drivers []Driver) Driver {
 	return drivers[i]
 }
 
-// suiteScript returns the script of a suite. The suite "failover" injects each fault several times at the leader; the
-// suite "all" injects each fault at several targets. Faults that no driver supports or that lose data are left out.
+// suiteScript returns the script for a plan that lists no faults. The suite "failover" injects each fault several times
+// at the leader; the suite "all" injects each fault at several targets. The script leaves out faults that lose data,
+// and faults that no driver supports.
 func (p *Plan) suiteScript(drivers []Driver) (steps []Step) {
 	for _, f := range nemesis.Faults() {
 		var targets []nemesis.Kind
-		switch leader := slices.Contains(f.Targets, nemesis.Leader); {
+		switch canHitLeader := slices.Contains(f.Targets, nemesis.Leader); {
 		case driverFor(f.Name, drivers) == nil || f.LosesData:
-		case p.Suite == "failover" && leader:
+		case p.Suite == "failover" && canHitLeader:
 			targets = slices.Repeat([]nemesis.Kind{nemesis.Leader}, failoverTrials)
 		case p.Suite == "failover" && f.Name == "transfer-leader":
 			targets = slices.Repeat(f.Targets, failoverTrials)
-		case p.Suite == "all" && leader:
+		case p.Suite == "all" && canHitLeader:
 			targets = []nemesis.Kind{nemesis.One, nemesis.Leader, nemesis.Placement}
 		case p.Suite == "all":
 			targets = f.Targets[:1]
@@ -126,7 +127,7 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 		}
 		if named || len(s.Allow) == 0 && !f.LosesData && driverFor(f.Name, drivers) != nil {
 			candidates = append(candidates, f)
-			if f.RisksQuorum { // four times as often, because such faults find more bugs
+			if f.RisksQuorum { // draw it four times as often: such faults find more bugs
 				candidates = append(candidates, f, f, f)
 			}
 		}
@@ -146,12 +147,12 @@ func (p *Plan) swarm(r *rand.Rand, drivers []Driver) (out []Step, err error) {
 // drawTarget returns a random target that is in allowed and that the fault supports. If there is none, it returns the
 // fault's default target.
 func drawTarget(f nemesis.Fault, allowed []string, r *rand.Rand) string {
-	both := slices.DeleteFunc(slices.Clone(allowed), func(t string) bool {
+	usable := slices.DeleteFunc(slices.Clone(allowed), func(t string) bool {
 		_, err := Step{Fault: f.Name, Target: t}.parse()
 		return err != nil
 	})
-	if len(both) == 0 {
+	if len(usable) == 0 {
 		return string(f.Targets[0])
 	}
-	return both[r.IntN(len(both))]
+	return usable[r.IntN(len(usable))]
 }

@@ -20,22 +20,22 @@ type SessionConfig struct {
 	Name string
 	// Tenant returns a client of a tenant, and creates the tenant if necessary. Required.
 	Tenant func(ctx context.Context, name string) (*client.Client, error)
-	// Workloads to run, by name, and their options. No names: all workloads.
+	// Workloads names the workloads to run; if it is empty, all workloads run. Options configures them.
 	Workloads []string
 	Options   workload.Options
-	// Load sets the pace or the rate of the clients, and their seed. Start fills in the other fields.
+	// Load configures the clients. Set only Pace or Rate, and Seed; Start fills in the other fields.
 	Load load.Config
 	// Timeout limits each call of Await, and the final reads. Required.
 	Timeout time.Duration
 	// MinOK is the minimum number of successful operations for the run to pass.
 	MinOK int
-	// Audit makes Finish compare all stored versions with the history. The session must then be short enough that the
-	// cluster does not garbage-collect any of its versions.
+	// Audit makes Finish compare all stored versions with the history. The session must then end before the cluster
+	// garbage-collects any version that the workloads wrote.
 	Audit bool
 }
 
 // Session runs workloads on a cluster of real nodes and judges their history. The caller injects faults between Start
-// and Finish. Run is built on it, and so are the scenarios of packages bubble, proc, machine and soak.
+// and Finish. Run uses a Session, and so do the scenarios of packages bubble, proc, machine and soak.
 type Session struct {
 	*load.Load
 	// Report is completed by Finish. Until then the caller may add faults, facts and problems.
@@ -66,12 +66,13 @@ func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
 	return s, err
 }
 
-// Await waits until enough operations have succeeded since from, a time returned by Now. It needs at least ok
-// successful operations of any kind, and at least writes acknowledged writes.
-func (s *Session) Await(ctx context.Context, from int64, ok, writes int) error {
-	enough := func() bool { return s.Since(from).OK >= ok && s.Since(from).Writes >= writes }
+// Await waits until enough operations have succeeded since from, a time returned by Now. It needs minOK successful
+// operations of any kind, and minWrites acknowledged writes.
+func (s *Session) Await(ctx context.Context, from int64, minOK, minWrites int) error {
+	enough := func() bool { return s.Since(from).OK >= minOK && s.Since(from).Writes >= minWrites }
 	if !observe.Poll(ctx, s.cfg.Timeout, enough) {
-		return fmt.Errorf("want %d successful operations and %d writes: %v", ok, writes, s.Since(from))
+		return fmt.Errorf("timed out waiting for %d successful operations and %d writes: %v",
+			minOK, minWrites, s.Since(from))
 	}
 	return nil
 }

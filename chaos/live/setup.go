@@ -17,9 +17,10 @@ import (
 // probeKeys returns the number of probed keys: one for each range.
 func (r *run) probeKeys() int { return max(1, r.p.Ranges) }
 
-// openTenant returns a client of one of the run's tenants. It creates the tenant, unless the plan names it.
+// openTenant returns a client of one of the run's tenants. It creates the tenant, unless that is the existing tenant in
+// Plan.Tenant.
 func (r *run) openTenant(ctx context.Context, name string) (cl *client.Client, err error) {
-	// The session asks for the main tenant by its default name, but the plan may name another one.
+	// The session asks for the main tenant by its default name, but Plan.Tenant may give it another name.
 	if name == "chaos-"+r.id {
 		name = r.tenantName
 	}
@@ -89,7 +90,7 @@ func (r *run) startLoad(ctx context.Context) (err error) {
 }
 
 // sampleKey returns a random key that the workloads have used in the run's main tenant. It ignores streams. If there is
-// no such key yet, it makes one up.
+// no such key yet, it returns a random key with the run's prefix.
 func (r *run) sampleKey(rnd *rand.Rand) string {
 	var keys []string
 	for _, op := range r.work.Ops() {

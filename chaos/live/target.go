@@ -12,7 +12,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// choose returns the nodes that a fault hits now. tenant is the run's main tenant.
+// choose returns the nodes that match target t now, or none for a range or the clients. tenant is the run's main
+// tenant.
 func (v *view) choose(t nemesis.Target, tenant proto.TenantID, r *rand.Rand) ([]Node, error) {
 	if len(v.nodes) == 0 {
 		return nil, errors.New("the cluster reports no nodes")

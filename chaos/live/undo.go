@@ -14,16 +14,16 @@ import (
 
 const (
 	commandTimeout  = 30 * time.Second // timeout of one command of a driver
-	recoveryTimeout = 60 * time.Second // for a node to accept connections, or the cluster to recover
-	outputMax       = 400              // bytes of a command's output in an error
+	recoveryTimeout = 60 * time.Second // for a node or the cluster to recover from a fault
+	outputMax       = 400              // bytes of a command's output that are kept
 )
 
 // Undo ends one fault. It is plain data, so that the journal can store it and another process can carry it out. It is
 // idempotent.
 type Undo struct {
-	// Text is a human-readable description.
+	// Text describes the undo. Its steps are Continue, Run and Await, in this order. Each step is optional.
 	Text string `json:"text"`
-	// Continue is a stopped process to resume, unless it has ended.
+	// Continue is a paused process that gets SIGCONT. If the process has ended, this step does nothing.
 	Continue *ProcessID `json:"continue,omitempty"`
 	// Run is a command to run, with its arguments.
 	Run []string `json:"run,omitempty"`
@@ -81,7 +81,8 @@ func runCommand(ctx context.Context, argv []string) (string, error) {
 	return text, err
 }
 
-// startDetached starts argv in a session of its own and returns without waiting for its end. The output is discarded.
+// startDetached starts argv in a Unix session of its own and returns without waiting for its end. The output is
+// discarded.
 func startDetached(_ context.Context, argv []string) (string, error) {
 	cmd := inOwnSession(argv)
 	if err := cmd.Start(); err != nil {
@@ -91,7 +92,7 @@ func startDetached(_ context.Context, argv []string) (string, error) {
 	return "", nil
 }
 
-// inOwnSession returns a command that the signals of the terminal do not reach.
+// inOwnSession returns a command that runs in a new Unix session, so that Ctrl-C in the terminal does not reach it.
 func inOwnSession(argv []string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
