@@ -12,7 +12,7 @@ import (
 
 // Audit stops all nodes gracefully, compares their replicas, and searches their disks and logs for secret, which must
 // not be stored in clear text. Then it starts the nodes again. It returns a summary of the comparison.
-func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, err error) {
+func (c *Cluster) Audit(ctx context.Context, secret []byte) (summary string, err error) {
 	if err := c.WaitCaughtUp(ctx); err != nil {
 		return "", err
 	}
@@ -24,14 +24,14 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (compared string, er
 	for _, n := range nodes {
 		dirs = append(dirs, c.DataDir(n))
 	}
-	compared, err = CompareReplicas(dirs)
+	summary, err = CompareReplicas(dirs)
 	if err := errors.Join(err, c.searchAll(secret)); err != nil {
-		return compared, err
+		return summary, err
 	}
 	if err := c.restartExited(true); err != nil {
-		return compared, err
+		return summary, err
 	}
-	return compared, c.WaitReady(ctx)
+	return summary, c.WaitReady(ctx)
 }
 
 // searchAll searches all disks and logs for secret.
@@ -49,8 +49,8 @@ func (c *Cluster) searchAll(secret []byte) error {
 	return errors.Join(errs...)
 }
 
-// MatchedPackets counts the packets that contained the pattern given to Net.Watch: those between nodes, and those from
-// or to clients.
+// MatchedPackets counts the packets that contained the pattern given to Net.Watch. The result nodes is the count
+// between nodes, and clients is the count from or to clients.
 func (c *Cluster) MatchedPackets() (nodes, clients uint64) {
 	nodes = c.Net.Total(func(from, to netns.Host) bool {
 		return from != netns.Clients && to != netns.Clients

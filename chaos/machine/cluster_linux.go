@@ -14,7 +14,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
-const diskBytes = 1 << 30 // of each node; image files are sparse
+const diskBytes = 1 << 30 // size of each node's disk; the image files are sparse
 
 // machine holds the disk and the control groups of one node's emulated machine.
 type machine struct {
@@ -109,7 +109,8 @@ func (c *Cluster) Others(n int) []int {
 // WaitReady waits until all nodes listed by Nodes are live, and all ranges have a leader and all their replicas.
 func (c *Cluster) WaitReady(ctx context.Context) error { return c.WaitHealthy(ctx, len(c.Nodes())) }
 
-// restartExited restarts the nodes that have exited. If exits were not expected, it returns an error instead.
+// restartExited restarts the nodes that have exited. If expected is false, an exit is an error, and no node is
+// restarted.
 func (c *Cluster) restartExited(expected bool) error {
 	for _, n := range slices.DeleteFunc(c.Nodes(), c.Running) {
 		if !expected {

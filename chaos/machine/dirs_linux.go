@@ -24,7 +24,7 @@ func unmount(_ context.Context, in *injection) error {
 	if err := in.c.Kill(n); err != nil {
 		return err
 	}
-	own, err := in.c.Identity(n).Member()
+	original, err := in.c.Identity(n).Member()
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,8 @@ func unmount(_ context.Context, in *injection) error {
 	err = in.holdForEffect(func() error {
 		id, err := in.c.Identity(n).Member()
 		if id != nil {
-			in.setEffect(id.Member.Cluster != own.Member.Cluster, "without its disk: ran as %v", id.Member)
+			foreign := id.Member.Cluster != original.Member.Cluster
+			in.setEffect(foreign, "without its disk: ran as %v", id.Member)
 			return err
 		}
 		recent, logErr := proc.Tail(in.c.Log(n), 64<<10)
@@ -47,8 +48,8 @@ func unmount(_ context.Context, in *injection) error {
 	return errors.Join(err, in.c.Kill(n), d.Remount())
 }
 
-// twin runs a second process on a copy of a node's directories. It starts the copy only after the original serves,
-// because the cluster refuses whichever process starts second.
+// twin runs a second process on a copy of a node's directories. The cluster refuses whichever process starts second,
+// and that should be the copy. So twin starts the copy only after the original serves.
 func twin(ctx context.Context, in *injection) error {
 	n := in.node
 	if err := cmp.Or(in.c.Kill(n), in.c.CopyNode(n), in.c.Start(n)); err != nil {

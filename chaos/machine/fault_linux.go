@@ -14,19 +14,19 @@ import (
 // Fault is one way to break machines.
 type Fault struct {
 	Name string
-	// LastRoundOnly marks a fault that changes the cluster permanently, so a long run injects it only in its last round of
-	// faults.
+	// LastRoundOnly marks a fault that changes the cluster permanently. A long run goes through all faults in several
+	// rounds, and injects such a fault only in the last round.
 	LastRoundOnly bool
 
-	mayStall bool // writes may stop while the fault lasts; otherwise they must go on
-	mayExit  bool // the fault may end a node's process; otherwise that is an error
+	mayStall bool // true: writes may stop while the fault lasts; false: they must go on
+	mayExit  bool // true: the fault may end a node's process; false: an exit is an error
 	// aim chooses the nodes to hit.
 	aim func(ctx context.Context, c *Cluster, r *rand.Rand) ([]int, error)
 	// run starts the fault, calls in.hold, records the evidence with in.setEffect, and ends the fault.
 	run func(ctx context.Context, in *injection) error
 }
 
-// Faults returns all faults of this package. The comments of their functions describe them.
+// Faults returns all faults of this package. Each is described at its run function.
 func Faults() []Fault {
 	return []Fault{
 		{Name: "kill", aim: leader, run: kill, mayExit: true},
@@ -71,11 +71,11 @@ func FaultNamed(name string) (Fault, error) {
 type injection struct {
 	c        *Cluster
 	nodes    []int // the nodes that the fault hits
-	node     int   // the first of them
-	*machine       // of that node
+	node     int   // nodes[0]
+	*machine       // the machine of nodes[0]
 	r        *rand.Rand
-	hold     func() // blocks until it is time to end the fault
-	record   history.Fault
+	hold     func()        // blocks until it is time to end the fault
+	record   history.Fault // the result of Inject
 }
 
 // setEffect records whether the fault has had its effect, and the evidence.
@@ -94,8 +94,9 @@ func (in *injection) holdForEffect(check func() error) (err error) {
 	return err
 }
 
-// Inject injects a fault into nodes, calls hold, ends the fault, and returns a record of the fault, in which Start and
-// End are not set. If nodes have exited, Inject restarts them, or returns an error if the fault does not allow exits.
+// Inject injects a fault into nodes, calls hold, ends the fault, and returns a record of it. The caller must fill in
+// the record's Start and End. If nodes have exited, Inject restarts them, or returns an error if this fault must not
+// cause exits.
 func (c *Cluster) Inject(ctx context.Context, f Fault, nodes []int, r *rand.Rand, hold func()) (
 	history.Fault, error) {
 	in := &injection{c: c, nodes: nodes, node: nodes[0], machine: c.machines[nodes[0]],
@@ -136,8 +137,8 @@ func leader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	return []int{ranges.TopLeader(0)}, err
 }
 
-// leaderAndOracle returns two nodes. The second is the oracle: the leader of the system range, which hands out
-// timestamps. The first is the node that leads the most ranges among the others.
+// leaderAndOracle returns two nodes. The second is the timestamp oracle, which is the leader of the system range. The
+// first is the node, other than the oracle, that leads the most ranges.
 func leaderAndOracle(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	ranges, err := c.WaitLeaders(ctx)
 	if err != nil || len(c.Nodes()) < 2 {

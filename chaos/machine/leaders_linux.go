@@ -12,8 +12,8 @@ import (
 const (
 	// movePause is the time between two transfers of leadership.
 	movePause = 200 * time.Millisecond
-	// movedRanges is the number of ranges, at the end of the key space, whose leadership is transferred. They belong to
-	// the newest tenants, which are the ones under load.
+	// movedRanges is the number of ranges, at the end of the key space, whose leadership is transferred. These ranges
+	// belong to the newest tenants, and so are under load.
 	movedRanges = 4
 )
 
@@ -47,7 +47,7 @@ func (in *injection) moveLeader(ctx context.Context, admin *client.Admin) bool {
 	if err != nil || len(ranges) == 0 {
 		return false
 	}
-	ranges = append(ranges[:1], ranges[max(1, len(ranges)-movedRanges):]...)
+	ranges = append(ranges[:1], ranges[max(1, len(ranges)-movedRanges):]...) // 0: the system range
 	r := ranges[in.r.IntN(len(ranges))]
 	to := r.Replicas[in.r.IntN(len(r.Replicas))].StoreId
 	return to != r.LeaderStore && admin.TransferLeader(ctx, r.Id, to) == nil

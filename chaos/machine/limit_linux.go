@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	starvedShare   = 0.05    // fraction of one processor that the fault "cpu" leaves a node
-	memorySlack    = 2 << 20 // initial margin of the memory limit above the usage, in bytes
-	memorySlackMax = 64 << 20
+	starvedShare   = 0.05     // fraction of one processor that the fault "cpu" leaves a node
+	memorySlack    = 2 << 20  // initial margin of the memory limit above the usage, in bytes
+	memorySlackMax = 64 << 20 // largest margin that limitMemory tries
 )
 
 // starveCPU leaves a node little processor time.
@@ -31,7 +31,7 @@ func starveCPU(_ context.Context, in *injection) error {
 	return errors.Join(err, in.group.LimitCPU(0))
 }
 
-// squeezeMemory leaves a node hardly more memory than it uses, so that the kernel may kill it.
+// squeezeMemory limits a node's memory to little more than its current usage. The kernel may then kill the node.
 func squeezeMemory(_ context.Context, in *injection) error {
 	before, err := in.group.MemoryLimitHits()
 	if err != nil {
@@ -52,7 +52,7 @@ func squeezeMemory(_ context.Context, in *injection) error {
 
 // limitMemory sets a limit a little above the memory in use, and returns the limit. The node keeps allocating, so its
 // usage may pass the limit before the limit is set. The kernel then refuses the limit, and limitMemory retries with
-// twice the slack.
+// twice the margin.
 func limitMemory(g *limits.Group) (limit uint64, err error) {
 	for slack := uint64(memorySlack); slack <= memorySlackMax; slack *= 2 {
 		used, err := g.AnonymousBytes()

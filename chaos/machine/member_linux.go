@@ -41,9 +41,10 @@ func addNode(ctx context.Context, in *injection) error {
 	if err != nil {
 		return err
 	}
-	in.c.Net.SetAll(badLink(in.r)) // also the links of the new node
+	in.c.Net.SetAll(badLink(in.r)) // again, to include the links of the new node
 	in.hold()
-	return in.c.WaitRanges(ctx, replaceTimeout, "a new replica", func(ranges observe.Ranges) string {
+	const label = "wait for a replica on the new node"
+	return in.c.WaitRanges(ctx, replaceTimeout, label, func(ranges observe.Ranges) string {
 		if ranges.Replicas()[fresh] == 0 {
 			return fmt.Sprintf("the new node has none of the %d ranges", len(ranges))
 		}

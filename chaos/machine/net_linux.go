@@ -26,7 +26,7 @@ const (
 // direction is one direction of a link.
 type direction struct{ from, to netns.Host }
 
-// pairs returns every pair of a sender in the first list and a different receiver in the second.
+// pairs returns the directions from each host in from to each other host in to.
 func pairs(from, to []int) (out []direction) {
 	for _, a := range from {
 		for _, b := range to {
@@ -38,18 +38,17 @@ func pairs(from, to []int) (out []direction) {
 	return out
 }
 
-// cut cuts links and holds the fault. The parameter need is the number of links that must drop packets for the fault to
-// count as effective.
-func (in *injection) cut(links []direction, need int) error {
+// cut cuts links and holds the fault. The fault is effective if at least minDropping of the links drop packets.
+func (in *injection) cut(links []direction, minDropping int) error {
 	for _, link := range links {
 		in.c.Net.Cut(link.from, link.to)
 	}
 	return in.holdForEffect(func() error {
-		used := slices.DeleteFunc(slices.Clone(links), func(link direction) bool {
+		dropping := slices.DeleteFunc(slices.Clone(links), func(link direction) bool {
 			return in.c.Net.Counters(link.from, link.to).Cut == 0
 		})
-		in.setEffect(len(used) >= need, "%d packets dropped on %d of %d links",
-			in.c.Net.Total(nil).Cut, len(used), len(links))
+		in.setEffect(len(dropping) >= minDropping, "%d packets dropped on %d of %d links",
+			in.c.Net.Total(nil).Cut, len(dropping), len(links))
 		return nil
 	})
 }
@@ -102,12 +101,12 @@ func swizzle(ctx context.Context, in *injection) error {
 	all := pairs(in.nodes, in.nodes)
 	in.r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	all = all[:min(len(all), swizzleLinks)]
-	held, stop := context.WithCancel(ctx)
+	holding, stop := context.WithCancel(ctx)
 	var cutting sync.WaitGroup
 	cutting.Go(func() {
 		for _, link := range all {
 			in.c.Net.Cut(link.from, link.to)
-			if observe.Sleep(held, swizzleStep) != nil {
+			if observe.Sleep(holding, swizzleStep) != nil {
 				return
 			}
 		}
@@ -134,7 +133,8 @@ func badNetwork(_ context.Context, in *injection) error {
 	return nil
 }
 
-// badLink returns a link with random properties, at most as bad as the constants above.
+// badLink returns a link with random loss, duplication, delay and jitter. Loss and duplication are at least a fifth of
+// their maximums, so that both occur.
 func badLink(r *rand.Rand) netns.Link {
 	return netns.Link{
 		Loss: badLoss * (0.2 + 0.8*r.Float64()), Duplicate: badDuplicate * (0.2 + 0.8*r.Float64()),

@@ -24,7 +24,7 @@ func kill(_ context.Context, in *injection) error {
 // terminate shuts the processes down by SIGTERM.
 func terminate(_ context.Context, in *injection) error { return in.endWith(syscall.SIGTERM, 0) }
 
-// endWith sends a signal that must end the processes with the given exit code.
+// endWith sends a signal to the processes, holds the fault, and checks that they have exited with the given code.
 func (in *injection) endWith(s syscall.Signal, code int) error {
 	if err := in.c.Signal(s, in.nodes...); err != nil {
 		return err

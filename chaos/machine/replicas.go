@@ -11,9 +11,9 @@ import (
 // readCacheBytes is the size of the block cache of a store that is opened to be read once.
 const readCacheBytes = 16 << 20
 
-// CompareReplicas compares the replicas in the stores below dirs: all keys and values of each range, and its state. No
-// process may have the stores open. Replicas with different applied indexes cannot be compared; CompareReplicas returns
-// an error if fewer than half of the ranges could be compared.
+// CompareReplicas compares the replicas in the data directories dirs: all keys and values of each range, and the
+// range's state. No process may have the stores open. Replicas with different applied indexes cannot be compared;
+// CompareReplicas returns an error if fewer than half of the ranges could be compared.
 func CompareReplicas(dirs []string) (summary string, err error) {
 	ledger := &raftstoretest.Ledger{}
 	for _, dir := range dirs {

@@ -18,7 +18,7 @@ import (
 // The minimum numbers of operations for a scenario to pass.
 const (
 	okAtLeast     = 200 // successful operations in the whole scenario
-	writesAtLeast = 10  // acknowledged writes while a minority of the nodes was hit
+	writesAtLeast = 10  // acknowledged writes during the fault, unless it may stall writes
 )
 
 const (
@@ -40,8 +40,8 @@ type Scenario struct {
 	Pace time.Duration
 	// Name is the prefix of the scenario's tenants and keys. Required.
 	Name string
-	// Canary is the workloads' name for their tenant; in the cluster, that tenant is called Name-Canary. Each value
-	// written there contains Canary, so that a search can find leaked values (see check.CanaryValue). Required.
+	// Canary is a marker that the workloads put into their values, so that a search can find leaked values (see
+	// check.CanaryValue). It also names their tenant, which is called Name + "-" + Canary. Required.
 	Canary string
 }
 
@@ -104,11 +104,11 @@ func (c *Cluster) injectUnderLoad(ctx context.Context, s Scenario, work *live.Se
 	f.Start, f.End = start, work.Now()
 	r.Faults = []history.Fault{f}
 	time.Sleep(observe.ReportAgeMax) // until then, the cluster may report an outdated state
-	reported := time.Now()
+	began := time.Now()
 	err = c.WaitReady(ctx)
-	r.AddFact("healthy after", "%v", time.Since(reported).Round(time.Second))
+	r.AddFact("healthy after", "%v", time.Since(began).Round(time.Second))
 	return err
 }
 
-// extendUntil waits until done returns true, but at most for extensionMax. The caller judges the result.
+// extendUntil waits until done returns true, but at most for extensionMax. A timeout is not reported.
 func extendUntil(done func() bool) { observe.Poll(context.Background(), extensionMax, done) }

@@ -22,15 +22,15 @@ import (
 const (
 	stallMax       = 2 * time.Minute           // a frozen disk thaws by itself after this time
 	slowWrites     = 5                         // writes per second of a slow disk
-	slowAtLeast    = 100 * time.Millisecond    // write latency that proves a disk slow
+	slowAtLeast    = 100 * time.Millisecond    // write latency above which a disk is slow
 	exitDiskFull   = 10                        // exit code of vipkv when its disk is full
 	exitTimeout    = time.Minute               // how long to wait for that exit
 	fillWriters    = 4                         // goroutines that write values in fillDisk
 	fillBytes      = 512 << 10                 // size of each such value
 	fillTenant     = "filler"                  // tenant of those values
-	diskFullLog    = "the disk is nearly full" // in the log of a node that takes no new data
+	diskFullLog    = "the disk is nearly full" // logged by a node that refuses new data
 	latencyName    = "vkchaos-latency"         // file that writeLatency writes
-	latencySamples = 3
+	latencySamples = 3                         // writes that writeLatency measures
 )
 
 // stallDisk blocks all writes to a node's disk.
@@ -46,8 +46,8 @@ func stallDisk(_ context.Context, in *injection) error {
 	return errors.Join(err, in.disk.Thaw())
 }
 
-// writeLatency returns the duration of one synced write on a node's disk, within the node's limits. It takes the
-// shortest of several samples.
+// writeLatency returns the duration of one synced write on a node's disk, measured inside the node's control groups so
+// that its limits apply. The result is the shortest of several samples.
 func (in *injection) writeLatency() (shortest time.Duration, err error) {
 	err = sandbox.InThread(func() error {
 		if err := in.group.Enter(); err != nil {
@@ -80,7 +80,7 @@ func slowDisk(_ context.Context, in *injection) error {
 		return err
 	}
 	var before time.Duration
-	extendUntil(func() bool { // other programs may use the disk just now
+	extendUntil(func() bool { // retry, because other programs may briefly slow the host's disk
 		before, err = in.writeLatency()
 		return err != nil || before <= slowAtLeast
 	})
@@ -102,7 +102,7 @@ func slowDisk(_ context.Context, in *injection) error {
 // fillKey returns the key that one writer overwrites to fill the disk.
 func fillKey(writer int) []byte { return fmt.Appendf(nil, "filler-%d", writer) }
 
-// fillLeader returns the node that leads the range of the keys that fill the disk.
+// fillLeader returns the node that leads the range to which fillDisk writes.
 func fillLeader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 	if _, err := c.Tenant(ctx, fillTenant); err != nil {
 		return nil, err
@@ -112,14 +112,14 @@ func fillLeader(ctx context.Context, c *Cluster, _ *rand.Rand) ([]int, error) {
 }
 
 // fillDisk fills the disk with a file. Then it writes values to use up the space that the store has preallocated in its
-// own files. The values are random, because the store compresses.
+// own files. The values are random, so that the store cannot compress them.
 func fillDisk(ctx context.Context, in *injection) error {
 	d, p := in.disk, in.c.Process(in.node)
 	cl, err := in.c.Tenant(ctx, fillTenant)
 	if err != nil {
 		return err
 	}
-	before, err := os.Stat(in.c.Log(in.node))
+	logBefore, err := os.Stat(in.c.Log(in.node))
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func fillDisk(ctx context.Context, in *injection) error {
 	// A node that still runs has transferred its leaderships to other nodes, or has refused new data. Its log must show
 	// that it noticed the full disk.
 	log, err := os.ReadFile(in.c.Log(in.node))
-	noticed := err == nil && strings.Contains(string(log[before.Size():]), diskFullLog)
+	noticed := err == nil && strings.Contains(string(log[logBefore.Size():]), diskFullLog)
 	in.setEffect(noticed, "the node still runs; noticed the full disk: %v, %s", noticed, summary)
 	return d.RemoveFiller()
 }
