@@ -1,4 +1,4 @@
-// Package nemesis names and describes the faults. The simulator, tests with real processes and the harness for live
-// clusters inject faults in different ways, but their histories and reports use these names. The package only holds
-// data; it injects no faults.
+// Package nemesis is the catalogue of faults: their names, descriptions and possible targets. The plans and reports of
+// vipkv chaos run (package live) use these names. The package only holds data; it injects no faults. The name comes
+// from Jepsen, where the nemesis is the part of a test that injects faults.
 package nemesis

@@ -28,13 +28,13 @@ type Kind string
 // The kinds of targets. Nodes are chosen when the fault begins.
 const (
 	One       Kind = "one"       // a random node
-	Minority  Kind = "minority"  // as many nodes as can fail without losing the majority
+	Minority  Kind = "minority"  // as many nodes as can fail while every range keeps its quorum
 	Leader    Kind = "leader"    // the node that leads the range of Target.Key, or the most ranges
 	Placement Kind = "placement" // the node that runs the active placement driver
 	All       Kind = "all"       // all nodes at once
 	Numbered  Kind = "node"      // the node with a given id
 	Range     Kind = "range"     // a range that holds keys of the workloads
-	Harness   Kind = "clients"   // the harness itself
+	Harness   Kind = "clients"   // the harness's own clients
 )
 
 // Fault is one kind of fault.
@@ -42,93 +42,93 @@ type Fault struct {
 	Name    string
 	Text    string // a description in one sentence
 	Needs   Capability
-	Targets []Kind // possible kinds of targets
-	// RisksQuorum is true if the targets may be unable to take part in raft while the fault lasts, so that a range can
-	// lose its majority.
+	Targets []Kind // possible kinds of targets; the first is the default
+	// RisksQuorum is true if the fault can keep its targets from taking part in Raft. A range can then lose its quorum.
 	RisksQuorum bool
 	// LosesData is true if the targets lose data that they had not replicated to other nodes.
 	LosesData bool
-	// Aliases has the names of the simulator's variants of the fault.
+	// Aliases lists the simulator's names for this fault and its variants.
 	Aliases []string
 }
 
-func nodes() []Kind { return []Kind{One, Minority, Leader, Placement, All, Numbered} }
+// nodeKinds returns the kinds of targets that select nodes.
+func nodeKinds() []Kind { return []Kind{One, Minority, Leader, Placement, All, Numbered} }
 
 // Faults returns all kinds of faults, grouped by the part of the system that they affect.
 func Faults() []Fault {
 	return []Fault{
-		{Name: "kill", Needs: Process, Targets: nodes(), RisksQuorum: true,
+		{Name: "kill", Needs: Process, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"crash", "crash-all"},
 			Text:    "The process ends without notice, and is started again."},
-		{Name: "restart", Needs: Process, Targets: nodes(), RisksQuorum: true,
+		{Name: "restart", Needs: Process, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"retire"},
 			Text:    "The process is asked to end, ends, and is started again."},
-		{Name: "pause", Needs: Process, Targets: nodes(), RisksQuorum: true,
+		{Name: "pause", Needs: Process, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "The process is suspended with all its connections open, and resumed."},
-		{Name: "power-loss", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
+		{Name: "power-loss", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true, LosesData: true,
 			Text: "The machine loses power and all unsynced writes; it is started again."},
-		{Name: "wipe", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
+		{Name: "wipe", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true, LosesData: true,
 			Text: "The process ends and its data is removed; it comes back as a new node."},
-		{Name: "unmount", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+		{Name: "unmount", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "The process starts without its disk, which is mounted again later."},
-		{Name: "twin", Needs: Process, Targets: nodes(), RisksQuorum: true,
+		{Name: "twin", Needs: Process, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "A second process runs on a copy of a node's directories."},
 
-		{Name: "isolate", Needs: Network, Targets: nodes(), RisksQuorum: true,
+		{Name: "isolate", Needs: Network, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"strand"},
 			Text:    "No messages pass between a node and the other nodes."},
-		{Name: "cut", Needs: Network, Targets: nodes(), RisksQuorum: true,
+		{Name: "cut", Needs: Network, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "Messages from one node to one other node are dropped."},
-		{Name: "cut-pair", Needs: Network, Targets: nodes(), RisksQuorum: true,
+		{Name: "cut-pair", Needs: Network, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "A node and one other node do not reach each other; all others reach both."},
-		{Name: "cut-send", Needs: Network, Targets: nodes(), RisksQuorum: true,
+		{Name: "cut-send", Needs: Network, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "Messages from a node to other nodes are dropped; it still receives theirs."},
-		{Name: "cut-receive", Needs: Network, Targets: nodes(), RisksQuorum: true,
+		{Name: "cut-receive", Needs: Network, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "Messages from other nodes to a node are dropped; they still receive its own."},
-		{Name: "cut-client", Needs: Network, Targets: nodes(), Aliases: []string{"client-cut"},
+		{Name: "cut-client", Needs: Network, Targets: nodeKinds(), Aliases: []string{"client-cut"},
 			Text: "Clients do not reach a node; other nodes do."},
 		{Name: "halves", Needs: Network, Targets: []Kind{All}, RisksQuorum: true,
 			Text: "The nodes are split into two groups that do not reach each other."},
-		{Name: "clog", Needs: Network, Targets: nodes(), RisksQuorum: true,
+		{Name: "clog", Needs: Network, Targets: nodeKinds(), RisksQuorum: true,
 			Text: "Messages on some links are held back, and arrive late and all at once."},
 		{Name: "swizzle", Needs: Network, Targets: []Kind{Minority, All}, RisksQuorum: true,
 			Text: "Links are cut one after the other and restored in another order."},
-		{Name: "loss", Needs: Network, Targets: nodes(), Text: "Some messages are lost."},
-		{Name: "delay", Needs: Network, Targets: nodes(), Text: "Messages arrive late."},
-		{Name: "duplicate", Needs: Network, Targets: nodes(), Text: "Some messages arrive twice."},
-		{Name: "replay", Needs: Network, Targets: nodes(), Text: "Old messages arrive again."},
-		{Name: "bandwidth", Needs: Network, Targets: nodes(), Aliases: []string{"slow-net"},
+		{Name: "loss", Needs: Network, Targets: nodeKinds(), Text: "Some messages are lost."},
+		{Name: "delay", Needs: Network, Targets: nodeKinds(), Text: "Messages arrive late."},
+		{Name: "duplicate", Needs: Network, Targets: nodeKinds(), Text: "Some messages arrive twice."},
+		{Name: "replay", Needs: Network, Targets: nodeKinds(), Text: "Old messages arrive again."},
+		{Name: "bandwidth", Needs: Network, Targets: nodeKinds(), Aliases: []string{"slow-net"},
 			Text: "Links have little bandwidth."},
-		{Name: "lag", Needs: Network, Targets: nodes(),
+		{Name: "lag", Needs: Network, Targets: nodeKinds(),
 			Text: "A follower receives nothing for long enough to need a range snapshot."},
 
-		{Name: "disk-stall", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+		{Name: "disk-stall", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"log-stall"},
 			Text:    "Writes to the disk hang until the fault ends."},
-		{Name: "apply-stall", Needs: Disk, Targets: nodes(),
+		{Name: "apply-stall", Needs: Disk, Targets: nodeKinds(),
 			Text: "A node delays applying committed entries."},
-		{Name: "disk-slow", Needs: Disk, Targets: nodes(),
+		{Name: "disk-slow", Needs: Disk, Targets: nodeKinds(),
 			Text: "The disk is many times slower."},
-		{Name: "disk-full", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+		{Name: "disk-full", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"low-disk"},
 			Text:    "The disk has no free space for a while."},
-		{Name: "disk-eio", Needs: Disk, Targets: nodes(), RisksQuorum: true,
+		{Name: "disk-eio", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"disk-error"},
 			Text:    "Reads and writes of the disk fail."},
-		{Name: "disk-rot", Needs: Disk, Targets: nodes(), RisksQuorum: true, LosesData: true,
+		{Name: "disk-rot", Needs: Disk, Targets: nodeKinds(), RisksQuorum: true, LosesData: true,
 			Aliases: []string{"rot"},
 			Text:    "Bytes on the disk are silently corrupted."},
 
-		{Name: "clock-jump", Needs: Clock, Targets: nodes(), Aliases: []string{"clock-wrong"},
+		{Name: "clock-jump", Needs: Clock, Targets: nodeKinds(), Aliases: []string{"clock-wrong"},
 			Text: "A node's clock jumps ahead or back."},
-		{Name: "clock-rate", Needs: Clock, Targets: nodes(),
+		{Name: "clock-rate", Needs: Clock, Targets: nodeKinds(),
 			Text: "A node's clock runs faster or slower."},
-		{Name: "cpu-starve", Needs: Limits, Targets: nodes(),
+		{Name: "cpu-starve", Needs: Limits, Targets: nodeKinds(),
 			Text: "A node gets a small part of a CPU."},
-		{Name: "memory-limit", Needs: Limits, Targets: nodes(), Text: "A node gets little memory."},
+		{Name: "memory-limit", Needs: Limits, Targets: nodeKinds(), Text: "A node gets little memory."},
 
 		{Name: "add-node", Needs: Members, Targets: []Kind{Harness}, Text: "A node joins."},
-		{Name: "remove-node", Needs: Members, Targets: nodes(), RisksQuorum: true, LosesData: true,
+		{Name: "remove-node", Needs: Members, Targets: nodeKinds(), RisksQuorum: true, LosesData: true,
 			Text: "A node is removed for good."},
 
 		{Name: "transfer-leader", Needs: Admin, Targets: []Kind{Range}, Aliases: []string{"transfer"},
@@ -170,12 +170,12 @@ type Target struct {
 
 // ParseTarget reads "one", "minority", "leader", "leader:KEY", "placement", "all", "node:3", "range" or "clients".
 func ParseTarget(s string) (Target, error) {
-	kind, rest, more := strings.Cut(s, ":")
+	kind, rest, hasColon := strings.Cut(s, ":")
 	t := Target{Kind: Kind(kind)}
 	switch t.Kind {
 	case Leader:
 		t.Key = rest
-		if more && rest == "" {
+		if hasColon && rest == "" {
 			return t, fmt.Errorf("target %q needs a key after the colon", s)
 		}
 		return t, nil
@@ -187,7 +187,7 @@ func ParseTarget(s string) (Target, error) {
 		t.Node = n
 		return t, nil
 	case One, Minority, Placement, All, Range, Harness:
-		if !more {
+		if !hasColon {
 			return t, nil
 		}
 	}
