@@ -14,7 +14,7 @@ type Link struct {
 	Cut bool
 	// Loss and Duplicate are probabilities for each packet.
 	Loss, Duplicate float64
-	// Delay is added to each packet. Jitter adds a random time up to its value, which can reorder packets.
+	// Delay is added to each packet. A random time of up to Jitter is added too, which can reorder packets.
 	Delay, Jitter time.Duration
 }
 
@@ -23,10 +23,10 @@ type Counters struct {
 	Passed     uint64 // forwarded, at once or delayed; each copy counts
 	Cut        uint64 // dropped because the link was cut
 	Lost       uint64 // dropped by Loss
-	Duplicated uint64
-	Delayed    uint64
+	Duplicated uint64 // forwarded twice
+	Delayed    uint64 // queued because of Delay or Jitter; each copy counts
 	Overflow   uint64 // dropped because the queue of delayed packets was full
-	Matched    uint64 // packets that contained the pattern of Watch
+	Matched    uint64 // packets that contained the pattern given to Network.Watch
 }
 
 func (c *Counters) add(o Counters) {

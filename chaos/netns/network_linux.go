@@ -20,9 +20,9 @@ const packetMax = 1 << 16
 // Network connects hosts through a router. Any goroutine may change rules, but only one goroutine may add hosts.
 type Network struct {
 	router     *router
-	readers    sync.WaitGroup
+	readers    sync.WaitGroup // one goroutine for each TUN device
 	hosts      []Host
-	namespaces map[Host]*os.File // a network namespace exists while its file or a process uses it
+	namespaces map[Host]*os.File // open files that keep the namespaces alive
 	tuns       []*os.File
 }
 
@@ -78,8 +78,8 @@ func (n *Network) attach(h Host) error {
 	return nil
 }
 
-// Enter moves the calling thread to a host. Processes that it starts then run there. Call it only in
-// sandbox.InThread.
+// Enter moves the calling thread into the namespace of a host. Processes that the thread starts later run there too.
+// Call Enter only inside sandbox.InThread.
 func (n *Network) Enter(h Host) error {
 	ns := n.namespaces[h]
 	if ns == nil {
@@ -88,7 +88,7 @@ func (n *Network) Enter(h Host) error {
 	return os.NewSyscallError("setns", unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET))
 }
 
-// Do runs f in a thread on a host and waits for it.
+// Do runs f in the namespace of host h and returns its result.
 func (n *Network) Do(h Host, f func() error) error {
 	if h == Clients {
 		return f()

@@ -13,7 +13,7 @@ import (
 const (
 	ipv4Header = 20 // bytes in the header, without options
 	hostByte   = 19 // offset of the destination address's last byte, which is the Host
-	// Limit for delayed packets. Further ones are dropped, as by a real router with a full queue.
+	// delayedBytesMax limits the total size of the delayed packets. When the queue is full, packets are dropped.
 	delayedBytesMax = 64 << 20
 )
 
@@ -28,7 +28,7 @@ type router struct {
 		ports        map[Host]io.Writer // the device that delivers packets to each host
 		links        map[pair]Link
 		counters     map[pair]*Counters
-		pattern      []byte    // the pattern of Network.Watch
+		pattern      []byte    // the pattern given to Network.Watch
 		delayed      []delayed // in the order in which they are due
 		delayedBytes int       // total size of the delayed packets, in bytes
 	}
@@ -50,9 +50,9 @@ func (r *router) addPort(h Host, w io.Writer) {
 }
 
 // route forwards one packet from a host. The caller may reuse packet afterwards. route drops packets that are not IPv4
-// or that go to an unknown host, such as those for neighbour discovery and multicast.
+// (such as neighbour discovery) or that go to an unknown host (such as multicast).
 func (r *router) route(from Host, packet []byte) {
-	if len(packet) < ipv4Header || packet[0]>>4 != 4 {
+	if len(packet) < ipv4Header || packet[0]>>4 != 4 { // the first four bits are the IP version
 		return
 	}
 	p := pair{from, Host(packet[hostByte])}
@@ -65,7 +65,7 @@ func (r *router) route(from Host, packet []byte) {
 
 // decide applies the rules to a packet. It queues delayed copies, and returns the destination port and the number of
 // copies to send now.
-func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
+func (r *router) decide(p pair, packet []byte) (to io.Writer, copiesNow int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	to, ok := r.mu.ports[p.to]
@@ -98,7 +98,7 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 		}
 		switch {
 		case delay == 0:
-			now++
+			copiesNow++
 		case r.mu.delayedBytes+len(packet) > delayedBytesMax:
 			c.Overflow++
 			continue
@@ -108,9 +108,10 @@ func (r *router) decide(p pair, packet []byte) (to io.Writer, now int) {
 		}
 		c.Passed++
 	}
-	return to, now
+	return to, copiesNow
 }
 
+// delayLocked queues a copy of packet, and starts a timer that sends it after delay.
 func (r *router) delayLocked(to io.Writer, packet []byte, delay time.Duration) {
 	at := time.Now().Add(delay)
 	r.mu.delayedBytes += len(packet)

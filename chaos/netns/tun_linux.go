@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Tun devices.
+// The settings of each host's TUN device.
 const (
 	// mtu is large, so that fewer packets pass through the router, which is slower than a kernel.
 	mtu         = 9000
@@ -31,6 +31,7 @@ func openTun(addr netip.Addr) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "/dev/net/tun"), nil
 }
 
+// setUpTun creates the device for fd, configures it, and brings it up.
 func setUpTun(fd int, addr netip.Addr) error {
 	req, err := unix.NewIfreq(device)
 	if err != nil {
