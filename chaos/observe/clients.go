@@ -56,7 +56,7 @@ func (v *View) Admin(context.Context) (*client.Admin, error) {
 	return v.admin.Admin(), nil
 }
 
-// OpenAdmin replaces the client that Admin returns with one that knows all current nodes.
+// OpenAdmin opens a new admin client, which knows the addresses of all current nodes. Admin returns it from then on.
 func (v *View) OpenAdmin() error {
 	secret, err := v.AdminCredential()
 	if err == nil {

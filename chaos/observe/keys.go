@@ -8,7 +8,8 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// Split makes each given key of a tenant the start of a range. It returns these keys with the tenant's prefix.
+// Split splits a tenant's ranges at the given keys. It returns these keys with the tenant's prefix, which are the start
+// keys of the new ranges.
 func (v *View) Split(ctx context.Context, tenant string, at ...[]byte) ([][]byte, error) {
 	a, err := v.Admin(ctx)
 	if err != nil {
@@ -69,7 +70,7 @@ func (v *View) LeaderOf(ctx context.Context, tenant string, key []byte) (node in
 				return ""
 			}
 		}
-		return fmt.Sprintf("none yet, among %d ranges", len(ranges))
+		return fmt.Sprintf("no leader yet; %d ranges are reported", len(ranges))
 	})
 	return node, err
 }

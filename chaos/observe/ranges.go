@@ -46,8 +46,8 @@ func (rs Ranges) Leaders() map[int]int {
 	return out
 }
 
-// TopLeader returns the node that leads the most ranges. If except is not 0, the node with that number is ignored. In a
-// tie TopLeader returns the lowest number. It returns 0 if no such node leads a range.
+// TopLeader returns the node that leads the most ranges. It ignores the node numbered except; 0 ignores none. In a tie
+// it returns the lowest number. It returns 0 if none of the other nodes leads a range.
 func (rs Ranges) TopLeader(except int) (best int) {
 	leads := rs.Leaders()
 	delete(leads, except)
@@ -67,7 +67,7 @@ func (rs Ranges) TermSum() (sum uint64) {
 	return sum
 }
 
-// StartingAt returns the ranges that begin with one of these keys.
+// StartingAt returns the ranges whose start key is in starts.
 func (rs Ranges) StartingAt(starts [][]byte) Ranges {
 	return slices.DeleteFunc(slices.Clone(rs), func(r *vipkvpb.RangeInfo) bool {
 		return !slices.ContainsFunc(starts, func(s []byte) bool { return bytes.Equal(s, r.Start) })
@@ -129,15 +129,15 @@ func (v *View) WaitCaughtUp(ctx context.Context) error {
 	return v.WaitCaughtUpWhile(ctx, func() error { return nil })
 }
 
-// WaitCaughtUpWhile is like WaitCaughtUp, but calls guard before each poll, and fails at once if guard returns an
+// WaitCaughtUpWhile is like WaitCaughtUp, but calls check before each poll, and fails at once if check returns an
 // error.
-func (v *View) WaitCaughtUpWhile(ctx context.Context, guard func() error) error {
+func (v *View) WaitCaughtUpWhile(ctx context.Context, check func() error) error {
 	if err := Sleep(ctx, ReportAgeMax); err != nil {
 		return err
 	}
 	goal := map[uint64]uint64{}
 	return WaitFor(ctx, v.timeout, "wait for all replicas to catch up", func() (string, error) {
-		if err := guard(); err != nil {
+		if err := check(); err != nil {
 			return "", err
 		}
 		ranges, err := v.Ranges(ctx)
@@ -145,16 +145,16 @@ func (v *View) WaitCaughtUpWhile(ctx context.Context, guard func() error) error 
 			return err.Error(), nil
 		}
 		for _, r := range ranges {
-			if m := describeLag(r, goal); m != "" {
-				return m, nil
+			if lag := describeLag(r, goal); lag != "" {
+				return lag, nil
 			}
 		}
 		return "", nil
 	})
 }
 
-// describeLag describes a replica of r that is not live or has not reached the log index goal[r.Id], or returns "". The
-// first call for a range sets that goal to the highest match index of its replicas.
+// describeLag describes the first replica of r that is not live or has not reached the log index goal[r.Id]. It returns
+// "" if there is none. The first call for a range sets that goal to the highest match index of its replicas.
 func describeLag(r *vipkvpb.RangeInfo, goal map[uint64]uint64) string {
 	if _, seen := goal[r.Id]; !seen {
 		for _, p := range r.Replicas {

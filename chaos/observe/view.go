@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// ReportAgeMax is the maximum age of the information that a cluster reports about itself.
+// ReportAgeMax is how stale a cluster's status and list of ranges can be, because they come from the nodes' heartbeats.
 const ReportAgeMax = 2 * time.Second
 
 const (
@@ -21,7 +21,7 @@ const (
 	statusTimeout = 10 * time.Second // for one poll of the status
 )
 
-// Cluster tells a View how to connect and which nodes are running. Nodes are numbered from 1, and a
+// Cluster is the interface through which a View finds the nodes of a cluster. Nodes are numbered from 1, and a
 // node's number is also the id of its store.
 type Cluster interface {
 	// ClientOptions returns the options of a client that knows all nodes, without a credential.
@@ -35,7 +35,7 @@ type View struct {
 	AdminFile string // the file to which node 1 must write the admin credential
 
 	cluster Cluster
-	timeout time.Duration             // see New
+	timeout time.Duration             // for the Wait methods that have no limit parameter
 	opened  []*client.Client          // for CloseClients
 	admin   *client.Client            // nil until it is needed
 	tenants map[string]*client.Client // by name
@@ -43,8 +43,8 @@ type View struct {
 
 // New returns a view of a cluster whose files are in dir. limit is the timeout of the waiting
 // methods that have no limit parameter.
-func New(s Cluster, dir string, limit time.Duration) *View {
-	return &View{AdminFile: filepath.Join(dir, "admin.credential"), cluster: s, timeout: limit,
+func New(c Cluster, dir string, limit time.Duration) *View {
+	return &View{AdminFile: filepath.Join(dir, "admin.credential"), cluster: c, timeout: limit,
 		tenants: map[string]*client.Client{}}
 }
 
@@ -88,7 +88,7 @@ func UnhealthyReason(s *vipkvpb.StatusResponse, live int) string {
 	case have < live:
 		return fmt.Sprintf("%d of %d nodes are live", have, live)
 	case s.Ranges == 0:
-		return "it has no ranges"
+		return "the cluster has no ranges"
 	case s.WithoutLeader > 0:
 		return fmt.Sprintf("%d ranges have no leader", s.WithoutLeader)
 	case s.UnderReplicated > 0:
@@ -105,8 +105,8 @@ func Listens(ctx context.Context, addr string) bool {
 }
 
 // WaitFor calls check until check returns an empty string or the time limit has passed. A non-empty string is the
-// reason why the wait must continue. An error from check ends the wait at once. Errors begin with label, which
-// describes the wait.
+// reason why the wait must continue. An error from check ends the wait at once. label describes the wait, and is the
+// prefix of any error that WaitFor returns.
 func WaitFor(ctx context.Context, limit time.Duration, label string,
 	check func() (string, error)) (err error) {
 	var why string
