@@ -28,9 +28,9 @@ const (
 	// waitTimeout is the timeout for a node to join, or for a cluster to become healthy.
 	waitTimeout = 5 * time.Minute // a very slow machine needs minutes
 	stopTimeout = 2 * time.Minute // for a graceful shutdown
-	callTimeout = 2 * time.Minute // for a call of Admin or Tenant, with its retries
-	// Ports are below the range that the kernel uses for outgoing connections, so that the port of a stopped node stays
-	// free.
+	callTimeout = 2 * time.Minute // for one call of a client, including its retries
+	// The nodes' ports are lower than the kernel's ephemeral ports, so that no outgoing connection takes the port of a
+	// stopped node.
 	portsFrom, portsTo = 12000, 30000
 	portDraws          = 1000 // random ports that FreeAddresses tries before it gives up
 )
@@ -49,7 +49,7 @@ type Options struct {
 	Env func(node int) []string
 	// Clocks enables SetClock. Binary must be built with the tag chaos.
 	Clocks bool
-	// Site, when set, returns the site of each new node.
+	// Site, when set, is called for each new node, and returns the network and the disk on which that node runs.
 	Site func(node int) (Site, error)
 }
 
@@ -58,7 +58,7 @@ type Options struct {
 type Site struct {
 	IP   string // address to listen on; empty: loopback
 	Data string // data directory
-	// Enter moves the calling thread to the site. It is called in sandbox.InThread, before a process is started.
+	// Enter moves the calling thread into the site's namespace and control groups. See Spec.Enter.
 	Enter func() error
 }
 
@@ -148,7 +148,8 @@ func (c *Cluster) ClientOptions() client.Options {
 	return client.Options{Endpoints: c.Endpoints(), Timeout: callTimeout}
 }
 
-// NewTenantClient creates a tenant and returns a client of it with the default timeout. The caller must close it.
+// NewTenantClient creates a tenant and returns a client for it. Unlike the client from Tenant, this client has the
+// SDK's default timeout, and the caller must close it.
 func (c *Cluster) NewTenantClient(ctx context.Context, tenant string) (*client.Client, error) {
 	credential, err := c.NewTenant(ctx, tenant)
 	if err != nil {
@@ -182,7 +183,7 @@ func (c *Cluster) JoinToken() (string, error) {
 }
 
 // memberIdentity returns the identity directory of a node that belongs to the cluster. Normally this is node 1; if node
-// 1 has lost its identity, it is the next node that has one.
+// 1 has lost its identity, memberIdentity uses the first node that still has one.
 func (c *Cluster) memberIdentity() (identity.Dir, error) {
 	for n := range c.nodes {
 		dir := c.Identity(n + 1)
@@ -232,7 +233,7 @@ func (c *Cluster) Launch(n int, extraArgs ...string) error {
 	return nil
 }
 
-// launch starts a process as node n. If an argument occurs twice, the later one wins.
+// launch starts a process as node n. A flag in extraArgs overrides the node's usual value of that flag.
 func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	at := c.nodes[n-1]
 	args := []string{"start", "--data", c.DataDir(n), "--keyfile", c.Keyfile(),
@@ -281,19 +282,20 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 			return fmt.Sprintf("node %d has ended", n)
 		}
 		if !slices.Contains(observe.LiveNodes(s), n) {
-			return "it is not live"
+			return "the node is not live"
 		}
 		return ""
 	})
 }
 
-// WaitHealthy waits until this many nodes are live, all running nodes accept connections, and all ranges have a
-// leader and all their replicas. The cluster's report may be as old as the nodes' last heartbeats, so it may miss a
-// short outage.
+// WaitHealthy waits until at least the given number of nodes are live, all running nodes accept connections, and all
+// ranges have a leader and all their replicas. The cluster's report may be as old as the nodes' last heartbeats, so it
+// may miss a short outage.
 func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
-	return c.WaitStatus(ctx, waitTimeout, "a healthy cluster", func(s *vipkvpb.StatusResponse) string {
-		if m := observe.UnhealthyReason(s, live); m != "" {
-			return m
+	const label = "wait for a healthy cluster"
+	return c.WaitStatus(ctx, waitTimeout, label, func(s *vipkvpb.StatusResponse) string {
+		if reason := observe.UnhealthyReason(s, live); reason != "" {
+			return reason
 		}
 		for n := range c.nodes {
 			if c.Running(n+1) && !observe.Listens(ctx, c.Endpoint(n+1)) {
@@ -304,6 +306,7 @@ func (c *Cluster) WaitHealthy(ctx context.Context, live int) error {
 	})
 }
 
+// clockFile returns the path of the file from which node n reads the offset of its clock.
 func (c *Cluster) clockFile(n int) string {
 	return filepath.Join(c.opts.Dir, fmt.Sprintf("clock%d", n))
 }
@@ -375,7 +378,7 @@ func (c *Cluster) Pause(n int) error { return c.Signal(syscall.SIGSTOP, n) }
 func (c *Cluster) Resume(n int) error { return c.Signal(syscall.SIGCONT, n) }
 
 // WipeData removes the data and the identity of a stopped node. At the next Start, it joins the cluster as a new node.
-// This does not hold for node 1, which is always started with --init.
+// Node 1 does not join, because it is always started with --init.
 func (c *Cluster) WipeData(n int) error {
 	if c.Running(n) {
 		return fmt.Errorf("cannot remove the data of node %d while it is running", n)
@@ -393,7 +396,7 @@ func Build(path string, args ...string) error {
 	return nil
 }
 
-// Logs returns the end of each log in a directory.
+// Logs returns the last 6 KiB of each log file in dir.
 func Logs(dir string) string {
 	var text strings.Builder
 	logs, _ := filepath.Glob(filepath.Join(dir, "*.log")) // fails only for a malformed pattern

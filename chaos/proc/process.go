@@ -26,8 +26,9 @@ type Spec struct {
 	Binary string
 	Args   []string
 	Env    []string // added to this program's environment
-	Log    string   // file for the output, which is appended; its directory must exist
-	// Enter, when set, is called inside sandbox.InThread, on the thread that then starts the process.
+	Log    string   // file to which the output is appended; its directory must exist
+	// Enter, when set, is called inside sandbox.InThread, on the thread that then starts the process. The process
+	// inherits the namespaces and control groups that Enter moves this thread into.
 	Enter func() error
 }
 

@@ -51,7 +51,7 @@ func (c *Cluster) twinData(n int) string { return c.DataDir(n) + ".twin" }
 
 // NewTwin starts a process on the copies that CopyNode made.
 func (c *Cluster) NewTwin(n int) (*Twin, error) {
-	addrs, err := c.nodes[n-1].site.addresses(portsFrom + 3)
+	addrs, err := c.nodes[n-1].site.addresses(portsFrom + 3) // the node has the first three ports
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func NotReadyReason(ctx context.Context, t http.RoundTripper, addr string) (stri
 	return status.Reason, err
 }
 
-// Get returns the body of a page at a node's HTTP address. It ignores the status code.
+// Get requests path from a node's HTTP address addr, and returns the body of the response. It ignores the status code.
 func Get(ctx context.Context, t http.RoundTripper, addr, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
 	if err != nil {
