@@ -14,14 +14,14 @@ import (
 	"github.com/vipkv/vipkv/chaos/limits"
 )
 
-// Main runs a program in a sandbox and returns its exit code. It starts the program a second time, and that process
-// calls run(). Without a sandbox, Main calls run() directly. Call Main first in main or TestMain.
+// Main calls run in a sandbox and returns its exit code. To do so, Main starts this program a second time, in new
+// namespaces. If no sandbox can be created, Main calls run in this process. Call Main first in main or TestMain.
 func Main(run func() int) int {
 	if Inside() {
 		return run()
 	}
 	if os.Geteuid() != 0 {
-		return runOutside(run, "it needs root")
+		return runOutside(run, "the program does not run as root")
 	}
 	if err := limits.Sweep(); err != nil {
 		return runOutside(run, err.Error())
@@ -72,7 +72,7 @@ func runInside(dir string) (code int, err error) {
 	}
 	if code = cmd.ProcessState.ExitCode(); code < 0 {
 		fmt.Fprintln(os.Stderr, "sandbox:", cmd.ProcessState)
-		code = 2
+		code = 2 // a signal has ended the child
 	}
 	return code, nil
 }

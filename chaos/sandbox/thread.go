@@ -9,11 +9,12 @@ func InThread(f func() error) error {
 	go func() { // ends with f
 		runtime.LockOSThread()
 		if onMainThread() {
-			done <- InThread(f) // gets another thread, because the main thread is locked
+			// The main thread cannot end. While it stays locked here, the nested call gets another thread.
+			done <- InThread(f)
 			runtime.UnlockOSThread()
 			return
 		}
-		done <- f() // not unlocked, so that the runtime ends the thread with the goroutine
+		done <- f() // the thread stays locked, so the runtime ends it with the goroutine
 	}()
 	return <-done
 }

@@ -1,4 +1,4 @@
-// Package sandboxtest skips tests that the machine does not support, or fails them where no test may be skipped.
+// Package sandboxtest skips tests that the machine does not support, or fails them if CHAOS_REQUIRE=1 is set.
 package sandboxtest
 
 import (
