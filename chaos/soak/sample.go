@@ -13,8 +13,8 @@ import (
 // Sample holds the measurements of one process at one time.
 type Sample struct {
 	At time.Time
-	// Resident is the physical memory of the process. Heap is the part in use by Go's heap, including garbage that is
-	// not swept yet. Both are in bytes.
+	// Resident is the physical memory of the process. Heap is the memory that Go's heap uses, including garbage that is
+	// not yet collected. Both are in bytes.
 	Resident, Heap float64
 	Goroutines     float64
 	Files          float64 // open file descriptors

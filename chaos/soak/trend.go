@@ -21,8 +21,8 @@ func (s *Series) Span() time.Duration {
 	return s.Samples[len(s.Samples)-1].At.Sub(s.Samples[0].At)
 }
 
-// Bound limits the growth of one measurement after the warm-up. The limit is Relative*median + Slack. Slack allows for
-// large, bounded buffers that fill slowly, such as memtables.
+// Bound limits the growth of one measurement after the warm-up. The limit is Relative times the measurement's median,
+// plus Slack. Slack allows for large, bounded buffers that fill slowly, such as memtables.
 type Bound struct {
 	Name     string
 	Of       func(Sample) float64 // selects the measurement from a sample
@@ -31,7 +31,8 @@ type Bound struct {
 }
 
 // Bounds returns the bounds of all measurements. They allow for a memtable of 64 MiB, for a heap that doubles between
-// two garbage collections, and for the 256 idle goroutines that a pipe server keeps after a burst of calls.
+// two garbage collections, and for the 256 idle goroutines that a node's RPC server (package pipe) keeps after a burst
+// of calls.
 func Bounds() []Bound {
 	const mib = 1 << 20
 	return []Bound{
@@ -47,15 +48,15 @@ func Bounds() []Bound {
 const pointsMax = 400
 
 // Growth returns how much a measurement grew after the warm-up, and the measurement's median in that period. The first
-// third of the samples counts as the warm-up. The growth is the length of the period multiplied by the median slope
-// between all pairs of samples (Theil-Sen estimator). So a single burst or garbage collection hardly affects the
-// result.
+// third of the samples counts as the warm-up. The growth is a slope multiplied by the length of the period. The slope
+// is the median of the slopes between all pairs of samples (Theil-Sen estimator), so a single burst or garbage
+// collection hardly affects the result.
 func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
-	warm := s.Samples[len(s.Samples)/3:]
-	if len(warm) < 2 {
+	afterWarmUp := s.Samples[len(s.Samples)/3:]
+	if len(afterWarmUp) < 2 {
 		return 0, 0
 	}
-	at, values := points(warm, of)
+	at, values := points(afterWarmUp, of)
 	var slopes []float64
 	for i := range values {
 		for j := i + 1; j < len(values); j++ {
@@ -73,8 +74,8 @@ func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
 // points reduces samples to at most pointsMax points, and returns their times in seconds and their values. Each value
 // is the median of a group of neighbouring samples.
 func points(samples []Sample, of func(Sample) float64) (at, values []float64) {
-	group := (len(samples) + pointsMax - 1) / pointsMax
-	for g := range slices.Chunk(samples, group) {
+	groupSize := (len(samples) + pointsMax - 1) / pointsMax
+	for g := range slices.Chunk(samples, groupSize) {
 		v := make([]float64, len(g))
 		for i := range g {
 			v[i] = of(g[i])
@@ -95,10 +96,10 @@ func medianOf(v []float64) float64 {
 func (s *Series) Judge(bounds []Bound) (grew []string) {
 	for _, b := range bounds {
 		growth, median := s.Growth(b.Of)
-		if most := b.Relative*median + b.Slack; growth > most {
+		if limit := b.Relative*median + b.Slack; growth > limit {
 			grew = append(grew, fmt.Sprintf(
 				"node %d, process %d: %s grew by %.0f in the last %v; the limit is %.0f, the median %.0f",
-				s.Node, s.PID, b.Name, growth, (s.Span()*2/3).Round(time.Second), most, median))
+				s.Node, s.PID, b.Name, growth, (s.Span()*2/3).Round(time.Second), limit, median))
 		}
 	}
 	return grew
