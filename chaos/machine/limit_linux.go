@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +19,10 @@ const (
 // starveCPU leaves a node little processor time.
 func starveCPU(_ context.Context, in *injection) error {
 	before, err := in.group.Throttled()
-	if err := cmp.Or(err, in.group.LimitCPU(starvedShare)); err != nil {
+	if err == nil {
+		err = in.group.LimitCPU(starvedShare)
+	}
+	if err != nil {
 		return err
 	}
 	err = in.holdForEffect(func() error {
