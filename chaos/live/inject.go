@@ -242,7 +242,7 @@ func (r *run) end(ctx context.Context, s *planned, a *activeFault) {
 	for range undoAttempts {
 		err := a.Undo.Do(ctx)
 		if err == nil {
-			err = r.journal.End(a.id, "its hold time was over")
+			err = r.journal.End(a.id, "the run undid it")
 		}
 		if err == nil {
 			r.mu.Lock()

@@ -75,6 +75,8 @@ type run struct {
 	steps   []planned // the schedule, in order of time
 	journal *Journal
 
+	progressMu sync.Mutex // serialises the writes of overlapping faults to Options.Progress
+
 	tenant     proto.TenantID // the main tenant; some workloads use further tenants
 	tenantName string
 	clients    map[string]*client.Client // of the run's tenants, by name
@@ -155,6 +157,8 @@ func (r *run) addEvent(format string, args ...any) {
 }
 
 func (r *run) logf(format string, args ...any) {
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 	fmt.Fprintf(r.o.Progress, format+"\n", args...)
 }
 
