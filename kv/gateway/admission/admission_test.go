@@ -199,13 +199,13 @@ func TestPipesOfOneTenantAreFew(t *testing.T) {
 	})
 }
 
-// A caller without a credential can neither hold more connections than anonymousMax nor keep others of its address
+// A caller without a credential can neither hold more connections than anonymousConnsMax nor keep others of its address
 // out.
 func TestConnectionsOfStrangers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newControl(nil)
 		var all []*Connection
-		for i := range anonymousMax {
+		for i := range anonymousConnsMax {
 			_, n := connect(c, fmt.Sprintf("10.0.0.1:%d", 1000+i))
 			all = append(all, n)
 		}
@@ -298,7 +298,7 @@ func TestStrangersAreReadSlowly(t *testing.T) {
 		}()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if total < anonymousBytes || total > anonymousBytes+anonymousBytesPerSec+1<<10 {
+		if total < anonymousBurstBytes || total > anonymousBurstBytes+anonymousBytesPerSec+1<<10 {
 			t.Errorf("%d bytes were read in a second", total)
 		}
 		call := Call{Method: vipkvpb.KV_Get_FullMethodName, Credential: "tenant 1", From: n}
@@ -337,7 +337,7 @@ func TestStalledAnswers(t *testing.T) {
 			time.Sleep(stallTimeout / 4)
 			answers["reads"].PartSent()
 		}
-		if _, held := c.Held(); held != 1<<20+answerOverhead {
+		if _, held := c.Held(); held != 1<<20+answerOverheadBytes {
 			t.Errorf("%d bytes of answers are held", held)
 		}
 		answers["stalls"].Release()
@@ -456,7 +456,8 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 			go func() {
 				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: tenant}
 				err := c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
-					if err := errors.Join(s.Receive(size), s.ChargeDecoding(ctx, parts(0))); err != nil {
+					err := errors.Join(s.Receive(size), s.ChargeDecoding(ctx, objects(0)))
+					if err != nil {
 						return err
 					}
 					begun[tenant].Add(1)
@@ -494,7 +495,7 @@ func TestRequestsWithManyPartsTakeTurns(t *testing.T) {
 			go func() {
 				call := Call{Method: vipkvpb.KV_Commit_FullMethodName, Credential: "tenant 1"}
 				_ = c.Do(t.Context(), call, func(ctx context.Context, s *Share) error {
-					err := errors.Join(s.Receive(size), s.ChargeDecoding(ctx, parts(largeParts)))
+					err := errors.Join(s.Receive(size), s.ChargeDecoding(ctx, objects(largeObjects)))
 					if err == nil {
 						begun.Add(1)
 					}
@@ -513,5 +514,5 @@ func TestRequestsWithManyPartsTakeTurns(t *testing.T) {
 	})
 }
 
-// parts returns the argument of Share.ChargeDecoding for a message with n parts.
-func parts(n int) func() (int, error) { return func() (int, error) { return n, nil } }
+// objects returns the argument of Share.ChargeDecoding for a message with n objects.
+func objects(n int) func() (int, error) { return func() (int, error) { return n, nil } }

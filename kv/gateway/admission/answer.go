@@ -11,7 +11,7 @@ type Answer struct {
 
 	owner
 	bytes        int64
-	resource     resource // unsent or overdraft
+	resource     resource // the resource that bytes is charged to: unsent or overdraft
 	conn         *Connection
 	lastProgress time.Time // when some of its bytes were last sent; guarded by conn.mu
 }
@@ -20,14 +20,16 @@ type Answer struct {
 // answer to a write is always sent (I2).
 //
 // A pipe's message is always sent too. If it does not fit into the quota, it is charged as an overdraft, which takes
-// nothing from the quotas of other parties. Each pipe has at most one such message (Answer.OverQuota).
+// nothing from the quotas of other parties. Each pipe has at most one message in overdraft at a time (see
+// Answer.OverQuota).
 func (s *Share) Answer(n int) (*Answer, error) {
 	if s.predicted {
 		s.pool.observeAnswer(s.party, n)
 		s.predicted = false
 	}
-	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverhead, conn: s.call.From,
+	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverheadBytes, conn: s.call.From,
 		resource: unsent}
+	// Expect has already charged answerCharge bytes. Charge the difference, which may be negative.
 	switch more := a.bytes - s.answerCharge; {
 	case s.Rule.OpensPipe:
 		if !a.pool.take(a.party, unsent, more) {

@@ -10,19 +10,19 @@ import (
 	"github.com/vipkv/vipkv/proto/credential"
 )
 
-// auditedFields returns the names of the request fields that the log may show. They identify the object of an
+// auditedFields returns the names of the request fields that the log may show. They identify the target of an
 // administrative call. Keys, values and secrets are not among them.
 func auditedFields() []protoreflect.Name {
 	return []protoreflect.Name{"name", "tenant", "node_id", "store_id", "range_id",
 		"id", "admin", "undo", "down_for_ms"}
 }
 
-// audit logs a call that changes the cluster: the method, its object, the credential's id, the caller's address and
+// audit logs a call that changes the cluster: the method, its target, the credential's id, the caller's address and
 // the outcome. err is the error that the caller gets.
 func (c *Control) audit(s *Share, err error) {
 	attrs := []any{"act", path.Base(s.call.Method), "outcome", status.Code(err).String()}
-	if by, err := credential.Parse(s.call.Credential); err == nil {
-		attrs = append(attrs, "credential", by.KeyID)
+	if cred, err := credential.Parse(s.call.Credential); err == nil {
+		attrs = append(attrs, "credential", cred.KeyID)
 	}
 	if s.call.From != nil {
 		attrs = append(attrs, "from", s.call.From.Conn.RemoteAddr().String())

@@ -10,8 +10,10 @@ import (
 )
 
 // Listen wraps l so that the Control admits and tracks its connections. A server whose calls go through Do must accept
-// all connections from the returned listener; ConnectionOf then finds the connection of a call. If l's connections have
-// a Keep method, it is called after the first successful authentication, to tell l not to evict the connection.
+// all connections from the returned listener; ConnectionOf then finds the connection of a call.
+//
+// l may itself evict unauthenticated connections. If a connection of l has a Keep method, the Control calls Keep after
+// the first successful authentication, so that l does not evict that connection.
 func (c *Control) Listen(l net.Listener) net.Listener { return &listener{l, c} }
 
 type listener struct {
@@ -40,11 +42,13 @@ type Connection struct {
 	address    string    // see AddressOf
 	acceptedAt time.Time // when it was accepted
 
-	owner atomic.Pointer[owner] // nil while anonymous; Close stores a zero owner to block setOwner
+	// owner is nil while the connection is anonymous. Close stores a zero owner, so that a later
+	// setOwner has no effect.
+	owner atomic.Pointer[owner]
 	// writeStartNs is the start time of the write in progress, in nanoseconds since 1970, or 0 if there is none.
 	writeStartNs atomic.Int64
 	closed       chan struct{} // closed by Close
-	once         sync.Once
+	closeOnce    sync.Once
 
 	anonymousBytesRead int64 // bytes read before authentication; used only by Read
 
@@ -78,8 +82,8 @@ func ConnectionOf(a net.Addr) (c *Connection, ok bool) {
 	return p.connection, ok
 }
 
-// AddressOf returns the part of a remote address that limits apply to: a whole IPv4 address, or the /64 network of an
-// IPv6 address, because a single user typically controls a whole /64.
+// AddressOf returns the address under which a caller's resources are counted. For IPv4, that is the IP address. For
+// IPv6, it is the /64 network, because a single user typically controls a whole /64.
 func AddressOf(a net.Addr) string {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -96,57 +100,57 @@ func AddressOf(a net.Addr) string {
 	return network.String()
 }
 
-// connect admits a new connection. If the remote address already has anonymousMax anonymous connections, connect closes
-// the oldest to make room. But if the oldest is younger than anonymousGrace, connect closes the new connection instead
-// and returns nil.
+// connect admits a new connection. If the remote address already has anonymousConnsMax anonymous connections, connect
+// closes the oldest to make room. But if the oldest is younger than anonymousGrace, connect closes the new connection
+// instead and returns nil.
 func (c *Control) connect(conn net.Conn) *Connection {
-	n := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()),
+	added := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()),
 		acceptedAt: time.Now(), closed: make(chan struct{})}
-	n.mu.answers = map[*Answer]struct{}{}
+	added.mu.answers = map[*Answer]struct{}{}
 	c.mu.Lock()
-	anonymous := c.mu.anonymous[n.address]
+	anonymous := c.mu.anonymous[added.address]
 	var oldest *Connection
-	if len(anonymous) >= anonymousMax {
-		if oldest = anonymous[0]; n.acceptedAt.Sub(oldest.acceptedAt) < anonymousGrace {
+	if len(anonymous) >= anonymousConnsMax {
+		if oldest = anonymous[0]; added.acceptedAt.Sub(oldest.acceptedAt) < anonymousGrace {
 			c.mu.Unlock()
 			c.refused.WithLabelValues(connections.String()).Inc()
 			_ = conn.Close() // nothing was sent on it
 			return nil
 		}
 	}
-	c.mu.anonymous[n.address] = append(anonymous, n)
-	c.mu.connections[n] = struct{}{}
+	c.mu.anonymous[added.address] = append(anonymous, added)
+	c.mu.connections[added] = struct{}{}
 	c.mu.Unlock()
 	if oldest != nil {
 		_ = oldest.Close() // best effort
 	}
-	return n
+	return added
 }
 
 // removeAnonymousLocked removes the connection from the list of anonymous connections of its address.
-func (c *Control) removeAnonymousLocked(n *Connection) {
-	left := c.mu.anonymous[n.address]
-	for i, other := range left {
-		if other == n {
-			left = append(left[:i:i], left[i+1:]...)
+func (c *Control) removeAnonymousLocked(conn *Connection) {
+	list := c.mu.anonymous[conn.address]
+	for i, other := range list {
+		if other == conn {
+			list = append(list[:i:i], list[i+1:]...)
 			break
 		}
 	}
-	if len(left) == 0 {
-		delete(c.mu.anonymous, n.address)
+	if len(list) == 0 {
+		delete(c.mu.anonymous, conn.address)
 		return
 	}
-	c.mu.anonymous[n.address] = left
+	c.mu.anonymous[conn.address] = list
 }
 
-// setOwner sets the owner of the connection, after its first call with a valid credential. It returns false if the
-// owner's party has too many connections.
-func (c *Connection) setOwner(by owner) bool {
-	if !by.pool.take(by.party, connections, 1) {
+// setOwner sets the owner of the connection, after its first call with a valid credential. It returns false if payer's
+// party has too many connections.
+func (c *Connection) setOwner(payer owner) bool {
+	if !payer.pool.take(payer.party, connections, 1) {
 		return false
 	}
-	if !c.owner.CompareAndSwap(nil, &by) { // another call was faster, or the connection has ended
-		by.pool.add(by.party, connections, -1)
+	if !c.owner.CompareAndSwap(nil, &payer) { // another call was first, or Close was called
+		payer.pool.add(payer.party, connections, -1)
 		return true
 	}
 	c.control.mu.Lock()
@@ -160,17 +164,17 @@ func (c *Connection) setOwner(by owner) bool {
 
 // Close implements net.Conn. It releases the answers that can no longer be sent.
 func (c *Connection) Close() error {
-	c.once.Do(func() {
+	c.closeOnce.Do(func() {
 		close(c.closed)
-		by := c.owner.Swap(&owner{})
+		payer := c.owner.Swap(&owner{})
 		c.control.mu.Lock()
 		delete(c.control.mu.connections, c)
-		if by == nil {
+		if payer == nil {
 			c.control.removeAnonymousLocked(c)
 		}
 		c.control.mu.Unlock()
-		if by != nil {
-			by.pool.add(by.party, connections, -1)
+		if payer != nil {
+			payer.pool.add(payer.party, connections, -1)
 		}
 		c.mu.Lock()
 		answers := maps.Clone(c.mu.answers)
@@ -204,15 +208,17 @@ func (c *Connection) Read(b []byte) (int, error) {
 // mayRead reports whether the node may read from the connection now. It limits memory use in two cases:
 //   - A write is blocked because the client is not reading. gRPC keeps the data of a refused call until it has written
 //     the refusal, so reading more calls would pile up data.
-//   - The connection is anonymous and has used up its allowance (see anonymousBytes).
+//   - The connection is anonymous and has used up its allowance (see anonymousBurstBytes).
 func (c *Connection) mayRead() bool {
-	if began := c.writeStartNs.Load(); began != 0 && time.Since(time.Unix(0, began)) > slowWrite {
+	began := c.writeStartNs.Load()
+	if began != 0 && time.Since(time.Unix(0, began)) > slowWriteThreshold {
 		return false
 	}
 	if c.owner.Load() != nil {
 		return true
 	}
-	allowance := anonymousBytes + int64(time.Since(c.acceptedAt).Seconds()*anonymousBytesPerSec)
+	age := time.Since(c.acceptedAt)
+	allowance := anonymousBurstBytes + int64(age.Seconds()*anonymousBytesPerSec)
 	return c.anonymousBytesRead < allowance
 }
 
@@ -224,14 +230,14 @@ func (c *Connection) Write(b []byte) (int, error) {
 }
 
 // stalled reports whether a write or an answer has made no progress since the given time.
-func (c *Connection) stalled(before time.Time) bool {
-	if began := c.writeStartNs.Load(); began != 0 && time.Unix(0, began).Before(before) {
+func (c *Connection) stalled(since time.Time) bool {
+	if began := c.writeStartNs.Load(); began != 0 && time.Unix(0, began).Before(since) {
 		return true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for a := range c.mu.answers {
-		if a.lastProgress.Before(before) {
+		if a.lastProgress.Before(since) {
 			return true
 		}
 	}

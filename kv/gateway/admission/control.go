@@ -19,65 +19,68 @@ import (
 
 // Limits that are not configurable.
 const (
-	// RequestBytesMax is the size of the largest request other than a Commit, encoded.
+	// RequestBytesMax is the maximum encoded size of a request other than a Commit.
 	RequestBytesMax = 4 << 20
-	// commitBytesMax is the size of the largest Commit, encoded: 16 MiB of data and the framing of 100,000 mutations.
+	// commitBytesMax is the maximum encoded size of a Commit: 16 MiB of data and the framing of 100,000 mutations.
 	commitBytesMax = 18 << 20
-	// partBytes is the approximate memory that one part of a request takes after decoding. A part is a nested message
-	// or a list element.
-	partBytes = 128
-	// partsMax bounds the number of parts in a request. It is high enough for the largest Commit, which has 100,000
-	// mutations and 10,000 stream records. It is also low enough that the charge for that Commit (commitBytesMax,
-	// plus partBytes for each part) fits into half of the default ReceivedBytesMax, which is the most that one
-	// tenant can get.
-	partsMax = 1 << 17
-	// A request is large if its encoded size is at least largeBytes, or if it has at least largeParts parts. The node
-	// executes at most largeRequestsMax large requests of one party at a time. The others wait, which leaves CPU,
+	// objectBytes is the approximate memory that one object of a request (a nested message or a list element) takes
+	// after decoding.
+	objectBytes = 128
+	// objectsMax bounds the number of objects in a request. It is high enough for the largest Commit, which has 100,000
+	// mutations and 10,000 stream records. The charge for that Commit is commitBytesMax, plus objectBytes for each
+	// object. It must fit into one tenant's quota, which is at most half of ReceivedBytesMax, and it does so with the
+	// default configuration.
+	objectsMax = 1 << 17
+	// A request is large if its encoded size is at least largeBytes, or if it has at least largeObjects objects. The
+	// node executes at most largeRequestsMax large requests of one party at a time. The others wait, which leaves CPU,
 	// memory, disk and network capacity to other parties.
 	largeRequestsMax = 2
 	largeBytes       = 128 << 10
-	largeParts       = 4096
+	largeObjects     = 4096
 	// ReceiveTimeout bounds the time that one message may take to arrive.
 	ReceiveTimeout = 20 * time.Second
 	// pipeCallsMax bounds the calls and cancellations in one message on a pipe. The client of a pipe has at most 1,024
 	// calls in progress, and may cancel each once.
 	pipeCallsMax = 2 << 10
-	// pipesMax bounds the pipes of all tenants, and tenantPipesMax those of one. The limits are needed because gRPC
-	// buffers unread data for each pipe, up to 650 KiB in tiny frames, and this memory is not charged to any party. A
-	// client that is refused a pipe makes ordinary unary calls.
+	// pipesMax bounds the pipes of all tenants, and tenantPipesMax the pipes of one tenant. The limits are needed
+	// because gRPC buffers unread data for each pipe, and this memory is not charged to any party. It can reach 650 KiB
+	// per pipe if the client sends tiny frames. A client that is refused a pipe makes ordinary unary calls.
 	pipesMax       = 2048
 	tenantPipesMax = 256
-	// PipeIdleMax is how long a pipe may stay open without a message. The node asks the client to close an idle pipe
-	// before this time has passed.
+	// PipeIdleMax is how long a pipe may stay open without a message. It is a fallback: package pipe asks the client to
+	// close an idle pipe much earlier.
 	PipeIdleMax = 5 * time.Minute
 	// stallTimeout is how long the sending of an answer may make no progress before the connection is closed.
 	stallTimeout = 20 * time.Second
-	// answerOverhead is the memory that an answer needs besides its encoded bytes.
-	answerOverhead = 1 << 10
-	// One page of a scan or stream read may use 1/pagesAtATime of the party's remaining budget for answers. This
-	// limit is raised to pageBytesMin if it would be lower.
-	pagesAtATime = 32
-	pageBytesMin = 64 << 10
+	// answerOverheadBytes is the memory that an answer needs besides its encoded bytes.
+	answerOverheadBytes = 1 << 10
+	// One page of a scan or stream read may use 1/pageQuotaDivisor of the party's remaining quota for answers, or
+	// pageBytesMin if that is more.
+	pageQuotaDivisor = 32
+	pageBytesMin     = 64 << 10
 
-	// anonymousMax bounds the connections of one address on which no call has authenticated. At the limit, a new
+	// anonymousConnsMax bounds the connections of one address on which no call has authenticated. At the limit, a new
 	// connection replaces the oldest one. But if the oldest one is younger than anonymousGrace, the new one is
 	// refused.
-	anonymousMax   = 256
-	anonymousGrace = 5 * time.Second
-	// An anonymous connection may send anonymousBytes at first, and a further anonymousBytesPerSec for each second
+	anonymousConnsMax = 256
+	anonymousGrace    = 5 * time.Second
+	// An anonymous connection may send anonymousBurstBytes at first, and a further anonymousBytesPerSec for each second
 	// since it was accepted.
-	anonymousBytes       = 64 << 10
+	anonymousBurstBytes  = 64 << 10
 	anonymousBytesPerSec = 16 << 10
 	// publicBytesMax is the size of the largest request without a credential.
 	publicBytesMax = 4 << 10
 
-	readPause = 20 * time.Millisecond  // interval at which a paused reader checks again
-	slowWrite = 200 * time.Millisecond // a write blocked for this long pauses reading
+	// While a write to a connection has been blocked for longer than slowWriteThreshold, the node does not read from
+	// that connection (see Connection.mayRead).
+	slowWriteThreshold = 200 * time.Millisecond
+	// readPause is how long a connection or a pipe that must not be read waits before it checks again.
+	readPause = 20 * time.Millisecond
 )
 
-// Authenticator turns credentials into principals. A principal is an authenticated caller's tenant and role. An
-// error either has the gRPC code Unauthenticated, or says that the tenant is not active or that the credential
-// cannot be checked now.
+// Authenticator turns credentials into principals. A principal is an authenticated caller's tenant and role. If the
+// credential is invalid, the error has the gRPC code Unauthenticated. Other errors mean that the tenant is not active,
+// or that the credential cannot be checked now.
 type Authenticator interface {
 	// AuthenticateCached checks a credential using only the cache. ok is false for a credential that must be looked up.
 	AuthenticateCached(credential string) (p authz.Principal, err error, ok bool)
@@ -97,12 +100,12 @@ type Config struct {
 	// calls in progress, bytes of requests, bytes of answers not yet sent, and connections. ConnectionsMax also bounds
 	// the pipes, up to 2,048. One tenant gets at most half of each resource, and at most 256 pipes.
 	// Defaults: 4,096, 64 MiB, 64 MiB, 8,192.
-	// Calls that wait for an advisory lock are counted apart from other calls, in two groups (see
-	// Share.WaitForLock). Each group may also have up to RequestsMax calls.
+	// Calls that wait for an advisory lock (KV.Lock) do not count towards RequestsMax. They have two separate limits of
+	// the same size (see Share.WaitForLock).
 	RequestsMax                      int
 	ReceivedBytesMax, UnsentBytesMax int64
 	ConnectionsMax                   int
-	// DeadlineMax bounds every call except streams. Default: 60 s.
+	// DeadlineMax bounds the duration of every call except streaming calls. Default: 60 s.
 	DeadlineMax time.Duration
 	// Wait provides the timeouts. Default wait.Real.
 	Wait wait.Scheduler
@@ -170,7 +173,8 @@ func (c *Control) gauge(r resource) prometheus.Collector {
 	}, func() float64 { return float64(c.held(r)) })
 }
 
-// held returns the amount of a resource that all pools hold. The amount of unsent includes the overdraft.
+// held returns the amount of a resource that is charged in all pools together. For the resource unsent, the result
+// includes the resource overdraft.
 func (c *Control) held(r resource) int64 {
 	n := c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.anonymous.totalHeld(r)
 	if r == unsent {
@@ -264,19 +268,19 @@ func (c *Control) Run(ctx context.Context) error {
 }
 
 // endStalled closes the connections with a write or an answer that has made no progress since the given time.
-func (c *Control) endStalled(before time.Time) {
+func (c *Control) endStalled(since time.Time) {
 	c.mu.Lock()
 	var stalled []*Connection
-	for n := range c.mu.connections {
-		if n.stalled(before) {
-			stalled = append(stalled, n)
+	for conn := range c.mu.connections {
+		if conn.stalled(since) {
+			stalled = append(stalled, conn)
 		}
 	}
 	c.mu.Unlock()
-	for _, n := range stalled {
+	for _, conn := range stalled {
 		c.refused.WithLabelValues("stalled").Inc()
 		c.cfg.Logger.Warn("closed a connection: its client does not read its answers",
-			"address", n.address)
-		_ = n.Close() // best effort
+			"address", conn.address)
+		_ = conn.Close() // best effort
 	}
 }

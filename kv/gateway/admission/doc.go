@@ -6,27 +6,30 @@
 //
 // Terms:
 //   - A party is the unit to which limits apply: a tenant or, for unauthenticated callers, a network address.
-//   - A pool is a budget of calls, bytes and connections that several parties share.
+//   - A pool is a budget of calls, bytes and connections that several parties share. A party's quota is the amount that
+//     it may hold.
 //   - To charge a resource is to count it as held by a party until it is released.
 //   - A slot is a pool's capacity for one call in progress. A Share records all charges of one call.
 //   - A caller or connection is anonymous until it has authenticated. An operator is a caller with the admin role.
 //   - A pipe is a gRPC stream that carries many calls (see package pipe).
+//   - An answer is the response to a call. A large answer is sent in parts.
+//   - An object is a nested message or a list element in a request. Decoding allocates memory for each object.
 //
 // The life of a call:
 //  1. The listener from Control.Listen accepts the connection. It limits the anonymous connections from each address.
-//  2. Do authenticates the caller before it reads any byte of the request. This blocks only if the credential is not
-//     cached.
+//  2. Do authenticates the caller before it reads any byte of the request. Authentication blocks only if the credential
+//     is not cached.
 //  3. Package authz decides whether the caller's role may call the method.
 //  4. The call takes a slot in its party's pool.
 //  5. Share.Receive charges the request before it is read. Share.ChargeDecoding then charges the memory needed to
-//     decode it. If the request is large, it first waits for the party's other large requests.
+//     decode it. A large request first waits for a turn: only a few large requests of one party run at a time.
 //  6. After the call has executed, Share.Answer charges the answer until it is sent.
 //  7. Do releases the slot and the request's charge, logs administrative calls, and updates the metrics. It removes
 //     internal details from the error that the caller gets.
 //
 // Tenants, operators and anonymous callers have separate pools, so tenants cannot lock out an operator or a health
-// check. A party's quota is dynamic: it gets more of a resource only if it then holds no more than the amount that
-// remains free in the pool. So one greedy tenant gets half of the pool, and two get a third each.
+// check. A party's quota is dynamic: a charge succeeds only if, after the charge, the pool has at least as much free as
+// the party holds. So one greedy tenant gets half of the pool, and two get a third each.
 //
 // Invariants:
 //
@@ -34,7 +37,7 @@
 //	    released when the answer has been sent or its connection ends.
 //	I2. The answer to a write that was executed is always sent: only answers to reads are refused for their size.
 //	I3. The resources that callers without a credential hold are limited per address.
-//	I4. Errors from calls inside the cluster may contain node addresses, so only operators see their text. All callers
+//	I4. Errors from calls between nodes may contain node addresses, so only operators see their text. All callers
 //	    see the text of rpcerr errors, and of errors that the gateway itself produces, such as Unauthenticated.
 //
 // Goroutines and locks: Run watches connections; everything else runs on the callers' goroutines. pool.mu, Control.mu

@@ -11,9 +11,9 @@ import (
 )
 
 // errorForCaller returns the error that the caller may see (I4). Operators see the whole text. For other callers, an
-// rpcerr error is stripped of its wrapping context, and other errors from inside the cluster get a generic text. The
-// reason is that the original text could name other tenants' ranges or the addresses of nodes. Internal errors are
-// logged.
+// rpcerr error is stripped of its wrapping context, and any other error gets a generic text, depending on its code (see
+// genericText). The reason is that the original text could name other tenants' ranges or the addresses of nodes.
+// Internal errors are logged.
 func (c *Control) errorForCaller(s *Share, err error) error {
 	var typed rpcerr.Error
 	switch {

@@ -21,9 +21,9 @@ const (
 	unsent                       // bytes of answers not yet sent
 	connections                  // connections on which a call has authenticated
 	pipes                        // streams that carry other calls
-	firstLocks                   // calls that wait for the first advisory lock of a transaction
+	firstLocks                   // calls that wait for an advisory lock while they hold no locks
 	furtherLocks                 // calls that wait for an advisory lock while they hold other locks
-	overdraft                    // bytes of pipes' messages that did not fit into unsent; has no quota
+	overdraft                    // bytes of pipes' answers beyond the quota of unsent; unlimited
 	resourceCount
 )
 
@@ -47,24 +47,23 @@ func (r resource) String() string {
 // amounts holds a number for each resource.
 type amounts [resourceCount]int64
 
-// pool divides resources among parties. A party gets more of a resource only if it then holds no more than the
-// amount that remains free. So n greedy parties each hold 1/(n+1) of the total, and another 1/(n+1) is free for
-// the next party.
+// pool divides resources among parties. A charge succeeds only if, after the charge, at least as much is free as the
+// party holds. So n greedy parties each hold 1/(n+1) of the total, and another 1/(n+1) is free for the next party.
 type pool struct {
-	total amounts // immutable
+	total amounts // the capacity of the pool; immutable
 
 	mu   sync.Mutex
-	used amounts
-	held map[party]*amounts // parties that hold something
+	used amounts            // the sum of held
+	held map[party]*amounts // only parties that hold something
 	// predictions has, for each party, the predicted size in bytes of the answer to its next read. After each
 	// answer, the prediction becomes that answer's size or half of the old prediction, whichever is larger.
-	// Predictions up to predictionMin are not stored.
+	// Predictions up to predictionBytesMin are not stored.
 	predictions map[party]int
 }
 
 const (
-	predictionMin  = 32 << 10 // the smallest expected size of an answer, in bytes
-	predictionsMax = 10_000   // pool.predictions is cleared when it has this many parties
+	predictionBytesMin = 32 << 10 // the smallest expected size of an answer, in bytes
+	predictionsMax     = 10_000   // pool.predictions is cleared when it has this many parties
 )
 
 func newPool(total amounts) *pool {
@@ -75,14 +74,14 @@ func newPool(total amounts) *pool {
 func (p *pool) predictedBytes(by party) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(p.predictions[by], predictionMin)
+	return max(p.predictions[by], predictionBytesMin)
 }
 
 // observeAnswer updates the party's prediction after a read whose answer had n bytes.
 func (p *pool) observeAnswer(by party, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n = max(n, p.predictions[by]/2); n <= predictionMin {
+	if n = max(n, p.predictions[by]/2); n <= predictionBytesMin {
 		delete(p.predictions, by)
 		return
 	}

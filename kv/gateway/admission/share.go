@@ -19,7 +19,7 @@ type Share struct {
 	call    Call
 	// Principal is the authenticated caller. It is the zero value for a public method.
 	Principal authz.Principal
-	// Request is the newest message received. The audit log shows some of its fields.
+	// Request is the decoded request, for the audit log. It must be set if Rule.Manages is true.
 	Request any
 	// Rule is the authorisation rule of the called method.
 	Rule authz.Rule
@@ -35,7 +35,9 @@ type Share struct {
 
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
 
-	lookup chan error // gets the result of the lookup that recheckCredential began; nil: none
+	// lookup receives the result of the credential lookup that recheckCredential started. It is nil
+	// if no lookup is pending.
+	lookup chan error
 }
 
 // enter authenticates the caller, checks that it may call the method, and takes a slot for the call.
@@ -44,8 +46,8 @@ func (s *Share) enter(ctx context.Context) error {
 	if s.Rule.Public {
 		return s.takeSlot(c.anonymousOwner(s.call.From))
 	}
-	p, err, known := c.cfg.Authenticator.AuthenticateCached(s.call.Credential)
-	if !known {
+	p, err, cached := c.cfg.Authenticator.AuthenticateCached(s.call.Credential)
+	if !cached {
 		p, err = c.lookUp(ctx, s.call)
 	}
 	if err != nil {
@@ -112,8 +114,9 @@ func (s *Share) takeSlot(by owner) error {
 // ordinary slot, and is counted under a separate limit for waiting calls. Otherwise waiting calls could take all slots,
 // and the lock's holder could neither commit nor release the lock.
 //
-// Callers that already hold other locks (holdsOthers) are counted under yet another limit. Otherwise the calls that
-// wait for those locks could use up the limit, and keep the holder from getting its next lock.
+// holdsOthers is true if the caller already holds other locks. Such calls have a limit of their own. With a single
+// limit, the calls that wait for a transaction's locks could use it up. That transaction could then not request its
+// next lock, and so could not finish.
 func (s *Share) WaitForLock(holdsOthers bool) error {
 	r := firstLocks
 	if holdsOthers {
@@ -158,9 +161,9 @@ func (s *Share) Receive(n int) error {
 	return nil
 }
 
-// ReceiveCalls is like Receive for a message on a pipe. Refusing such a message would end the whole pipe, so if the
-// party's quota is used up, ReceiveCalls waits instead. It fails only if the message is too large, the credential is no
-// longer valid, or ctx ends.
+// ReceiveCalls is like Receive, but for a message on a pipe. Refusing such a message would end the whole pipe, so if
+// the party's quota is used up, ReceiveCalls waits instead. It fails only if the message is too large, the credential
+// is no longer valid, or ctx ends.
 //
 // The charge includes the memory for decoding. For other messages, ChargeDecoding charges that memory in a second step.
 // With two separate charges, pipes could deadlock, each holding the first charge while waiting for the second.
@@ -172,7 +175,8 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if err := s.recheckCredential(ctx); err != nil {
 		return err
 	}
-	charge := int64(n) + int64(min(n/2, pipeCallsMax))*partBytes // a call takes at least 2 bytes
+	// An encoded call has at least 2 bytes, so the message holds at most n/2 calls.
+	charge := int64(n) + int64(min(n/2, pipeCallsMax))*objectBytes
 	for !s.pool.take(s.party, received, charge) {
 		if err := s.control.cfg.Wait.Sleep(ctx, readPause); err != nil {
 			return err
@@ -183,8 +187,9 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 }
 
 // recheckCredential fails if the credential of a pipe is known to be no longer valid. If the credential is not cached,
-// a lookup begins in the background, and a later message gets its result. The messages themselves may cause no lookup,
-// for example if they hold only cancellations.
+// recheckCredential starts a lookup in the background, and checks the result when a later message arrives. Each call on
+// the pipe is authenticated as well, but that is not enough: a message may hold only cancellations, which are not
+// authenticated.
 func (s *Share) recheckCredential(ctx context.Context) error {
 	select {
 	case err := <-s.lookup:
@@ -194,8 +199,8 @@ func (s *Share) recheckCredential(ctx context.Context) error {
 		}
 	default:
 	}
-	_, err, known := s.control.cfg.Authenticator.AuthenticateCached(s.call.Credential)
-	if !known && s.lookup == nil {
+	_, err, cached := s.control.cfg.Authenticator.AuthenticateCached(s.call.Credential)
+	if !cached && s.lookup == nil {
 		control, call, result := s.control, s.call, make(chan error, 1)
 		s.lookup = result
 		control.cfg.Wait.Go(func() { // ends with ctx at the latest
@@ -206,34 +211,34 @@ func (s *Share) recheckCredential(ctx context.Context) error {
 	return err
 }
 
-// ChargeDecoding charges the extra memory for decoding the newest message. countParts returns the number of the
-// message's parts (nested messages and list elements). The encoded size does not cover that memory: an empty part has
-// only two bytes on the wire. The charge is released together with the message's charge.
+// ChargeDecoding charges the extra memory for decoding the newest message. countObjects returns the number of the
+// message's objects (nested messages and list elements). The encoded size does not cover that memory: an empty object
+// has only two bytes on the wire. The charge is released together with the message's charge.
 //
 // If the message is large, ChargeDecoding first waits for a turn (see takeTurn).
-func (s *Share) ChargeDecoding(ctx context.Context, countParts func() (int, error)) error {
-	if s.requestCharge >= largeBytes { // even counting the parts is expensive
+func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, error)) error {
+	if s.requestCharge >= largeBytes { // even counting the objects is expensive
 		if err := s.takeTurn(ctx); err != nil {
 			return err
 		}
 	}
-	parts, err := countParts()
-	if err == nil && parts >= largeParts {
+	objects, err := countObjects()
+	if err == nil && objects >= largeObjects {
 		err = s.takeTurn(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	if s.Rule.OpensPipe { // charged by ReceiveCalls
-		if parts > pipeCallsMax {
-			return rpcerr.TooLarge("calls of a message", parts, pipeCallsMax)
+	if s.Rule.OpensPipe { // ReceiveCalls has already charged the memory for decoding
+		if objects > pipeCallsMax {
+			return rpcerr.TooLarge("calls of a message", objects, pipeCallsMax)
 		}
 		return nil
 	}
-	if parts > partsMax {
-		return rpcerr.TooLarge("parts of the request", parts, partsMax)
+	if objects > objectsMax {
+		return rpcerr.TooLarge("nested messages and list elements", objects, objectsMax)
 	}
-	n := int64(parts) * partBytes
+	n := int64(objects) * objectBytes
 	if !s.pool.take(s.party, received, n) {
 		return s.control.throttled(received)
 	}
@@ -281,9 +286,9 @@ func (s *Share) ExpectPredicted() error {
 	return s.Expect(s.pool.predictedBytes(s.party))
 }
 
-// ExpectPage is Expect for an answer whose size can be chosen. It returns the allowed size: at most n, and less when
-// many answers of the party are in progress.
+// ExpectPage is Expect for a page of results, which the node may shorten. n is the requested size in bytes. ExpectPage
+// returns the allowed size, which is less than n if little of the party's quota for answers is left.
 func (s *Share) ExpectPage(n int) (int, error) {
-	n = min(n, max(pageBytesMin, int(s.pool.room(s.party, unsent)/pagesAtATime)))
+	n = min(n, max(pageBytesMin, int(s.pool.room(s.party, unsent)/pageQuotaDivisor)))
 	return n, s.Expect(n)
 }

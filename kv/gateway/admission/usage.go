@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// usageShown is the number of tenants in the metrics. It bounds the series that a node exports.
+	// usageShown is the maximum number of tenants in the metrics. It bounds the series that a node exports.
 	usageShown = 20
 	// usageMax is the maximum number of tenants that have counters. At this limit, a new tenant replaces one with
 	// little traffic.
@@ -26,9 +26,9 @@ const (
 	minuteMs          = 60_000
 )
 
-// usage counts the requests and bytes of each tenant. Its metrics show the tenants with the largest use in the last
-// one to two minutes. It implements prometheus.Collector. When an evicted tenant returns, its counters start at 0
-// again, which Prometheus treats as a restart.
+// usage counts the requests and bytes of each tenant. Its metrics show the tenants with the highest weight in the
+// current and the previous minute. It implements prometheus.Collector. When an evicted tenant returns, its counters
+// start at 0 again, which Prometheus treats as a restart.
 type usage struct {
 	requests, received, sent *prometheus.Desc
 
@@ -58,27 +58,27 @@ func newUsage() *usage {
 	}
 }
 
-// add counts a request and its answer, in bytes.
+// add counts one call. received and sent are the sizes of its request and its answer, in bytes.
 func (u *usage) add(now time.Time, t proto.TenantID, received, sent int) {
 	minute := now.UnixMilli() / minuteMs
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	one := u.tenants[t]
-	if one == nil {
+	counters := u.tenants[t]
+	if counters == nil {
 		if len(u.tenants) >= usageMax {
 			u.evictLocked(minute)
 		}
-		one = &tenantUsage{tenant: t}
-		u.tenants[t] = one
+		counters = &tenantUsage{tenant: t}
+		u.tenants[t] = counters
 	}
-	one.requests++
-	one.received += uint64(received)
-	one.sent += uint64(sent)
-	one.roll(minute)
-	one.weight += usageRequestBytes + uint64(received+sent)
+	counters.requests++
+	counters.received += uint64(received)
+	counters.sent += uint64(sent)
+	counters.roll(minute)
+	counters.weight += usageRequestBytes + uint64(received+sent)
 }
 
-// roll advances the counters to minute and returns the weight of the last one to two minutes.
+// roll makes minute the current minute, and returns the sum of the weights of that minute and the previous one.
 func (o *tenantUsage) roll(minute int64) uint64 {
 	switch {
 	case minute == o.minute+1:
@@ -89,13 +89,13 @@ func (o *tenantUsage) roll(minute int64) uint64 {
 	return o.prevWeight + o.weight
 }
 
-// evictLocked evicts the tenant with the lowest weight among a sample of usageSample.
+// evictLocked evicts the tenant with the lowest weight among usageSample arbitrary tenants.
 func (u *usage) evictLocked(minute int64) {
 	var smallest *tenantUsage
 	seen := 0
-	for _, one := range u.tenants {
-		if smallest == nil || one.roll(minute) < smallest.roll(minute) {
-			smallest = one
+	for _, counters := range u.tenants {
+		if smallest == nil || counters.roll(minute) < smallest.roll(minute) {
+			smallest = counters
 		}
 		if seen++; seen == usageSample {
 			break
@@ -104,15 +104,15 @@ func (u *usage) evictLocked(minute int64) {
 	delete(u.tenants, smallest.tenant)
 }
 
-// largest returns copies of the counters of the usageShown tenants with the highest weight.
-func (u *usage) largest(now time.Time) []tenantUsage {
+// busiest returns copies of the counters of the usageShown tenants with the highest weight.
+func (u *usage) busiest(now time.Time) []tenantUsage {
 	minute := now.UnixMilli() / minuteMs
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	all := make([]tenantUsage, 0, len(u.tenants))
-	for _, one := range u.tenants {
-		one.roll(minute)
-		all = append(all, *one)
+	for _, counters := range u.tenants {
+		counters.roll(minute)
+		all = append(all, *counters)
 	}
 	slices.SortFunc(all, func(a, b tenantUsage) int {
 		return cmp.Or(cmp.Compare(b.prevWeight+b.weight, a.prevWeight+a.weight),
@@ -130,10 +130,10 @@ func (u *usage) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (u *usage) Collect(out chan<- prometheus.Metric) {
-	for _, one := range u.largest(time.Now()) {
-		id := strconv.FormatUint(uint64(one.tenant), 10)
+	for _, counters := range u.busiest(time.Now()) {
+		id := strconv.FormatUint(uint64(counters.tenant), 10)
 		for desc, n := range map[*prometheus.Desc]uint64{
-			u.requests: one.requests, u.received: one.received, u.sent: one.sent,
+			u.requests: counters.requests, u.received: counters.received, u.sent: counters.sent,
 		} {
 			out <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), id)
 		}

@@ -26,7 +26,7 @@ func TestUsageNamesTheLargestTenants(t *testing.T) {
 	if len(u.tenants) > usageMax {
 		t.Errorf("%d tenants are counted", len(u.tenants))
 	}
-	if first := u.largest(now)[0]; first.tenant != hot || first.requests < 100 || first.received < 100_000 {
+	if first := u.busiest(now)[0]; first.tenant != hot || first.requests < 100 || first.received < 100_000 {
 		t.Errorf("the largest is %+v", first)
 	}
 	families, err := reg.Gather()
@@ -40,12 +40,12 @@ func TestUsageNamesTheLargestTenants(t *testing.T) {
 	}
 	now = now.Add(time.Minute)
 	u.add(now, 9, 1, 1)
-	if first := u.largest(now)[0]; first.tenant != hot {
+	if first := u.busiest(now)[0]; first.tenant != hot {
 		t.Errorf("a minute later the largest is %+v", first)
 	}
 	now = now.Add(time.Minute)
 	u.add(now, 9, 1, 1)
-	if first := u.largest(now)[0]; first.tenant != 9 {
+	if first := u.busiest(now)[0]; first.tenant != 9 {
 		t.Errorf("two minutes later the largest is %+v", first)
 	}
 }
