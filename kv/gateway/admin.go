@@ -17,8 +17,8 @@ import (
 type Cluster interface {
 	// View returns the placement driver's view of all stores and ranges.
 	View(ctx context.Context) (*internalpb.ClusterViewResponse, error)
-	// PingAll pings all nodes and returns them ordered by id, each with the state live or unreachable. It works
-	// without the placement driver.
+	// PingAll pings all nodes and returns their statuses, ordered by node id. Each state is either live or unreachable.
+	// It works without the placement driver.
 	PingAll(ctx context.Context) []*internalpb.StoreStatus
 	// CorrectClock sets the cluster's time forward to the median of the nodes' clocks.
 	CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error)
@@ -40,9 +40,9 @@ type Admin struct {
 	Steps    RangeSteps
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id
-	Version  string
-	// JoinToken makes a token for joining the cluster. If the node id is 0, the token admits new nodes. Otherwise only
-	// that member can use it.
+	Version  string // this node's software version
+	// JoinToken makes a token for joining the cluster. If node is 0, any new node can use the token. Otherwise only the
+	// existing member with this id can use it.
 	JoinToken func(node proto.NodeID, valid time.Duration) (token string, expires time.Time)
 	// Authorities manages the certificate authority by which clients verify the cluster.
 	Authorities Authorities
@@ -70,8 +70,11 @@ func (a *Admin) ListNodes(
 	return &vipkvpb.ListNodesResponse{Nodes: nodesOf(v)}, nil
 }
 
-// listRangesMax bounds a page of ListRanges.
-const listRangesMax = 10_000
+// The default and the maximum number of ranges in a page of ListRanges.
+const (
+	listRangesDefault = 1000
+	listRangesMax     = 10_000
+)
 
 // ListRanges implements vipkvpb.AdminServer.
 func (a *Admin) ListRanges(
@@ -81,7 +84,7 @@ func (a *Admin) ListRanges(
 	if err != nil {
 		return nil, fmt.Errorf("list ranges: %w", err)
 	}
-	limit := 1000
+	limit := listRangesDefault
 	if req.Limit > 0 {
 		limit = min(int(req.Limit), listRangesMax)
 	}

@@ -16,7 +16,8 @@ type Authorities interface {
 	Get(ctx context.Context) (*vipkvpb.Authority, error)
 	// Replace makes a new authority. The old authority stays valid until End is called.
 	Replace(ctx context.Context) (*vipkvpb.Authority, error)
-	// End retires the old authority. Credentials that name it stop working.
+	// End retires the old authority. Each credential contains the fingerprint of the authority that its client trusts,
+	// so credentials for the old authority stop working.
 	End(ctx context.Context) (*vipkvpb.Authority, error)
 }
 
@@ -34,9 +35,8 @@ func (a *Admin) ReplaceAuthority(
 	return a.Authorities.Replace(ctx)
 }
 
-// EndAuthority implements vipkvpb.AdminServer. Each credential names the authority that its client trusts.
-// EndAuthority refuses a caller whose credential names the old authority, because that caller could not connect
-// afterwards.
+// EndAuthority implements vipkvpb.AdminServer. It refuses a caller whose credential is for the old authority, because
+// that caller could not connect afterwards.
 func (a *Admin) EndAuthority(
 	ctx context.Context, _ *vipkvpb.EndAuthorityRequest,
 ) (*vipkvpb.Authority, error) {

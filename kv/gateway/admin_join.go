@@ -19,9 +19,9 @@ const (
 func (a *Admin) CreateJoinToken(
 	ctx context.Context, req *vipkvpb.CreateJoinTokenRequest,
 ) (*vipkvpb.CreateJoinTokenResponse, error) {
-	valid := time.Duration(req.ValidMs) * time.Millisecond
+	ttl := time.Duration(req.ValidMs) * time.Millisecond
 	if req.ValidMs == 0 {
-		valid = joinTokenTTL
+		ttl = joinTokenTTL
 	}
 	if req.ValidMs < 0 || req.ValidMs > joinTokenTTLMax.Milliseconds() {
 		return nil, rpcerr.Invalid("valid_ms", "must be a positive time of at most a week")
@@ -31,17 +31,17 @@ func (a *Admin) CreateJoinToken(
 		return nil, err
 	}
 	resp := &vipkvpb.CreateJoinTokenResponse{}
-	known := req.NodeId == 0
+	validNodeID := req.NodeId == 0
 	for _, s := range view.Stores {
-		known = known || s.Store.NodeId == req.NodeId
+		validNodeID = validNodeID || s.Store.NodeId == req.NodeId
 		if s.Store.NodeId != req.NodeId {
 			resp.Join = append(resp.Join, s.Node.PeerAddress)
 		}
 	}
-	if !known {
+	if !validNodeID {
 		return nil, rpcerr.Invalid("node_id", "no node of the cluster has this id")
 	}
-	token, expires := a.JoinToken(proto.NodeID(req.NodeId), valid)
+	token, expires := a.JoinToken(proto.NodeID(req.NodeId), ttl)
 	resp.Token, resp.ExpiresMs = token, expires.UnixMilli()
 	return resp, nil
 }

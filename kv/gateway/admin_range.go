@@ -21,18 +21,19 @@ import (
 
 // RangeSteps lets Admin change single ranges. A step is one such change: a split or a transfer of leadership.
 type RangeSteps interface {
-	// Lookup is route.Ranges.Lookup.
+	// Lookup returns the locations of up to limit ranges, starting at key (see route.Ranges.Lookup).
 	Lookup(ctx context.Context, key []byte, limit int) ([]*internalpb.RangeLocation, error)
-	// Step executes one step on the store's node, which must lead the range.
+	// Step executes one step on the given store, which must lead the range.
 	Step(ctx context.Context, store proto.StoreID, req *internalpb.AdminRangeRequest) (
 		*internalpb.AdminRangeResponse, error)
 }
 
-// stepRetry is the pause before a failed step is retried.
-const stepRetry = 100 * time.Millisecond
+// stepRetryPause is the pause before a failed step is retried.
+const stepRetryPause = 100 * time.Millisecond
 
 // findRange is a function that looks up a range. It returns the store that leads the range, and the request to send
-// there. The store is 0 if the leader is unknown. If the range itself is not known yet, the request's Step is nil.
+// there. The store is 0 if the leader is unknown. If the placement driver does not know the range yet, the store is 0
+// and the request's Step is nil.
 type findRange func(context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error)
 
 // runStep calls find, and sends the resulting request to the range's leader. It retries until the step succeeds or is
@@ -61,14 +62,14 @@ func (a *Admin) runStep(
 		if hint, again = shouldRetryStep(err); !again {
 			return nil, err
 		}
-		if wait.OrReal(nil).Sleep(ctx, stepRetry) != nil {
+		if wait.OrReal(nil).Sleep(ctx, stepRetryPause) != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
 	}
 }
 
-// shouldRetryStep reports whether a failed step should be retried. hint is the store to try next, or 0 if it is
-// unknown.
+// shouldRetryStep reports whether a failed step should be retried. hint is the leader's store according to err, or 0 if
+// err names no leader.
 func shouldRetryStep(err error) (hint proto.StoreID, again bool) {
 	var notLeader *rpcerr.NotLeaderError
 	if errors.As(err, &notLeader) {
@@ -145,6 +146,8 @@ func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) 
 	if err != nil {
 		return nil, err
 	}
+	// resp.Desc is the current descriptor of the range that ran the step. After a split, that
+	// range ends at the split key.
 	if d := resp.Desc; !bytes.Equal(d.GetStart(), req.Key) {
 		return &vipkvpb.SplitRangeResponse{RangeId: d.GetRangeId(), Key: d.GetEnd()}, nil
 	}

@@ -90,12 +90,12 @@ func TestStepFollowsTheLeader(t *testing.T) {
 			len(s.stores) != 1 {
 			t.Errorf("%v after %v", err, s.stores)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 3*stepRetry)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*stepRetryPause)
 		defer cancel()
 		a, _ = stepAdmin(movedTo(0))
 		begin := time.Now()
 		if _, err := a.SplitRange(ctx, &vipkvpb.SplitRangeRequest{Key: []byte("k")}); err == nil ||
-			time.Since(begin) > 3*stepRetry {
+			time.Since(begin) > 3*stepRetryPause {
 			t.Errorf("%v after %v", err, time.Since(begin))
 		}
 		// If a range already begins at the key, the split succeeds without a change.
@@ -113,7 +113,7 @@ func TestSplitWaitsForARangeJustMade(t *testing.T) {
 		a, s := stepAdmin(nil)
 		whole := s.Locations
 		s.Locations = []*internalpb.RangeLocation{routetest.Range(3, "x", "z", 1, 1)}
-		later := time.AfterFunc(2*stepRetry, func() {
+		later := time.AfterFunc(2*stepRetryPause, func() {
 			s.Lock()
 			defer s.Unlock()
 			s.Locations = whole
@@ -133,8 +133,8 @@ func TestSplitOfARangeThatIsNotKnownForAMoment(t *testing.T) {
 		a, s := stepAdmin(movedTo(3), nil)
 		whole := s.Locations
 		for after, known := range map[time.Duration][]*internalpb.RangeLocation{
-			stepRetry / 2:     {routetest.Range(3, "x", "z", 1, 1)},
-			5 * stepRetry / 2: whole,
+			stepRetryPause / 2:     {routetest.Range(3, "x", "z", 1, 1)},
+			5 * stepRetryPause / 2: whole,
 		} {
 			time.AfterFunc(after, func() {
 				s.Lock()

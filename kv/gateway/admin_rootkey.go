@@ -33,6 +33,7 @@ func rootKeysOf(view *internalpb.ClusterViewResponse) (out []*vipkvpb.RootKeyInf
 			}
 		}
 	}
+	// Shorter ids sort first, so that the numbers in ids compare numerically.
 	slices.SortFunc(out, func(a, b *vipkvpb.RootKeyInfo) int {
 		return cmp.Or(cmp.Compare(len(a.Id), len(b.Id)), cmp.Compare(a.Id, b.Id),
 			cmp.Compare(a.Fingerprint, b.Fingerprint))
@@ -57,7 +58,7 @@ func (a *Admin) ListRootKeys(
 		switch {
 		case k.Fingerprint == record.Fingerprint:
 			k.State = vipkvpb.RootKeyState_ROOT_KEY_STATE_ACTIVE
-		case record.Done:
+		case record.Done: // the change to the active key is complete
 			k.State = vipkvpb.RootKeyState_ROOT_KEY_STATE_UNUSED
 		default:
 			k.State = vipkvpb.RootKeyState_ROOT_KEY_STATE_NEEDED

@@ -12,18 +12,18 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// stateLive is the state of a node that answers, in StoreStatus and Node.
+// stateLive is the state of a node that is up and reachable.
 const stateLive = vipkvpb.NodeState_NODE_STATE_LIVE
 
-// stateUnknown is the state of a node that has not reported to a new placement driver yet.
+// stateUnknown is the state of a node that has sent no heartbeat since the placement driver changed.
 const stateUnknown = vipkvpb.NodeState_NODE_STATE_UNKNOWN
 
 // statusTimeout is how long Status waits for the placement driver. It is shorter than the client's default attempt
 // timeout of one second, so that the client gets a partial answer before it gives up on this node.
 const statusTimeout = 600 * time.Millisecond
 
-// Status implements vipkvpb.AdminServer. The driver takes two seconds to notice a dead node, so Status pings all nodes
-// itself. When the driver does not answer, Status returns the results of these pings alone.
+// Status implements vipkvpb.AdminServer. The placement driver takes two seconds to notice a dead node, so Status pings
+// all nodes itself. When the driver does not answer, Status returns the results of these pings alone.
 func (a *Admin) Status(
 	ctx context.Context, _ *vipkvpb.StatusRequest,
 ) (*vipkvpb.StatusResponse, error) {

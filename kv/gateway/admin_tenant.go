@@ -91,15 +91,15 @@ func (a *Admin) addDeletions(ctx context.Context, tenants ...*vipkvpb.Tenant) er
 		id := proto.TenantID(t.Id)
 		if d := records[id]; d != nil {
 			t.Deletion = &vipkvpb.Deletion{KeysDestroyed: d.KeysDestroyed,
-				BytesDeleted: d.BytesDeleted, RangesLeft: rangesFrom(view, id, d.Next)}
+				BytesDeleted: d.BytesDeleted, RangesLeft: countRangesLeft(view, id, d.Next)}
 		}
 	}
 	return nil
 }
 
-// rangesFrom counts the ranges that overlap the tenant's keys at or after resumeKey. If resumeKey is empty, it counts
-// all of the tenant's ranges.
-func rangesFrom(
+// countRangesLeft counts the ranges that overlap the tenant's keys at or after resumeKey. If resumeKey is empty, it
+// counts all of the tenant's ranges.
+func countRangesLeft(
 	view *internalpb.ClusterViewResponse, t proto.TenantID, resumeKey []byte,
 ) (n uint32) {
 	start, end := keys.TenantSpan(t)
@@ -108,8 +108,8 @@ func rangesFrom(
 	}
 	for _, r := range view.Ranges {
 		d := r.Range.GetDesc()
-		before := len(d.GetEnd()) > 0 && bytes.Compare(d.End, start) <= 0
-		if !before && (len(end) == 0 || bytes.Compare(d.GetStart(), end) < 0) {
+		endsBefore := len(d.GetEnd()) > 0 && bytes.Compare(d.End, start) <= 0
+		if !endsBefore && (len(end) == 0 || bytes.Compare(d.GetStart(), end) < 0) {
 			n++
 		}
 	}

@@ -31,8 +31,8 @@ func (g *Gateway) Barriers(
 }
 
 // barriers sets, releases or lists the caller's barriers. A barrier keeps old versions from being garbage collected.
-// Barriers are stored in the system range, so this is the only command by which a tenant touches a key that it does
-// not own. That is safe because the key is derived from the authenticated tenant id alone.
+// Barriers are stored in the system range. This is the only command by which a tenant touches a key that it does not
+// own. That is safe because the key is derived from the authenticated tenant id alone.
 func (g *Gateway) barriers(
 	ctx context.Context, req *internalpb.TenantBarriersRequest,
 ) (*vipkvpb.BarriersResponse, error) {

@@ -26,8 +26,8 @@ const (
 	// batchStreamsMax bounds the number of appends in one command. This limits how long the command holds the latches
 	// of its streams.
 	batchStreamsMax = 500
-	// batchWaitsMax is the number of locked streams that one BatchAppend waits for concurrently. This limit is divided
-	// among the ranges in proportion to their numbers of appends, rounding up.
+	// batchWaitsMax bounds the appends of one BatchAppend that wait concurrently for a transaction to unlock their
+	// streams. This limit is divided among the ranges in proportion to their numbers of appends, rounding up.
 	batchWaitsMax = 256
 )
 
@@ -45,7 +45,7 @@ func (g *Gateway) BatchAppend(
 	ctx context.Context, req *vipkvpb.BatchAppendRequest,
 ) (*vipkvpb.BatchAppendResponse, error) {
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
-		return nil, err // checked as a whole: an invalid batch may split into valid parts
+		return nil, err // a batch can be invalid even if the command for each range is valid
 	}
 	timeout := cmp.Or(time.Duration(req.TimeoutMs)*time.Millisecond, batchTimeout)
 	ctx, cancel := g.cfg.Wait.WithTimeout(ctx, timeout)
@@ -55,35 +55,39 @@ func (g *Gateway) BatchAppend(
 		items[i] = &batchItem{append: a}
 	}
 	key := func(i *batchItem) []byte { return keys.StreamHead(tenant, i.append.Stream) }
-	err := coordinator.PerRangeParallel(ctx, g.cfg.Commits, items, key, func(here []*batchItem) error {
-		waits := (batchWaitsMax*len(here) + len(items) - 1) / len(items)
-		return g.appendInRange(ctx, here, req.RequestId, waits)
-	})
-	// Other errors come from range lookups. They leave some appends without an outcome, and these
-	// appends are reported as throttled.
+	send := func(inRange []*batchItem) error {
+		waitsMax := (batchWaitsMax*len(inRange) + len(items) - 1) / len(items)
+		return g.appendInRange(ctx, inRange, req.RequestId, waitsMax)
+	}
+	err := coordinator.PerRangeParallel(ctx, g.cfg.Commits, items, key, send)
 	if errors.Is(err, errBatchFailed) {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
-	later := &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
+	// Any other error comes from a range lookup or from the timeout. An append that still has no
+	// outcome was not executed, and is reported as throttled.
+	throttled := &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
 		Reason: "the range of the stream was not reached in time"}}
-	skipped, out := &vipkvpb.AppendOutcome{Error: later.Detail()}, &vipkvpb.BatchAppendResponse{}
+	skipped := &vipkvpb.AppendOutcome{Error: throttled.Detail()}
+	out := &vipkvpb.BatchAppendResponse{}
 	for _, i := range items {
 		out.Outcomes = append(out.Outcomes, cmp.Or(i.outcome, skipped))
 	}
 	return out, nil
 }
 
+// errBatchFailed marks an unexpected error, which fails the whole BatchAppend.
 var errBatchFailed = errors.New("a command of a batch failed")
 
 // appendInRange executes the items that have no outcome yet. Within a batch, an append is refused if a transaction has
-// locked its stream. appendInRange then sends it again alone, because a single append waits for the lock.
-// waitsMax bounds the single appends in flight.
+// locked its stream. appendInRange then resends that append in a command of its own, because a command with only one
+// append waits for the lock. waitsMax bounds the number of such commands in flight.
 func (g *Gateway) appendInRange(
 	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId, waitsMax int,
 ) error {
-	open := slices.DeleteFunc(slices.Clone(items), func(i *batchItem) bool { return i.outcome != nil })
-	for part := range slices.Chunk(open, batchStreamsMax) {
-		if err := g.appendPart(ctx, part, id); err != nil {
+	hasOutcome := func(i *batchItem) bool { return i.outcome != nil }
+	pending := slices.DeleteFunc(slices.Clone(items), hasOutcome)
+	for chunk := range slices.Chunk(pending, batchStreamsMax) {
+		if err := g.sendAppends(ctx, chunk, id); err != nil {
 			return err
 		}
 	}
@@ -102,7 +106,7 @@ func (g *Gateway) appendInRange(
 				if n > len(locked) {
 					return
 				}
-				errs[w] = g.appendPart(ctx, locked[n-1:n], id)
+				errs[w] = g.sendAppends(ctx, locked[n-1:n], id)
 			}
 		}
 	}
@@ -110,25 +114,27 @@ func (g *Gateway) appendInRange(
 	return cmp.Or(errs...)
 }
 
-// appendPart sends items as one command and sets their outcomes. It returns mvcc.ErrMultiRange if the items turn out to
-// lie in several ranges, and the caller then regroups and resends them. If an attempt may have been executed,
-// appendPart reports the outcomes as ambiguous instead. Resending would then be unsafe, because the items may get a new
-// request id and be appended twice.
-func (g *Gateway) appendPart(ctx context.Context, part []*batchItem, id *vipkvpb.RequestId) error {
+// sendAppends sends items as one command and sets their outcomes. If the items turn out to lie in several ranges, it
+// returns mvcc.ErrMultiRange, and PerRangeParallel regroups and resends them. But if an earlier attempt of the command
+// may have been executed, sendAppends sets the outcomes to ambiguous and returns nil. Resent items could get a new
+// request id, and would then be appended twice.
+func (g *Gateway) sendAppends(
+	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
+) error {
 	req := &vipkvpb.BatchAppendRequest{RequestId: id}
-	for _, i := range part {
+	for _, i := range items {
 		req.Appends = append(req.Appends, i.append)
 	}
 	resp, err := execute[*vipkvpb.BatchAppendResponse](ctx, g, req)
 	var typed rpcerr.Error
 	switch {
 	case err == nil:
-		for n, i := range part {
+		for n, i := range items {
 			i.outcome = resp.Outcomes[n]
 		}
 	case errors.As(err, &typed) && rpcerr.RetryOf(err) != rpcerr.Elsewhere:
 		outcome := &vipkvpb.AppendOutcome{Error: typed.Detail()}
-		for _, i := range part {
+		for _, i := range items {
 			i.outcome = outcome
 		}
 	case errors.Is(err, mvcc.ErrMultiRange):

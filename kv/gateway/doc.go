@@ -1,19 +1,23 @@
 // Package gateway serves clients: it authorises every request and turns it into commands on ranges.
 //
-// Package admission authenticates callers and limits their resources; to charge a message is to count its bytes towards
-// these limits. Package route sends each command to the leader of its range, where package txn evaluates it. The
-// gateway stores no data.
+// Package admission authenticates callers and limits their resources. To charge a message is to count its bytes towards
+// these limits. An admission.Share records the charges of one call. Package route sends each command to the leader of
+// its range, where package txn evaluates it. The gateway stores no data.
 //
 // A request that may span several ranges, such as a Scan, is executed as a plan (route.Plan), which yields one command
-// after another. A pipe is a gRPC stream that carries many calls (package pipe). The system range holds the cluster's
-// metadata.
+// after another. A pipe is a gRPC stream that carries many calls (package pipe). An answer is the response to a call.
+// The system range holds the cluster's metadata. The placement driver tracks all stores and ranges, and moves replicas
+// between stores.
+//
+// The word stream has two meanings. In the code that handles calls and pipes, it is a gRPC stream. In the Streams
+// service, it is a tenant's append-only sequence of records.
 //
 // The life of a request:
 //  1. The gRPC handler (see NewRegistrar) passes the call's headers to admission.Control.Do.
 //  2. wire.receiveSingle charges the request and then reads it. For a read, chargeExpected also charges the expected
 //     size of the answer.
-//  3. The method, such as Gateway.Put, calls execute. That function validates the request, adds a request id if a write
-//     has none, and passes the command to route.Router.Send.
+//  3. The method, such as Gateway.Put, calls execute, which validates the request, adds a request id if a write has
+//     none, and passes the command to route.Router.Send.
 //  4. wire.SendMsg encodes the answer, which stays charged until it is sent.
 //
 // For a call that arrives on a pipe, Registrar.servePiped performs steps 1, 2 and 4.
@@ -21,8 +25,8 @@
 // Invariants:
 //
 //	I1. No message is read before its call is admitted. A command may touch only keys of the caller's tenant (see
-//	    checkOwnership). The one exception is Gateway.barriers, which reads and writes the tenant's record of barriers
-//	    in the system range.
+//	    checkOwnership). The one exception is Gateway.barriers, which reads and writes the tenant's garbage collection
+//	    barriers in the system range.
 //	I2. A write takes effect at most once under its request id (package route). execute retries under a new id only if
 //	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.

@@ -7,8 +7,7 @@ import (
 )
 
 // expectedBatchBytes is the advance charge for an answer that may be large, such as that of a batch of reads or a list
-// of streams. When the answer is ready, a charge for its real size replaces the advance charge. Answers to most writes
-// have only a few bytes and are not charged in advance.
+// of streams. When the answer is ready, a charge for its real size replaces the advance charge.
 const expectedBatchBytes = 512 << 10
 
 // outcomeBytes is the approximate size of the answer to one append of a batch.
@@ -23,26 +22,27 @@ func chargeExpected(s *admission.Share, request any) error {
 		return chargePage(s, &r.MaxBytes)
 	case *vipkvpb.ReadRequest:
 		return chargePage(s, &r.MaxBytes)
-	case *vipkvpb.BatchAppendRequest: // the handler rejects batches above this limit
+	case *vipkvpb.BatchAppendRequest: // the handler refuses more than MaxAppendRecords appends
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.LockRequest:
 		if !r.Release {
 			return s.WaitForLock(len(r.Holds) > 0)
 		}
 	case *vipkvpb.DeleteRangeRequest:
-		return s.Expect(expectedBatchBytes) // for the memory of the tombstones, not the answer
+		return s.Expect(expectedBatchBytes) // the answer is small, but the tombstones need memory
 	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest,
 		*vipkvpb.VersionsRequest, *vipkvpb.LocksRequest:
 		return s.Expect(expectedBatchBytes)
 	}
-	if s.Rule.Writes || s.Rule.Public {
+	if s.Rule.Writes || s.Rule.Public { // these answers are small, and not charged in advance
 		return nil
 	}
 	return s.ExpectPredicted()
 }
 
-// chargePage sets and charges the size of a page. If the requested size is too large, chargePage does nothing, because
-// the handler will refuse the request.
+// chargePage charges a page of results in advance. *maxBytes is the requested page size, or 0 for the maximum.
+// chargePage replaces it with the size that admission allows. If the requested size is too large, chargePage does
+// nothing, because the handler will refuse the request.
 func chargePage(s *admission.Share, maxBytes *uint32) error {
 	if *maxBytes > mvcc.MaxPageBytes {
 		return nil

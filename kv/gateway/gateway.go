@@ -30,10 +30,10 @@ type Config struct {
 	Router *route.Router
 	// Commits carries out a Commit whose keys lie in several ranges.
 	Commits *coordinator.Coordinator
-	// NowMs returns the cluster's time as this node knows it, in milliseconds since 1970. Locate returns it to clients,
-	// and the gateway's own request ids contain it.
+	// NowMs returns the cluster's time as this node knows it, in milliseconds since 1970. Locate returns this time to
+	// clients, and the request ids that the gateway generates contain it.
 	NowMs func() int64
-	// Wait provides time limits. Default wait.Real.
+	// Wait provides timeouts and goroutines. Default: wait.Real.
 	Wait wait.Scheduler
 }
 
@@ -67,7 +67,7 @@ const requestIDsMax = 3
 // makes one, so that the router can retry the write.
 //
 // A request id contains the time of its creation. If this node's clock is wrong, the range's leader may refuse a
-// generated id as too old or too new. Its error contains the leader's time, and execute retries with a new id made
+// generated id as too old or too new. The refusal contains the leader's time, and execute retries with a new id made
 // from that time. The retry cannot execute the write twice: if an attempt under the old id may have been executed, the
 // router returns an AmbiguousError instead of the refusal.
 func execute[Answer gproto.Message](
@@ -80,34 +80,38 @@ func execute[Answer gproto.Message](
 	if err := checkOwnership(ctx, cmd); err != nil {
 		return none, err
 	}
-	generateID, rangeNowMs := cmd.RequestID != nil && *cmd.RequestID == nil, int64(0)
+	// cmd.RequestID points to the request's id field. It is nil if the command takes no id.
+	generateID := cmd.RequestID != nil && *cmd.RequestID == nil
+	var leaderNowMs int64 // from the last refusal; 0 on the first attempt
 	for attempt := 1; ; attempt++ {
 		if generateID {
 			var random [reqid.Length]byte
 			_, _ = rand.Read(random[:]) // never fails
-			id := reqid.New(cmp.Or(rangeNowMs, g.cfg.NowMs()), random)
+			id := reqid.New(cmp.Or(leaderNowMs, g.cfg.NowMs()), random)
 			*cmd.RequestID = &vipkvpb.RequestId{Id: id[:]}
 		}
 		resp, err := g.cfg.Router.Send(ctx, cmd)
 		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrMultiRange) {
 			resp, err = g.commitAcrossRanges(ctx, commit, err)
 		}
+		// If outside.ClientId is set, the leader refused a record's client id, not the request id.
 		var outside *rpcerr.RequestOutsideWindowError
 		if !generateID || attempt == requestIDsMax || !errors.As(err, &outside) || outside.ClientId {
 			return mvcc.AnswerOf[Answer](resp), err
 		}
 		fault.Reached("request-id-renewed")
-		rangeNowMs = outside.NowMs
+		leaderNowMs = outside.NowMs
 	}
 }
 
 // commitAcrossRanges carries out a Commit with keys in several ranges. routerErr is the mvcc.ErrMultiRange that the
-// router returned for it.
+// router returned for it. routerErr also wraps an AmbiguousError if an attempt before a range split may have been
+// executed. In that case a failure is reported as ambiguous, unless it proves that the earlier attempt did not commit.
 func (g *Gateway) commitAcrossRanges(
 	ctx context.Context, commit *vipkvpb.CommitRequest, routerErr error,
 ) (*mvcc.Response, error) {
 	answer, refusal := g.cfg.Commits.Commit(ctx, principal(ctx).Tenant(), commit)
-	var unknown *rpcerr.AmbiguousError // set if an attempt before a split may have been executed
+	var unknown *rpcerr.AmbiguousError
 	if refusal != nil && errors.As(routerErr, &unknown) && !rpcerr.ProvesNoEffect(refusal, commit) {
 		refusal = fmt.Errorf("%w: %v", unknown, refusal)
 	}
@@ -138,8 +142,8 @@ func (g *Gateway) Get(ctx context.Context, req *vipkvpb.GetRequest) (*vipkvpb.Ge
 // batchGetMax bounds the keys of one BatchGet.
 const batchGetMax = 1000
 
-// BatchGet implements vipkvpb.KVServer. It reads all keys at one timestamp. If the request gives none, the first range
-// chooses the timestamp, and the other ranges use it too.
+// BatchGet implements vipkvpb.KVServer. It reads all keys at one timestamp. If the request has no timestamp, the first
+// range that is read chooses one, and the other ranges use the same.
 func (g *Gateway) BatchGet(
 	ctx context.Context, req *vipkvpb.BatchGetRequest,
 ) (*vipkvpb.BatchGetResponse, error) {
@@ -148,14 +152,14 @@ func (g *Gateway) BatchGet(
 	}
 	out, found, size := &vipkvpb.BatchGetResponse{At: req.At}, map[string]*vipkvpb.Item{}, 0
 	key := func(k []byte) []byte { return keys.Plain(principal(ctx).Tenant(), k) }
-	err := coordinator.PerRange(ctx, g.cfg.Router, req.Keys, key, func(here [][]byte) error {
-		part, err := execute[*vipkvpb.BatchGetResponse](ctx, g,
-			&vipkvpb.BatchGetRequest{Keys: here, At: out.At, Follower: req.Follower})
+	err := coordinator.PerRange(ctx, g.cfg.Router, req.Keys, key, func(batch [][]byte) error {
+		resp, err := execute[*vipkvpb.BatchGetResponse](ctx, g,
+			&vipkvpb.BatchGetRequest{Keys: batch, At: out.At, Follower: req.Follower})
 		if err != nil {
 			return err
 		}
-		out.At = part.GetAt()
-		for _, item := range part.GetItems() {
+		out.At = resp.GetAt()
+		for _, item := range resp.GetItems() {
 			found[string(item.Key)] = item
 			if size += len(item.Key) + len(item.Value); size > mvcc.MaxPageBytes {
 				return rpcerr.TooLarge("values of a BatchGet", size, mvcc.MaxPageBytes)

@@ -10,11 +10,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// cycleMax is the length of the longest deadlock cycle that Lock detects. A longer cycle is broken when one of its
-// locks expires.
-const cycleMax = 16
+// cycleLengthMax is the length of the longest deadlock cycle that Lock detects. A longer cycle is broken when one of
+// its locks expires.
+const cycleLengthMax = 16
 
-// Lock implements vipkvpb.KVServer.
+// Lock implements vipkvpb.KVServer. If the caller did not get the lock and holds other locks, Lock checks for a
+// deadlock.
 func (g *Gateway) Lock(
 	ctx context.Context, req *vipkvpb.LockRequest,
 ) (*vipkvpb.LockResponse, error) {
@@ -37,6 +38,8 @@ func (g *Gateway) Lock(
 // gives up. The search is best effort and ignores errors.
 func (g *Gateway) findCycle(ctx context.Context, req *vipkvpb.LockRequest) []*vipkvpb.LockWait {
 	own := &vipkvpb.LockWait{Owner: req.Owner.Id, Key: req.Key}
+	// ownerWait returns the wait of the transaction that has locked key, or nil if none is known.
+	// If the caller has locked key, the leader first records the caller's wait.
 	ownerWait := func(key []byte) *vipkvpb.LockWait {
 		resp, _ := execute[*internalpb.LockOwnerResponse](ctx, g,
 			&internalpb.LockOwnerRequest{Key: key, Note: own})
@@ -45,13 +48,14 @@ func (g *Gateway) findCycle(ctx context.Context, req *vipkvpb.LockRequest) []*vi
 	for _, key := range req.Holds {
 		ownerWait(key)
 	}
-	for path := []*vipkvpb.LockWait{own}; len(path) <= cycleMax; {
+	for path := []*vipkvpb.LockWait{own}; len(path) <= cycleLengthMax; {
 		next := ownerWait(path[len(path)-1].Key)
 		seen := slices.IndexFunc(path,
 			func(w *vipkvpb.LockWait) bool { return bytes.Equal(w.Owner, next.GetOwner()) })
 		if seen == 0 && len(path) > 1 {
 			return path
 		}
+		// Stop if the chain ends, loops without the caller, or reaches a younger transaction.
 		if next == nil || seen >= 0 || bytes.Compare(next.Owner, own.Owner) > 0 {
 			return nil
 		}

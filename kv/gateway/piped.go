@@ -13,26 +13,26 @@ import (
 )
 
 // servePiped carries out a call that came on a pipe. The call passes through Control.Do like a unary call, so the
-// pipe's credential is checked again for each call. The request is already in memory. Its bytes stay charged to the
-// pipe until they are charged to the call.
+// pipe's credential is checked again for each call. The request is already in memory, as the pipe has read and charged
+// the message that carried it. MarkCharged lets the pipe read on once the request is charged to the call itself.
 func (r *Registrar) servePiped(
-	ctx context.Context, q *pipe.Request,
+	ctx context.Context, req *pipe.Request,
 ) (out pipe.Response, err error) {
-	method, err := r.methods.Find(q.Method)
+	method, err := r.methods.Find(req.Method)
 	if err != nil {
 		return out, err
 	}
 	call := ctx.Value(callerKey{}).(*caller).Call
-	call.Method, call.Stream = q.Method, false
+	call.Method, call.Stream = req.Method, false
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
-			err := s.Receive(len(q.Request))
-			q.MarkCharged()
+			err := s.Receive(len(req.Request))
+			req.MarkCharged()
 			if err != nil {
 				return err
 			}
-			err = decode(ctx, s, r.shapes, q.Request, into)
-			q.Request = nil // frees its memory
+			err = decode(ctx, s, r.shapes, req.Request, into)
+			req.Request = nil // frees its memory
 			if err != nil {
 				return err
 			}
@@ -52,9 +52,8 @@ func (r *Registrar) servePiped(
 // bounded, because a pipe limits the number of queued answers.
 const freeDetailBytes = 512
 
-// chargeError charges an error as if it were an answer, if the error has a large detail such as the keys of a
-// deadlock. It returns the charge and the error to send. If admission refuses the charge, that refusal replaces
-// err.
+// chargeError charges the memory of an error that has a large detail, such as the keys of a deadlock. It returns the
+// charge and the error to send. If admission refuses the charge, that refusal replaces err.
 func chargeError(s *admission.Share, err error) (pipe.Charge, error) {
 	typed, ok := errors.AsType[rpcerr.Error](err)
 	if !ok {

@@ -360,7 +360,7 @@ func TestPaddedCallsHoldNoMemory(t *testing.T) {
 // Lock fails with a long cycle of long keys.
 func (p *pages) Lock(context.Context, *vipkvpb.LockRequest) (*vipkvpb.LockResponse, error) {
 	defer p.reading.Add(1)
-	cycle := slices.Repeat([]*vipkvpb.LockWait{{Key: make([]byte, 4096)}}, cycleMax)
+	cycle := slices.Repeat([]*vipkvpb.LockWait{{Key: make([]byte, 4096)}}, cycleLengthMax)
 	return nil, &rpcerr.DeadlockError{Deadlock: &vipkvpb.Deadlock{Cycle: cycle}}
 }
 

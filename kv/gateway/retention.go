@@ -20,14 +20,14 @@ type Retention struct {
 	NowMs func() int64
 }
 
-// retentionPage is the number of streams listed at a time.
-const retentionPage = 1000
+// retentionPageStreams is the number of streams listed at a time.
+const retentionPageStreams = 1000
 
 // Sweep truncates all streams of a tenant that have expired records, and returns how many it truncated. If truncating
 // one stream fails, Sweep continues with the others and returns the first error at the end.
 func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int, err error) {
-	req := &vipkvpb.ListRequest{Limit: retentionPage}
-	failed, first := 0, error(nil)
+	req := &vipkvpb.ListRequest{Limit: retentionPageStreams}
+	failed, firstErr := 0, error(nil)
 	for {
 		list, err := mvcc.NewListPlan(t, req)
 		if err == nil {
@@ -40,18 +40,18 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 		for _, s := range page.Streams {
 			req.After = s.Stream
 			if s.Head.KeepMs == 0 || s.Head.FloorSeq > s.Head.LastSeq {
-				continue
+				continue // the stream keeps its records forever, or is empty
 			}
-			did, err := r.trim(ctx, t, s)
+			removed, err := r.truncateExpired(ctx, t, s)
 			if err != nil {
 				if failed++; failed == 1 {
-					first = err
+					firstErr = err
 				}
 				if ctx.Err() != nil {
 					return truncated, fmt.Errorf("truncate a stream: %w", err)
 				}
 			}
-			if did {
+			if removed {
 				truncated++
 			}
 		}
@@ -60,35 +60,37 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 		}
 		if failed > 0 {
 			return truncated, fmt.Errorf("%d streams could not be truncated; first error: %w",
-				failed, first)
+				failed, firstErr)
 		}
 		return truncated, nil
 	}
 }
 
-// trim removes a stream's expired records, and reports whether it removed any.
-func (r *Retention) trim(
+// truncateExpired removes a stream's expired records, and reports whether it removed any. It finds the first unexpired
+// record by binary search, starting at the stream's floor (its first readable sequence number).
+func (r *Retention) truncateExpired(
 	ctx context.Context, t proto.TenantID, s *vipkvpb.NamedHead,
 ) (bool, error) {
-	oldest := r.NowMs() - s.Head.KeepMs
-	var failed error
+	cutoffMs := r.NowMs() - s.Head.KeepMs
+	var readErr error
 	unexpired := func(i int) bool {
-		if failed != nil {
+		if readErr != nil {
 			return true
 		}
 		ms, err := r.appendedMs(ctx, t, s.Stream, s.Head.FloorSeq+uint64(i))
-		failed = err
-		return ms >= oldest
+		readErr = err
+		return ms >= cutoffMs
 	}
 	if unexpired(0) {
-		return false, failed
+		return false, readErr
 	}
 	n := sort.Search(int(s.Head.LastSeq-s.Head.FloorSeq)+1, unexpired)
-	if failed != nil {
-		return false, failed
+	if readErr != nil {
+		return false, readErr
 	}
-	before := s.Head.FloorSeq + uint64(n)
-	p, err := mvcc.NewTruncatePlan(t, &vipkvpb.TruncateRequest{Stream: s.Stream, BeforeSeq: before})
+	beforeSeq := s.Head.FloorSeq + uint64(n)
+	req := &vipkvpb.TruncateRequest{Stream: s.Stream, BeforeSeq: beforeSeq}
+	p, err := mvcc.NewTruncatePlan(t, req)
 	if err == nil {
 		p.KeptMs = s.Head.KeepMs
 		err = r.Router.Run(ctx, p, route.AllowAll)
@@ -115,7 +117,7 @@ func (r *Retention) appendedMs(
 	}
 	rec := p.Response().Records[0]
 	at := rec.Version
-	if rec.AppendedVersion != 0 {
+	if rec.AppendedVersion != 0 { // Version is the time of a later Replace or Redact
 		at = rec.AppendedVersion
 	}
 	return proto.Timestamp(at).Physical(), nil

@@ -19,8 +19,8 @@ import (
 // message, wire.readMessage enlarges gRPC's flow control window.
 const windowBytes = 64 << 10
 
-// ServerOptions returns the options that a gRPC server needs for NewRegistrar. Its connections must come from
-// Control.Listen.
+// ServerOptions returns the options that a gRPC server needs for NewRegistrar. The server must also accept its
+// connections from the listener that Control.Listen returns.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCodec()), grpc.StaticStreamWindowSize(windowBytes),
@@ -45,7 +45,7 @@ type Registrar struct {
 	control *admission.Control
 	shapes  shapes
 	pipes   *pipe.Server
-	methods pipe.Methods // of all services
+	methods pipe.Methods // the unary methods of all services, for calls on pipes
 }
 
 // Drain asks clients to end their pipes. Call it before a server stops, because the server waits for open pipes.
@@ -70,9 +70,10 @@ func (r *Registrar) RegisterService(generated *grpc.ServiceDesc, server any) {
 	r.server.RegisterService(&served, server)
 }
 
+// unary wraps the handler of a unary method in admission control.
 func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamHandler {
 	return func(server any, ss grpc.ServerStream) error {
-		return r.do(ss, method, false, func(ctx context.Context, w *wire) error {
+		return r.admit(ss, method, false, func(ctx context.Context, w *wire) error {
 			receive := func(into any) error {
 				if err := w.receiveSingle(into); err != nil {
 					return err
@@ -88,9 +89,10 @@ func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamH
 	}
 }
 
+// stream wraps the handler of a streaming method in admission control.
 func (r *Registrar) stream(method string, desc grpc.StreamDesc) grpc.StreamHandler {
 	return func(server any, ss grpc.ServerStream) error {
-		return r.do(ss, method, true, func(_ context.Context, w *wire) error {
+		return r.admit(ss, method, true, func(_ context.Context, w *wire) error {
 			if !desc.ClientStreams {
 				return desc.Handler(server, singleRequest{w})
 			}
@@ -99,8 +101,8 @@ func (r *Registrar) stream(method string, desc grpc.StreamDesc) grpc.StreamHandl
 	}
 }
 
-// singleRequest is the stream of a call in which only the server sends many messages. The handler reads only once, so
-// gRPC would keep any further data from the client, without a charge, until the call ends.
+// singleRequest is the stream of a server-streaming call, whose handler reads only one request. It refuses further data
+// from the client. Otherwise gRPC would buffer that data, uncharged, until the call ends.
 type singleRequest struct{ *wire }
 
 // RecvMsg implements grpc.ServerStream. It fails unless the client closes its side after the request.
@@ -109,7 +111,9 @@ func (s singleRequest) RecvMsg(into any) error { return s.receiveSingle(into) }
 // errForeignListener means that the server does not use the listener of Control.Listen, which is a bug.
 var errForeignListener = errors.New("the connection does not come from admission's listener")
 
-func (r *Registrar) do(
+// admit passes a call through Control.Do, and runs work if the call is admitted. stream is true if the client sees the
+// method as a streaming one.
+func (r *Registrar) admit(
 	ss grpc.ServerStream, method string, stream bool, work func(context.Context, *wire) error,
 ) error {
 	ctx := ss.Context()
@@ -150,7 +154,7 @@ type caller struct {
 
 type callerKey struct{}
 
-// principal returns the caller that admission has authenticated.
+// principal returns the caller's tenant and role, or the zero value if admission has not authenticated the caller.
 func principal(ctx context.Context) authz.Principal {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c.principal

@@ -85,13 +85,13 @@ type amendment interface {
 }
 
 // amend executes a Replace or Redact. A truncated record may still be stored, but must not be changed. Only the
-// stream's head says which records are truncated, and it may lie in a different range from the record. So amend reads
-// the head first.
+// stream's head (its metadata) says which records are truncated, and the head may lie in a different range from the
+// record. So amend reads the head first.
 func amend[Answer gproto.Message](
 	ctx context.Context, g *Gateway, req amendment,
 ) (none Answer, err error) {
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
-		return none, err // checked first, so that an error about the head does not hide it
+		return none, err // before Head, whose error would hide that the request is invalid
 	}
 	h, err := g.Head(ctx, &vipkvpb.HeadRequest{Stream: req.GetStream()})
 	if err != nil {
@@ -117,15 +117,15 @@ func (g *Gateway) BatchHead(
 	ctx context.Context, req *vipkvpb.BatchHeadRequest,
 ) (*vipkvpb.BatchHeadResponse, error) {
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
-		return nil, err // checked as a whole: an invalid batch may split into valid parts
+		return nil, err // a batch can be invalid even if the command for each range is valid
 	}
 	found := map[string]*vipkvpb.HeadResponse{}
 	key := func(s []byte) []byte { return keys.StreamTail(principal(ctx).Tenant(), s) }
-	err := coordinator.PerRange(ctx, g.cfg.Router, req.Streams, key, func(here [][]byte) error {
-		part, err := execute[*vipkvpb.BatchHeadResponse](ctx, g,
-			&vipkvpb.BatchHeadRequest{Streams: here})
-		for i, h := range part.GetHeads() {
-			found[string(here[i])] = h
+	err := coordinator.PerRange(ctx, g.cfg.Router, req.Streams, key, func(batch [][]byte) error {
+		resp, err := execute[*vipkvpb.BatchHeadResponse](ctx, g,
+			&vipkvpb.BatchHeadRequest{Streams: batch})
+		for i, h := range resp.GetHeads() {
+			found[string(batch[i])] = h
 		}
 		return err
 	})

@@ -23,11 +23,11 @@ import (
 
 // transport is gRPC's low-level stream. Unlike grpc.ServerStream, it can read a message's length before the body
 // arrives, so that the message can be charged first. grpc.ServerTransportStreamFromContext returns a value with these
-// methods. The value's type is internal to gRPC. The TestHalfMessages tests fail if a new version of gRPC changes
+// methods, but they are not in gRPC's public API. The TestHalfMessages tests fail if a new version of gRPC changes
 // these methods.
 type transport interface {
 	// ReadMessageHeader fills header with the next bytes from the client, or returns io.EOF if the client sends no
-	// more. It enlarges the stream's flow control window so that the client can send them.
+	// more. It enlarges the stream's flow control window so that the client can send len(header) bytes.
 	ReadMessageHeader(header []byte) error
 	// WriteStatus ends the stream and unblocks pending reads.
 	WriteStatus(*status.Status) error
@@ -79,7 +79,7 @@ func (w *wire) receiveSingle(into any) error {
 	} else if !errors.Is(err, io.EOF) {
 		return notReceived(err)
 	}
-	timer.Stop() // decode may wait for a turn, which is not the client's delay
+	timer.Stop() // the timeout is for the client; decode may wait for other large requests
 	return decode(w.ctx, w.share, w.shapes, encoded.ReadOnlyData(), into)
 }
 
@@ -103,9 +103,9 @@ func (w *wire) RecvMsg(into any) error {
 // the length of the body.
 const headerLength = 5
 
-// readMessage reads the header of the next message, charges the message, and reads its body. On a pipe, it may wait for
-// the charge. Once charged, the body must arrive within admission.ReceiveTimeout. readMessage returns io.EOF if the
-// client has closed its side of the stream instead of sending a header.
+// readMessage reads the header of the next message, charges the message, and reads its body. On a pipe, it may wait
+// until the quota has room for the message. After the charge, the body must arrive within admission.ReceiveTimeout.
+// readMessage returns io.EOF if the client has closed its side of the stream instead of sending a header.
 func (w *wire) readMessage() (mem.Buffer, error) {
 	var header [headerLength]byte
 	err := w.transport.ReadMessageHeader(header[:])
@@ -150,7 +150,7 @@ func decode(
 	if !ok {
 		return fmt.Errorf("%T is not a request of a registered service", into)
 	}
-	err := s.ChargeDecoding(ctx, func() (int, error) { return countParts(encoded, requestShape) })
+	err := s.ChargeDecoding(ctx, func() (int, error) { return countObjects(encoded, requestShape) })
 	if err != nil {
 		return err
 	}
@@ -161,13 +161,15 @@ func decode(
 	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
 	}
-	if s.Rule.Manages { // for the audit log; on a pipe, the message would outlive its charge
+	// Keep the request only if the audit log needs it. Keeping every request would hold a pipe's
+	// last message in memory after its charge is released.
+	if s.Rule.Manages {
 		s.Request = message
 	}
 	return nil
 }
 
-// endAfter returns a timer that ends the call after d, unless it is stopped.
+// endAfter returns a timer that ends the call after d, unless the timer is stopped. why begins the text of the error.
 func (w *wire) endAfter(d time.Duration, why string) *time.Timer {
 	return time.AfterFunc(d, func() {
 		late := status.Newf(codes.DeadlineExceeded, "%s within %s", why, d)
@@ -186,12 +188,12 @@ func notReceived(err error) error {
 	return status.Error(codes.Canceled, "the connection ended before the request arrived")
 }
 
-// pieceBytes is the size of the pieces in which an answer is sent. Each piece that is sent shows that the client is
+// partBytes is the size of the parts in which an answer is sent. Each part that is sent shows that the client is
 // still reading the answer.
-const pieceBytes = 64 << 10
+const partBytes = 64 << 10
 
-// SendMsg implements grpc.ServerStream. The message stays charged until it is sent. SendMsg waits for that only on a
-// pipe that is over its quota.
+// SendMsg implements grpc.ServerStream. The message stays charged until gRPC has written it to the connection. SendMsg
+// normally returns before then. It waits for the write only if a pipe's message exceeds the caller's quota.
 func (w *wire) SendMsg(m any) error {
 	message, ok := m.(gproto.Message)
 	if !ok {
@@ -208,7 +210,8 @@ func (w *wire) SendMsg(m any) error {
 		answer.Release()
 		return fmt.Errorf("encode an answer: %w", err)
 	}
-	// The messages of a pipe are never refused. So while the party is over its quota, a pipe sends one at a time.
+	// Admission never refuses the messages of a pipe. To bound their memory, a pipe sends only one message at a time
+	// while the caller is over its quota.
 	if w.share.Rule.OpensPipe && answer.OverQuota {
 		out.sent = make(chan struct{})
 	}
@@ -226,9 +229,11 @@ func (w *wire) SendMsg(m any) error {
 	return err
 }
 
-// newOutgoing charges an answer of size bytes, and gets a buffer for it. A pipe is charged for the whole buffer: it can
-// queue over a thousand small messages, and the pool rounds their buffers up. Other answers may be refused, so
-// they are charged before they get a buffer.
+// newOutgoing charges an answer of size bytes, and gets a buffer for it.
+//
+// An ordinary answer may be refused, so it is charged before it gets a buffer. A pipe's message is never refused, and
+// is charged for the capacity of its buffer. The buffer pool rounds sizes up, and the excess matters on a pipe, which
+// can queue over a thousand small messages.
 func (w *wire) newOutgoing(size int) (*outgoing, error) {
 	if !w.share.Rule.OpensPipe {
 		answer, err := w.share.Answer(size)
@@ -248,15 +253,15 @@ func (w *wire) newOutgoing(size int) (*outgoing, error) {
 	return out, err
 }
 
-// pipePooledBytesMax is the largest message of a pipe that gets its buffer from the pool. The next size class of gRPC's
-// default pool is 1 MiB, and that charge could throttle the tenant.
+// pipePooledBytesMax is the largest message of a pipe that gets its buffer from gRPC's buffer pool. The pool would give
+// a larger message a buffer of 1 MiB, and the charge for that buffer could throttle the tenant.
 const pipePooledBytesMax = 32 << 10
 
 // pooledBytesMax is the largest size class of gRPC's pool. Above it, the pool returns any buffer that is large enough,
 // so a message could hold a buffer many times larger than the message's charge.
 const pooledBytesMax = 1 << 20
 
-// buffers is gRPC's pool for sizes up to pooledBytesMax. Larger buffers are not pooled.
+// buffers is a buffer pool. It uses gRPC's pool for sizes up to pooledBytesMax, and allocates larger buffers afresh.
 type buffers struct{}
 
 // Get implements mem.BufferPool.
@@ -280,29 +285,29 @@ func (buffers) Put(b *[]byte) {
 const bufferBytesMin = 2 << 10
 
 // outgoing is an encoded answer that was passed to gRPC for sending. It implements mem.BufferPool in order to track
-// progress: gRPC calls Put for each piece that it has written to the connection.
+// progress: gRPC calls Put for each part that it has written to the connection.
 type outgoing struct {
 	*admission.Answer
-	whole        *[]byte      // the buffer that holds all pieces
-	unpooled     bool         // whole is not from the pool, and must not go there
-	unsentPieces atomic.Int32 // pieces that gRPC has not given back yet
+	whole       *[]byte      // the buffer that holds all parts
+	unpooled    bool         // whole is not from the pool, and must not go there
+	unsentParts atomic.Int32 // parts that gRPC has not given back yet
 
-	sent chan struct{} // unless nil, closed when gRPC has given back all pieces
+	sent chan struct{} // if not nil, closed when gRPC has given back all parts
 }
 
-// split returns the answer as pieces that share its bytes.
+// split divides the encoded answer into parts of partBytes, without copying. The last part also takes the remainder.
 func (o *outgoing) split(encoded []byte) encodedMessage {
-	n := max(len(encoded)/pieceBytes, 1)
-	o.unsentPieces.Store(int32(n))
-	pieces := make(encodedMessage, n)
-	for i := range pieces {
-		piece := encoded[i*pieceBytes:]
+	n := max(len(encoded)/partBytes, 1)
+	o.unsentParts.Store(int32(n))
+	parts := make(encodedMessage, n)
+	for i := range parts {
+		part := encoded[i*partBytes:]
 		if i < n-1 {
-			piece = piece[:pieceBytes]
+			part = part[:partBytes]
 		}
-		pieces[i] = mem.NewBuffer(&piece, o)
+		parts[i] = mem.NewBuffer(&part, o)
 	}
-	return pieces
+	return parts
 }
 
 // Get implements mem.BufferPool.
@@ -310,7 +315,7 @@ func (o *outgoing) Get(n int) *[]byte { return mem.DefaultBufferPool().Get(n) }
 
 // Put implements mem.BufferPool.
 func (o *outgoing) Put(*[]byte) {
-	if o.unsentPieces.Add(-1) > 0 {
+	if o.unsentParts.Add(-1) > 0 {
 		o.PartSent()
 		return
 	}

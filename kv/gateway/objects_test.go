@@ -20,8 +20,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// partBytes is the charge of admission for one part.
-const partBytes = 128
+// objectBytes is the charge of admission for one object.
+const objectBytes = 128
 
 // A Commit of 4 MiB with two million empty mutations was decoded to 300 MB before it was refused, and only its 4 MiB
 // were charged.
@@ -45,8 +45,8 @@ func TestEmptyPartsAreCharged(t *testing.T) {
 		t.Errorf("two million empty mutations: %v", err)
 	}
 	const largest = 100_000
-	if err := commit(largest); err != nil || charged != largest*partBytes {
-		t.Errorf("%d bytes are charged for %d parts, %v", charged, largest, err)
+	if err := commit(largest); err != nil || charged != largest*objectBytes {
+		t.Errorf("%d bytes are charged for %d objects, %v", charged, largest, err)
 	}
 	var second error
 	s.kv.committing = func() {
@@ -111,7 +111,7 @@ func TestNestedGroupsGrowNoStacks(t *testing.T) {
 	}
 }
 
-func TestCountParts(t *testing.T) {
+func TestCountObjects(t *testing.T) {
 	key := []byte("k")
 	for _, c := range []struct {
 		message gproto.Message
@@ -128,21 +128,21 @@ func TestCountParts(t *testing.T) {
 			t.Fatal(err)
 		}
 		of := newShape(c.message.ProtoReflect().Descriptor())
-		if n, err := countParts(encoded, of); n != c.want || err != nil {
-			t.Errorf("%v has %d parts, want %d", c.message, n, c.want)
+		if n, err := countObjects(encoded, of); n != c.want || err != nil {
+			t.Errorf("%v has %d objects, want %d", c.message, n, c.want)
 		}
-		if n, _ := countParts(append(encoded, 0xff), of); n != c.want {
-			t.Errorf("%v with a broken end has %d parts, want %d", c.message, n, c.want)
+		if n, _ := countObjects(append(encoded, 0xff), of); n != c.want {
+			t.Errorf("%v with a broken end has %d objects, want %d", c.message, n, c.want)
 		}
-		if n := testing.AllocsPerRun(10, func() { countParts(encoded, of) }); n != 0 {
-			t.Errorf("counting the parts of %v allocates %v times", c.message, n)
+		if n := testing.AllocsPerRun(10, func() { countObjects(encoded, of) }); n != 0 {
+			t.Errorf("counting the objects of %v allocates %v times", c.message, n)
 		}
 	}
 }
 
-// The parts of requests are no larger than their charge and not deeply nested. No list is packed: countParts would
-// count it as one part.
-func TestPartsOfRequests(t *testing.T) {
+// The objects of requests are no larger than their charge and not deeply nested. No list is packed: countObjects would
+// count it as one object.
+func TestObjectsOfRequests(t *testing.T) {
 	var check func(m protoreflect.MessageDescriptor, depth int)
 	check = func(m protoreflect.MessageDescriptor, depth int) {
 		goType, err := protoregistry.GlobalTypes.FindMessageByName(m.FullName())
@@ -150,7 +150,7 @@ func TestPartsOfRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 		size := reflect.TypeOf(goType.Zero().Interface()).Elem().Size()
-		if depth > 0 && size > partBytes || depth > 4 {
+		if depth > 0 && size > objectBytes || depth > 4 {
 			t.Errorf("%s takes %d bytes at depth %d", m.FullName(), size, depth)
 			return
 		}

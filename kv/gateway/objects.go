@@ -10,12 +10,13 @@ import (
 	"github.com/vipkv/vipkv/proto/invariant"
 )
 
-// shape says which fields of a message have parts, by field number. A part is a nested message or an element of a list.
-// countParts uses shapes because looking up each part in the protobuf descriptors is slow.
+// shape lists, by field number, which fields of a message type contain objects. An object is a nested message or an
+// element of a list: the decoder allocates memory for each. countObjects uses shapes because looking up each field in
+// the protobuf descriptors is slow.
 type shape []shapeField
 
 type shapeField struct {
-	list  bool  // a list of strings or bytes: each element is a part
+	list  bool  // a list of strings or bytes: each element is an object
 	inner shape // the shape of a nested message; nil for other fields
 }
 
@@ -35,8 +36,8 @@ func (s shapes) addService(name string) {
 	}
 }
 
-// newShape builds the shape of a message type. It would never return for a recursive message type. TestPartsOfRequests
-// checks that no request type is recursive.
+// newShape builds the shape of a message type. It would never return for a recursive message type.
+// TestObjectsOfRequests checks that no request type is recursive.
 func newShape(message protoreflect.MessageDescriptor) shape {
 	s := shape{} // never nil, even for a message without fields
 	for i := range message.Fields().Len() {
@@ -53,12 +54,12 @@ func newShape(message protoreflect.MessageDescriptor) shape {
 	return s
 }
 
-// countParts counts the messages and the elements of lists in an encoded message. Decoding allocates memory for each of
-// these parts, however short the part is on the wire. Like the decoder, countParts stops at the first malformed field.
+// countObjects counts the objects in an encoded message, so that their memory can be charged before the message is
+// decoded. Like the decoder, countObjects stops at the first malformed field.
 //
-// countParts fails if the message has a group, a wire type that proto3 does not use. Such a message must not be
+// countObjects fails if the message has a group, a wire type that proto3 does not use. Such a message must not be
 // decoded: the decoder skips nested groups by recursion, so each byte could add over a hundred bytes to the stack.
-func countParts(encoded []byte, fields shape) (n int, err error) {
+func countObjects(encoded []byte, fields shape) (n int, err error) {
 	for len(encoded) > 0 {
 		number, kind, tagBytes := protowire.ConsumeTag(encoded)
 		if tagBytes < 0 {
@@ -86,7 +87,7 @@ func countParts(encoded []byte, fields shape) (n int, err error) {
 			continue
 		}
 		if inner := fields[number].inner; inner != nil {
-			nested, err := countParts(value, inner)
+			nested, err := countObjects(value, inner)
 			if err != nil {
 				return n, err
 			}
