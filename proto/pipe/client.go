@@ -26,21 +26,21 @@ const callsMax = 1024
 // high latency, because the server enlarges its flow control window to fit a whole message.
 const callBatchBytes = 256 << 10
 
-// responseBytesMax is the size of the largest response to a client. It leaves room for a 4 MiB page of results and its
-// encoding overhead.
+// responseBytesMax is the size of the largest response that a Conn from New accepts on a pipe. This limit leaves room
+// for a 4 MiB page of results and its encoding overhead.
 const responseBytesMax = 16 << 20
 
 // clientPipe is the client's end of a pipe. A pipe that has ended is never reopened; Conn replaces it with a new one.
 type clientPipe struct {
 	wake        chan struct{} // capacity 1: there is something to write, or the pipe is closing
-	responseMax int           // Conn.responseMax
+	responseMax int           // size of the largest accepted response, in bytes
 
 	mu struct { // never held across I/O
 		sync.Mutex
 		state    state
 		reopenAt time.Time        // earliest time to open a new pipe, once this one has ended
 		peer     peer.Peer        // the server
-		calls    map[uint64]*call // in progress, by id; nil if the caller no longer waits
+		calls    map[uint64]*call // in progress, by id; the value is nil if no caller waits
 		lastID   uint64           // id of the newest call
 		queue    []*vipkvpb.Call  // calls and cancellations that are not sent yet
 	}
@@ -125,9 +125,9 @@ func (p *clientPipe) opened(ctx context.Context) {
 //   - If err says that the server has rejected the pipe's credential, calls that were sent get err instead. Before such
 //     a rejection the server answers every call that it has started, so an unanswered call was not executed.
 func (p *clientPipe) end(err error) {
-	lost := status.Errorf(codes.Unavailable, "the connection ended before the answer: %v", err)
+	sentErr := status.Errorf(codes.Unavailable, "the connection ended before the answer: %v", err)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-		lost = err
+		sentErr = err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,15 +144,15 @@ func (p *clientPipe) end(err error) {
 	}
 	for _, c := range p.mu.calls {
 		if c != nil {
-			c.err = lost
+			c.err = sentErr
 			close(c.done)
 		}
 	}
 	p.mu.calls, p.mu.queue = nil, nil
 }
 
-// invoke makes a call, and stores the server's address in *to. sent is false if the pipe did not take the call, and the
-// caller must then make an ordinary gRPC call.
+// invoke makes a call, and stores the server's address in *to. If sent is false, the call has not left this process,
+// and the caller must make an ordinary gRPC call.
 func (p *clientPipe) invoke(
 	ctx context.Context, method string, request, response proto.Message, to *peer.Peer,
 ) (sent bool, err error) {
@@ -242,7 +242,7 @@ func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 				size += len(batch[n].Request)
 				n++
 			}
-			gap := max(1, now.Sub(previous))
+			gap := max(1, now.Sub(previous)) // the server treats a gap of 0 as unknown
 			if stream.Send(&vipkvpb.Calls{Calls: batch[:n], GapNs: uint64(gap)}) != nil {
 				return // run gets the stream's error from Recv
 			}
@@ -255,9 +255,9 @@ func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 	}
 }
 
-// take empties the queue and returns the calls to send, leaving out abandoned calls. Their timeouts count from now.
-// last is true if the pipe is closing and all its calls are answered, so that neither calls nor cancellations will
-// follow.
+// take empties the queue and returns the calls to send, leaving out abandoned calls. It sets the timeout of each
+// returned call, relative to now. last is true if the pipe is closing and all its calls are answered, so that neither
+// calls nor cancellations will follow.
 func (p *clientPipe) take(now time.Time) (batch []*vipkvpb.Call, last bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -270,6 +270,7 @@ func (p *clientPipe) take(now time.Time) (batch []*vipkvpb.Call, last bool) {
 		if c == nil {
 			delete(p.mu.calls, out.Id) // never sent, so no answer will come
 		} else if !c.deadline.IsZero() {
+			// Round up, and stay above 0, which means no timeout.
 			out.TimeoutMs = uint32(max(1, min(c.deadline.Sub(now).Milliseconds()+1, 1<<31)))
 		}
 		return c == nil
@@ -308,7 +309,8 @@ func (p *clientPipe) receive(in *vipkvpb.Answers) error {
 	return nil
 }
 
-// addPart adds one part of the server's answer to the call. An error means that the server has sent a malformed status.
+// addPart adds one part of the server's answer to the call. If the call has failed, addPart sets c.err. It returns an
+// error only if the server has sent a malformed status, which ends the pipe.
 func (c *call) addPart(a *vipkvpb.Answer, responseMax int) error {
 	if len(c.response)+len(a.Response) > responseMax {
 		c.err = status.Errorf(codes.ResourceExhausted, // the code that gRPC uses for a unary call

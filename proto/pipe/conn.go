@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// requestBytesMax is the size of the largest request that travels on a pipe. Larger ones would hold up others.
+	// requestBytesMax is the size of the largest request that travels on a pipe. A larger request would delay the calls
+	// behind it.
 	requestBytesMax = 32 << 10
-	// pipesMax bounds the pipes of one connection: one for each credential.
+	// pipesMax bounds the pipes of one connection. Each credential needs its own pipe.
 	pipesMax = 16
 	// reopenAfter is how long the client waits before it replaces a pipe that was refused or has ended.
 	reopenAfter = time.Second
@@ -33,7 +34,7 @@ const (
 //   - the request is larger than requestBytesMax.
 type Conn struct {
 	*grpc.ClientConn
-	peerMethods []string // see NewPeer; nil on a client's connection
+	peerMethods []string // the methods that may use the pipe; nil unless made by NewPeer
 	responseMax int      // size of the largest response on a pipe, in bytes
 
 	running sync.WaitGroup // the goroutines of all pipes
@@ -52,8 +53,8 @@ func New(cc *grpc.ClientConn) *Conn {
 	return c
 }
 
-// NewPeer is like New, for a connection between nodes, which needs no credential. Calls of the given methods travel on
-// one pipe, unless they have headers. Their responses may have up to responseMax bytes.
+// NewPeer is like New, for a connection between nodes, which needs no credential. Calls of the given methods share one
+// pipe, except for calls with headers. A response on the pipe may have up to responseMax bytes.
 func NewPeer(cc *grpc.ClientConn, responseMax int, methods ...string) *Conn {
 	c := New(cc)
 	c.peerMethods, c.responseMax = methods, responseMax
@@ -76,7 +77,7 @@ func (c *Conn) Invoke(
 ) error {
 	in, inOK := request.(proto.Message)
 	out, outOK := response.(proto.Message)
-	fits := inOK && outOK && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
+	canUsePipe := inOK && outOK && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
 	to := new(peer.Peer)
 	for _, o := range opts {
 		switch o := o.(type) {
@@ -84,10 +85,10 @@ func (c *Conn) Invoke(
 			to = o.PeerAddr
 		case grpc.StaticMethodCallOption: // generated clients add it
 		default:
-			fits = false
+			canUsePipe = false
 		}
 	}
-	if credential, ok := c.credential(ctx, method); ok && fits {
+	if credential, ok := c.credential(ctx, method); ok && canUsePipe {
 		if p := c.pipeFor(credential); p != nil {
 			if sent, err := p.invoke(ctx, method, in, out, to); sent {
 				return err

@@ -15,33 +15,34 @@
 //     calls stay unary.
 //  2. clientPipe.write sends all queued calls in one message.
 //  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets share a goroutine (see getCall).
-//     Before it starts more calls, it waits briefly for the handlers to charge their requests.
+//     Before startCalls starts more calls, it waits briefly for the handlers to charge their requests.
 //  4. serverPipe.write sends all queued answers in one message. A large answer is split into parts, which are
 //     interleaved with other answers.
 //  5. clientPipe.receive wakes the callers.
 //
-// A call carries the time that remains until its deadline. If the caller cancels a call, the client tells the server.
-// The server asks clients to end their pipes when it stops (Drain), and when a pipe has been idle for a minute. Calls
-// in progress still get their answers.
+// A call carries its timeout: the time that remains until its deadline. If the caller cancels a call, the client sends
+// a cancellation. The server asks clients to end their pipes when it stops (Drain), and when a pipe has been idle for a
+// minute. Calls in progress still get their answers.
 //
 // Invariants:
 //   - I1. The client never resends a call that may have reached the server. When the pipe breaks, the outcome of such a
 //     call is unknown, and its error has the code Unavailable.
 //   - I2. Each call that the server has begun gets exactly one complete answer, unless the pipe breaks.
-//   - I3. A client counts a call as in progress at least as long as the server does. So if the client stays within
-//     callsMax, the limit of calls in progress on one pipe, the server does too.
+//   - I3. A client counts a call as in progress at least as long as the server does. callsMax limits the calls in
+//     progress on one pipe. If the client's count stays within this limit, so does the server's count.
 //   - I4. All calls on a pipe have the same credential.
 //   - I5. The server reads no further calls while backlogMax answers wait to be sent. So a client that reads no answers
 //     cannot make the server's queue of answers grow without bound. The Handler's limits alone would not ensure this,
 //     because a call that the Handler refuses also gets an answer. Between nodes, only callsMax bounds the waiting
 //     answers (NewPeerServer).
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged, and for room
-//     in the backlog (I5). A Get also waits for the earlier Gets of its message, as long as memory answers them.
-//   - I7. The time in which the server delays a message counts towards the timeouts of its calls, and of the calls that
-//     are queued behind it. A call whose time is used up gets the code DeadlineExceeded and is not begun. The server
-//     compares no clocks: it estimates when a message was sent from the gaps between messages (sendTime). The estimate
-//     errs on the late side, so a call does not expire before its caller's deadline. Time in the network is not
-//     counted.
+//     in the backlog (I5). A Get also waits for the earlier Gets of its message, but only while they run without
+//     blocking.
+//   - I7. A call's timeout keeps running while the server delays the call's message or an earlier message. If the
+//     timeout has passed before the call begins, the call is not executed and gets the code DeadlineExceeded. The
+//     clocks of client and server need not agree: the client reports the interval between its messages, and from these
+//     intervals the server estimates when a message was sent (sendTime). The estimate errs on the late side, so a call
+//     does not expire before its caller's deadline. Time in the network is not counted.
 //
 // Goroutines and locks. Each pipe has two goroutines on each side. The client's goroutines exit by the time Conn.Close
 // returns, and the server's goroutines exit when the stream ends. Handlers run on reused worker goroutines; the idle

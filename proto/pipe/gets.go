@@ -11,9 +11,9 @@ import (
 // getCall is one call of KV.Get. It implements context.Context and is passed to the call's handler.
 //
 // Most Gets are answered from memory, in less time than it takes to start a timer and switch goroutines. So the Gets of
-// one message run one after the other on one goroutine. A handler that is about to block calls the context's Done
-// method. The first call of Done starts the deadline timer and moves the remaining Gets to another goroutine, so that
-// they are not delayed (I6).
+// one message run one after the other on one goroutine. A handler must call the context's Done method before it blocks.
+// The first call of Done starts the deadline timer and moves the remaining Gets to another goroutine, so that they are
+// not delayed (I6).
 type getCall struct {
 	pipe     *serverPipe
 	parent   context.Context // the context of the pipe
@@ -21,7 +21,7 @@ type getCall struct {
 	deadline time.Time
 
 	mu        sync.Mutex
-	rest      []*getCall         // the Gets waiting behind this one; Done moves them elsewhere
+	rest      []*getCall         // the later Gets of the message, while they wait for this one
 	cancelled bool               // cancel was called
 	timed     context.Context    // the context with the timer; nil before the first call of Done
 	stop      context.CancelFunc // cancels timed
@@ -100,7 +100,8 @@ func (g *getCall) Value(key any) any {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.timed != nil {
-		// Package context calls Value to find the parent to which it attaches a derived context.
+		// Package context uses Value to find the cancellable parent of a derived context. If it finds
+		// g.timed, it needs no extra goroutine to propagate cancellation.
 		return g.timed.Value(key)
 	}
 	return g.parent.Value(key)

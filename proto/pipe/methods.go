@@ -24,8 +24,8 @@ func (m *Methods) RegisterService(s *grpc.ServiceDesc, service any) {
 	if m.byName == nil {
 		m.byName = map[string]Method{}
 	}
-	for _, one := range s.Methods {
-		m.byName["/"+s.ServiceName+"/"+one.MethodName] = Method{service, one.Handler}
+	for _, method := range s.Methods {
+		m.byName["/"+s.ServiceName+"/"+method.MethodName] = Method{service, method.Handler}
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 const (
 	// answerBatchBytes bounds the response bytes in one message. A larger response is sent in parts of this size, and
 	// other answers travel between them. The limit is below 32 KiB because a gRPC client zeroes a 1 MiB buffer for each
-	// larger message that it receives.
+	// received message above 32 KiB.
 	answerBatchBytes = 30 << 10
 	// backlogMax limits two backlogs of the server. The server begins at most this many calls before it waits for
 	// their requests to be charged. It also begins no calls while this many answers wait to be sent (I5).
@@ -30,8 +30,8 @@ const (
 	// anyway, unless the uncharged requests add up to more than unchargedBytesMax bytes.
 	chargeTimeout     = 20 * time.Millisecond
 	unchargedBytesMax = 64 << 10
-	// idleTimeout is the time without calls after which the server ends a pipe. Otherwise the open pipe would keep gRPC
-	// from closing the idle connection.
+	// idleTimeout is the time without calls after which the server asks the client to close a pipe. Otherwise the open
+	// pipe would keep gRPC from closing the idle connection.
 	idleTimeout = time.Minute
 )
 
@@ -48,9 +48,9 @@ type Request struct {
 	expired bool
 }
 
-// MarkCharged tells the pipe that the handler has charged the request, or will not read it. Until then the pipe reads
-// no further calls, normally for at most chargeTimeout. MarkCharged is idempotent. The pipe also calls it when the
-// handler returns.
+// MarkCharged records that the handler has charged the request, or will not read it. The pipe waits for MarkCharged
+// before it begins further calls (see chargeTimeout for the limit of this wait). MarkCharged is idempotent. The pipe
+// also calls it when the handler returns.
 func (r *Request) MarkCharged() {
 	p := r.pipe
 	if p == nil {
@@ -75,7 +75,7 @@ type Response struct {
 
 // Charge accounts for the memory of a response until it is sent.
 type Charge interface {
-	PartSent() // a part was sent
+	PartSent() // a part of the response was sent, and more follow
 	Release()  // the response was sent completely or dropped; always the last method called
 }
 
@@ -91,7 +91,7 @@ type Server struct {
 	workers *workers
 	drain   chan struct{} // closed by Drain
 	once    sync.Once     // closes drain
-	peers   bool          // see NewPeerServer
+	peers   bool          // the clients are other nodes; see NewPeerServer
 }
 
 // NewServer returns a server that passes each call to handle. Its idle goroutines exit when Drain is called.
@@ -183,7 +183,7 @@ func (o *outgoing) updateCharge(finished bool) {
 // the protocol, read cancels those calls.
 func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 	arrival, _ := ctx.Value(arrivalKey{}).(*time.Time)
-	var sent time.Time // of the newest message
+	var sent time.Time // estimated time at which the client sent the newest message
 	for {
 		ready := time.Now()
 		in, err := p.stream.Recv()
@@ -206,7 +206,7 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 }
 
 // startCalls starts the given calls, and carries out the cancellations among them. It returns when more calls may begin
-// (hasRoom). The timeouts of the calls count from sent.
+// (hasRoom). sent is the estimated time at which the client sent the calls; their timeouts count from then.
 func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent time.Time) error {
 	age := time.Since(sent)
 	groupPending := new(int) // see Request.groupPending
@@ -253,8 +253,8 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 
 // hasRoom reports whether more calls may begin. That requires two things:
 //   - Fewer than backlogMax answers are queued, or the client is another node.
-//   - The requests that were just started are all charged (*groupPending is 0). Once chargeTimeout has passed, timedOut
-//     is true, and it is enough that at most unchargedBytesMax bytes of requests are still uncharged.
+//   - The requests that were just started are all charged (*groupPending is 0). If chargeTimeout has passed (timedOut),
+//     a weaker condition is enough: at most unchargedBytesMax bytes of requests are still uncharged.
 func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -265,35 +265,36 @@ func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 // register records a call, counts its request as uncharged, and returns the call's context. The call's timeout counts
 // from sent, and age is the time that has passed since then.
 func (p *serverPipe) register(
-	ctx context.Context, c *Request, sent time.Time, age time.Duration,
+	ctx context.Context, r *Request, sent time.Time, age time.Duration,
 ) (context.Context, error) {
 	var cancel context.CancelFunc
-	switch timeout := time.Duration(c.TimeoutMs) * time.Millisecond; {
+	switch timeout := time.Duration(r.TimeoutMs) * time.Millisecond; {
 	case timeout == 0:
 		ctx, cancel = context.WithCancel(ctx)
 	case timeout <= age:
-		c.expired, cancel = true, func() {}
-	case c.Method == vipkvpb.KV_Get_FullMethodName:
-		g := &getCall{pipe: p, parent: ctx, request: c, deadline: sent.Add(timeout)}
+		r.expired, cancel = true, func() {}
+	case r.Method == vipkvpb.KV_Get_FullMethodName:
+		g := &getCall{pipe: p, parent: ctx, request: r, deadline: sent.Add(timeout)}
 		ctx, cancel = g, g.cancel
 	default:
 		ctx, cancel = context.WithDeadline(ctx, sent.Add(timeout))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.cancels[c.Id] != nil || len(p.mu.cancels) >= callsMax {
+	if p.mu.cancels[r.Id] != nil || len(p.mu.cancels) >= callsMax {
 		cancel()
 		return nil, status.Errorf(codes.InvalidArgument,
-			"call %d reuses an id, or more than %d calls are in progress", c.Id, callsMax)
+			"call %d reuses an id, or more than %d calls are in progress", r.Id, callsMax)
 	}
-	p.mu.cancels[c.Id] = cancel
+	p.mu.cancels[r.Id] = cancel
 	p.mu.used = true
-	p.mu.unchargedBytes += c.size
-	*c.groupPending++
+	p.mu.unchargedBytes += r.size
+	*r.groupPending++
 	p.calls.Add(1)
 	return ctx, nil
 }
 
+// cancel cancels the context of a call, if the call is still in progress.
 func (p *serverPipe) cancel(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -345,7 +346,7 @@ func (p *serverPipe) finish() {
 
 // write sends the queued answers, many in one message, until the pipe ends.
 func (p *serverPipe) write(ctx context.Context) {
-	defer p.abandon()
+	defer p.dropAnswers()
 	idle := time.NewTicker(idleTimeout)
 	defer idle.Stop()
 	drain := p.server.drain
@@ -356,12 +357,12 @@ func (p *serverPipe) write(ctx context.Context) {
 		case <-drain:
 			closing, drain = true, nil
 		case <-idle.C:
-			closing = p.idle()
+			closing = p.checkIdle()
 		}
 		runtime.Gosched() // let runnable handlers add their answers to this batch
 		for {
-			batch, parts, last := p.take()
-			if len(parts) == 0 && !closing {
+			batch, answers, last := p.take()
+			if len(answers) == 0 && !closing {
 				if last {
 					return
 				}
@@ -369,7 +370,7 @@ func (p *serverPipe) write(ctx context.Context) {
 			}
 			batch.Closing, closing = closing, false
 			err := p.stream.Send(batch)
-			for _, o := range parts {
+			for _, o := range answers {
 				o.updateCharge(err != nil || len(o.Bytes) == 0)
 			}
 			if err != nil {
@@ -379,8 +380,8 @@ func (p *serverPipe) write(ctx context.Context) {
 	}
 }
 
-// idle reports whether no call is in progress and none has begun since the previous check.
-func (p *serverPipe) idle() bool {
+// checkIdle reports whether no call is in progress and none has begun since the previous checkIdle.
+func (p *serverPipe) checkIdle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	used := p.mu.used || len(p.mu.cancels) > 0
@@ -390,14 +391,14 @@ func (p *serverPipe) idle() bool {
 
 // take returns the next message, and the answers that have a part in it. It takes one part from each queued answer in
 // turn, until the message is full. last is true if no further answer will be queued.
-func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last bool) {
+func (p *serverPipe) take() (batch *vipkvpb.Answers, answers []*outgoing, last bool) {
 	batch = &vipkvpb.Answers{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for size := 0; len(p.mu.queue) > 0; {
 		o := p.mu.queue[0]
 		n := min(len(o.Bytes), answerBatchBytes)
-		if size += n + len(o.status); size > answerBatchBytes && len(parts) > 0 {
+		if size += n + len(o.status); size > answerBatchBytes && len(answers) > 0 {
 			break
 		}
 		p.mu.queue[0] = nil // otherwise the array would keep the answer in memory
@@ -409,14 +410,14 @@ func (p *serverPipe) take() (batch *vipkvpb.Answers, parts []*outgoing, last boo
 		} else {
 			delete(p.mu.cancels, o.id)
 		}
-		batch.Answers, parts = append(batch.Answers, a), append(parts, o)
+		batch.Answers, answers = append(batch.Answers, a), append(answers, o)
 	}
 	wait.Signal(p.room)
-	return batch, parts, p.mu.finished
+	return batch, answers, p.mu.finished
 }
 
-// abandon drops the answers that can no longer be sent.
-func (p *serverPipe) abandon() {
+// dropAnswers drops the queued answers and all later ones, because they can no longer be sent.
+func (p *serverPipe) dropAnswers() {
 	p.mu.Lock()
 	unsent := p.mu.queue
 	p.mu.queue, p.mu.broken = nil, true

@@ -2,8 +2,8 @@ package pipe
 
 import "sync/atomic"
 
-// idleMax is the maximum number of idle worker goroutines.
-const idleMax = 256
+// idleWorkersMax is the maximum number of idle worker goroutines.
+const idleWorkersMax = 256
 
 // workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack.
 type workers struct {
@@ -24,7 +24,7 @@ func (w *workers) do(f func()) {
 func (w *workers) run(f func()) {
 	for {
 		f()
-		if w.idle.Add(1) > idleMax {
+		if w.idle.Add(1) > idleWorkersMax {
 			w.idle.Add(-1)
 			return
 		}
