@@ -86,7 +86,10 @@ func (l *Latches) Enter(g *Guard) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.fullLocked(len(g.spans)) && l.blockedLocked(g.spans) {
+	// The first waiting guard may have any number of spans.
+	full := l.mu.waiters >= l.waitersMax ||
+		l.mu.waitingSpans > 0 && l.mu.waitingSpans+len(g.spans) > l.waitersMax*spansPerWaiter
+	if full && l.blockedLocked(g.spans) {
 		return errTooManyWaiters()
 	}
 	l.enterLocked(g)
@@ -99,13 +102,6 @@ func (l *Latches) Enter(g *Guard) error {
 	l.mu.waiters++
 	l.mu.waitingSpans += len(g.spans)
 	return nil
-}
-
-// fullLocked reports whether the queue is too full to accept a waiting guard with the given number of spans. The first
-// waiting guard may have any number of spans.
-func (l *Latches) fullLocked(spans int) bool {
-	return l.mu.waiters >= l.waitersMax ||
-		l.mu.waitingSpans > 0 && l.mu.waitingSpans+spans > l.waitersMax*spansPerWaiter
 }
 
 // endWaitLocked updates the counts when a guard stops waiting.

@@ -32,19 +32,15 @@ type tenantWaves struct {
 	next []*lane // the lanes that wait for the next wave
 }
 
-// waitsForWave reports whether a write must wait for its tenant's next wave.
-func (c *command) waitsForWave() bool {
-	if !c.TxnStep {
-		return false
-	}
-	if c.e.groupsInFlight.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
+// busyFor reports whether the store is so busy that the tenant's steps must wait for its next wave.
+func (e *Executor) busyFor(tenant proto.TenantID) bool {
+	if e.groupsInFlight.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
 		return true
 	}
 	// A large wave in flight also counts as busy, even if most of its groups have ended.
-	w := &c.e.waves
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	t := w.byTenant[c.Tenant]
+	e.waves.mu.Lock()
+	defer e.waves.mu.Unlock()
+	t := e.waves.byTenant[tenant]
 	return t != nil && t.size >= busyGroups
 }
 

@@ -30,7 +30,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	// or term is not grouped either, because a group takes both from its first write.
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
-	w.awaitsWave = c.waitsForWave()
+	w.awaitsWave = c.TxnStep && c.e.busyFor(c.Tenant)
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -117,7 +117,13 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 // all their changes, or nil if there are none. The group holds all its latches while evaluate takes the timestamps
 // (I2).
 func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
-	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool { return !w.take() })
+	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool {
+		dropped := !w.state.CompareAndSwap(writeWaiting, writeTaken)
+		if dropped {
+			close(w.done) // no caller is left, but a wave may wait for the write
+		}
+		return dropped
+	})
 	if len(g.writes) == 0 {
 		return nil, nil
 	}
@@ -160,15 +166,6 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		EpochVersion: c.state.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.state.Term,
 		Kind: &internalpb.Command_Write{Write: writeCmd},
 	}, nil
-}
-
-// take claims the write for evaluation. It returns false if the write was dropped.
-func (w *write) take() bool {
-	taken := w.state.CompareAndSwap(writeWaiting, writeTaken)
-	if !taken {
-		close(w.done) // no caller is left, but a wave may wait for the write
-	}
-	return taken
 }
 
 // evaluateOn returns one batch with the changes of all writes. Write i gets the timestamp firstTS+i. A write that fails
