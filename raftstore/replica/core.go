@@ -79,7 +79,7 @@ type Core struct {
 	queueBytes int
 	// cache limits the log entries of all replicas that stay in memory.
 	cache logCache
-	// unsyncedBytes is Effects.UnsyncedBytes. replica.append adds the size of new entries, and endLogWrite subtracts it
+	// unsyncedBytes is Effects.UnsyncedBytes. replica.append adds the size of new entries, and finishLogWrite subtracts it
 	// once they are written. Core.drop subtracts the size of the entries in replica.heldWrites, which it discards.
 	unsyncedBytes int
 	// lowDisks holds the stores that have less free disk space than they must keep in reserve, possibly including this
@@ -284,7 +284,8 @@ func (c *Core) Done(token uint64) {
 // finishLogWrite handles one replica's part of a LogStep that is done.
 func (c *Core) finishLogWrite(a logAck) {
 	r := a.r
-	r.endLogWrite()
+	c.unsyncedBytes -= r.logWrites[0].bytes // log writes end in the order in which they began
+	r.logWrites = r.logWrites[1:]
 	if r.dropped {
 		return
 	}

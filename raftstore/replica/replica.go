@@ -85,7 +85,7 @@ type replica struct {
 	// A new commit index alone does not set unsynced, and so causes no sync.
 	unsynced bool
 	// logWrites lists the parts that this replica has in LogSteps in flight, oldest first. beginLogWrite appends,
-	// endLogWrite removes.
+	// Core.finishLogWrite removes.
 	logWrites []logWrite
 	// transferees lists the followers to which this leader has tried to transfer leadership in its term.
 	transferees []proto.ReplicaID

@@ -32,12 +32,6 @@ func (r *replica) beginLogWrite(entries []*raftpb.Entry, install bool) {
 	r.logWrites = append(r.logWrites, w)
 }
 
-// endLogWrite records that the oldest log write is done.
-func (r *replica) endLogWrite() {
-	r.c.unsyncedBytes -= r.logWrites[0].bytes
-	r.logWrites = r.logWrites[1:]
-}
-
 // storedElsewhere returns the index up to which the other replicas have stored the log. Normally that is the commit
 // index. But while a voter is silent, a quorum may need the leader itself, so a slow disk on the leader also holds back
 // the commit index. In that case a leader returns the greater of the commit index and the index that all answering
