@@ -5,8 +5,6 @@ package sim
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -148,32 +146,6 @@ func TestScore(t *testing.T) {
 	}
 	writeJSON(t, *scoreFile, all)
 	writeTable(t, table)
-}
-
-// readJSON decodes a file into v. It returns false if the file does not exist.
-func readJSON(t *testing.T, path string, v any) bool {
-	b, err := os.ReadFile(path)
-	if os.IsNotExist(err) {
-		return false
-	}
-	if err := errors.Join(err, json.Unmarshal(b, v)); err != nil {
-		t.Fatalf("%s: %v", path, err)
-	}
-	return true
-}
-
-// writeJSON replaces a file in one step, since the process may be interrupted.
-func writeJSON(t *testing.T, path string, v any) {
-	b, err := json.MarshalIndent(v, "", " ")
-	if err == nil {
-		err = os.WriteFile(path+".new", append(b, '\n'), 0o644)
-	}
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func writeTable(t *testing.T, table string) {

@@ -40,7 +40,7 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 			t.c.k.failCheck(Timestamps, "got timestamp %d, but %d was received before the request",
 				first, before)
 		}
-		if off := first.Physical() - t.nowMs(); max(off, -off) > timeErrorMaxMS {
+		if off := first.Physical() - wallTime(t.c.k.now).UnixMilli(); max(off, -off) > timeErrorMaxMS {
 			t.c.k.failCheck(Time, "the oracle's time is %d s off, but most clocks are within %d s",
 				off/1000, clockErrorMaxMS/1000)
 		}
@@ -54,21 +54,26 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 // clocks.
 const timeErrorMaxMS = clockErrorMaxMS + 60*1000
 
-// nowMs is the true time in milliseconds since 1970.
-func (t *clusterChecker) nowMs() int64 { return epochMS + t.c.k.now/ms }
-
 // checkVoters fails the run if a change of replicas takes a range below wantVoters.
 func (t *clusterChecker) checkVoters(from, to *internalpb.Descriptor) {
-	if was, is := countNewVoters(from), countNewVoters(to); was >= wantVoters && is < wantVoters {
+	was, is := countVoters(from.Replicas, incoming), countVoters(to.Replicas, incoming)
+	if was >= wantVoters && is < wantVoters {
 		t.c.k.failCheck(Voters, "range %d goes from %d to %d voters: %v, %v", to.RangeId, was, is,
 			from.Replicas, to.Replicas)
 	}
 }
 
-// countNewVoters counts the voters of d. In a joint configuration, it counts only the voters of the new half.
-func countNewVoters(d *internalpb.Descriptor) (n int) {
-	for _, r := range d.Replicas {
-		if r.Role == internalpb.ReplicaRole_VOTER || r.Role == internalpb.ReplicaRole_VOTER_INCOMING {
+// The roles of the voters that belong to only one half of a joint configuration.
+const (
+	incoming = internalpb.ReplicaRole_VOTER_INCOMING
+	outgoing = internalpb.ReplicaRole_VOTER_OUTGOING
+)
+
+// countVoters counts the voters among replicas. In a joint configuration, half selects the new voters (incoming) or the
+// old voters (outgoing).
+func countVoters(replicas []*internalpb.Replica, half internalpb.ReplicaRole) (n int) {
+	for _, r := range replicas {
+		if r.Role == internalpb.ReplicaRole_VOTER || r.Role == half {
 			n++
 		}
 	}

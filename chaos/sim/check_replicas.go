@@ -109,7 +109,9 @@ func (o *replicaChecker) checkLeader(s *store, st *replica.Status) {
 		o.c.count("leaders")
 		o.c.nemesis.crashPoint(s, "leads")
 		o.c.k.logf("store %d leads range %d in term %d", s.id, st.Range, st.Term)
-		o.checkOldLeases(s, st)
+		for _, other := range o.c.stores {
+			o.checkLeases(other, other.ranges(), leaderStatus{st, s})
+		}
 	case had != s.id:
 		o.c.k.failCheck(OneLeader, "range %d has two leaders in term %d: stores %d and %d",
 			st.Range, st.Term, had, s.id)

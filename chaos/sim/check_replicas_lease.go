@@ -9,54 +9,38 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// checkOldLeases is called when s has become the leader of a range, with the status st. It fails the run if another
-// store still has a lease on keys of that range.
-func (o *replicaChecker) checkOldLeases(s *store, st *replica.Status) {
-	for _, other := range o.c.stores {
-		if other == s || !other.up {
-			continue
-		}
-		for _, id := range other.ranges() {
-			o.checkLease(other, s, id, st)
-		}
-	}
-}
-
 // checkRenewedLeases is called when s has renewed its leases. It fails the run if one of these leases covers keys that
 // have a newer leader on another store.
 func (o *replicaChecker) checkRenewedLeases(s *store) {
 	held := slices.DeleteFunc(s.ranges(), func(id proto.RangeID) bool { return !s.status[id].Leads })
 	for _, other := range o.c.stores {
-		if other == s || !other.up {
-			continue
-		}
-		for _, led := range other.ranges() {
-			if st := other.status[led]; st.Leads {
-				for _, id := range held {
-					o.checkLease(s, other, id, st)
-				}
-			}
+		for _, id := range other.ranges() {
+			o.checkLeases(s, held, leaderStatus{other.status[id], other})
 		}
 	}
 }
 
-// checkLease fails the run if a lease has outlived its leadership. holder is the store that may have a lease on range
-// id. leader is another store, and st is the status of a leading replica there. That replica supersedes the lease if it
-// leads the same range in a later term, or an overlapping range that results from a later split.
-func (o *replicaChecker) checkLease(holder, leader *store, id proto.RangeID, st *replica.Status) {
-	term, ok := holder.front.calls.Lease(id)
-	if !ok || st.Descriptor == nil {
+// checkLeases fails the run if holder has a lease on one of the ranges ids although l, a leader on another running
+// store, supersedes that lease. l supersedes a lease if it leads the same range in a later term, or an overlapping
+// range that results from a later split.
+func (o *replicaChecker) checkLeases(holder *store, ids []proto.RangeID, l leaderStatus) {
+	if holder == l.store || !holder.up || !l.store.up || !l.Leads || l.Descriptor == nil {
 		return
 	}
-	d := holder.status[id].Descriptor
-	later := st.Term > term
-	if st.Range != id {
-		later = overlap(d, st.Descriptor) && st.Descriptor.Epoch.Version > d.Epoch.Version
-	}
-	if later {
-		o.c.k.failCheck(Leases,
-			"store %d has a lease on range %d in term %d, and store %d leads range %d in term %d",
-			holder.id, id, term, leader.id, st.Range, st.Term)
+	for _, id := range ids {
+		term, ok := holder.front.calls.Lease(id)
+		if !ok {
+			continue
+		}
+		superseded := l.Term > term
+		if d := holder.status[id].Descriptor; l.Range != id {
+			superseded = overlap(d, l.Descriptor) && l.Descriptor.Epoch.Version > d.Epoch.Version
+		}
+		if superseded {
+			o.c.k.failCheck(Leases,
+				"store %d has a lease on range %d in term %d, and store %d leads range %d in term %d",
+				holder.id, id, term, l.store.id, l.Range, l.Term)
+		}
 	}
 }
 

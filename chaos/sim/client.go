@@ -47,7 +47,8 @@ func newClient(c *cluster, w workload.Workload, index int) *simClient {
 		cl.clock.randomize(cl.clockRand)
 	}
 	cl.id = c.newClientID()
-	cl.proc = newProcess(c.k, cl.r, func(d int64, kind string, run func()) { c.k.after(d, cl.node, kind, run) })
+	after := func(d int64, kind string, run func()) { c.k.after(d, cl.node, kind, run) }
+	cl.proc = &process{k: c.k, r: cl.r, after: after}
 	first := must(client.Open(context.Background(), client.Options{
 		Endpoints: c.addresses(), Credential: credential(simTenant), Timeout: time.Duration(opTimeout),
 		AttemptTimeout: time.Duration(c.o.Upper.AttemptNS),

@@ -31,7 +31,7 @@ func (c *clock) wall() int64 {
 // of its clocks, so wallMs limits the error of clocks that are not marked faulty to clockErrorMaxMS. Until the initial
 // stores have joined, it limits the error of all clocks.
 func (s *store) wallMs() int64 {
-	trueMs := s.c.clusterChecker.nowMs()
+	trueMs := wallTime(s.c.k.now).UnixMilli()
 	switch wall := s.clock.wall() / ms; {
 	case !s.clock.faulty || !s.c.formed:
 		return min(max(wall, trueMs-clockErrorMaxMS), trueMs+clockErrorMaxMS)
@@ -55,8 +55,8 @@ func (c *clock) setRate(rate float64) {
 // randomize sets the clock to the true time or up to 50 years away from it, and gives it a new rate, which may be 0. It
 // is used for the clocks of clients, on which the production code must not rely.
 func (c *clock) randomize(r *rand.Rand) {
-	limit := []int64{0, 2 * 60 * sec, 3600 * sec, 50 * 365 * 24 * 3600 * sec}[r.IntN(4)]
-	c.setRate([]float64{0, 0.5, 0.99, 1, 1, 2}[r.IntN(6)])
+	limit := oneOf[int64](r, 0, 2*60*sec, 3600*sec, 50*365*24*3600*sec)
+	c.setRate(oneOf(r, 0, 0.5, 0.99, 1, 1, 2))
 	c.jump(epochMS*ms + c.k.now - c.wall() + between(r, -limit, limit+1))
 }
 
@@ -66,7 +66,7 @@ func (c *clock) jump(d int64) { c.offset += d }
 // leaseClock returns the monotonic clock of a new process. The clock begins at 0 and runs up to 10% slower or faster
 // than the true time. That is close to the largest drift that leases tolerate.
 func (s *store) leaseClock() func() time.Duration {
-	began, percent := s.c.k.now, []int64{90, 100, 110}[s.r.IntN(3)]
+	began, percent := s.c.k.now, oneOf[int64](s.r, 90, 100, 110)
 	return func() time.Duration { return time.Duration((s.c.k.now - began) * percent / 100) }
 }
 

@@ -41,7 +41,6 @@ type cluster struct {
 	inFlight       int           // operations and scripts in progress
 	formed         bool          // all initial stores have joined
 	stopped        bool          // clients begin no new operations
-	toReplace      int           // number of lost stores whose replacement has not started yet
 }
 
 func newCluster(o *Options, log func(string, ...any)) *cluster {

@@ -53,7 +53,7 @@ func (n *injection) cutPair() {
 	}
 	leaders = slices.DeleteFunc(leaders, func(l leaderStatus) bool { return l.store == b })
 	if len(leaders) > 0 {
-		a = leaders[n.r.IntN(len(leaders))].store
+		a = oneOf(n.r, leaders...).store
 	}
 	if !n.require(a != b, "a store has no link to itself") {
 		return
@@ -216,7 +216,7 @@ func (n *injection) replay() {
 		return
 	}
 	for range 1 + n.r.IntN(20) {
-		m := old[n.r.IntN(len(old))]
+		m := oneOf(n.r, old...)
 		n.c.k.after(between(n.r, 0, 2*sec), m.to, "replay", func() { m.deliver(m.data) })
 	}
 }

@@ -28,7 +28,7 @@ func (n *injection) crash(s *store) {
 		return
 	}
 	keep := n.r.IntN(s.disk.UnsyncedBytes() + 1)
-	if sector := []int{1, 512, 4096}[n.r.IntN(3)]; n.r.IntN(4) > 0 {
+	if sector := oneOf(n.r, 1, 512, 4096); n.r.IntN(4) > 0 {
 		keep -= keep % sector
 	}
 	s.crash(keep, n.r.IntN(3) == 0)
@@ -37,6 +37,16 @@ func (n *injection) crash(s *store) {
 		d = between(n.r, deadAfter, 2*deadAfter)
 	}
 	n.undoAfter(d, s.boot)
+}
+
+// crashAfter crashes s in d ns, unless s has restarted by then. kind labels the event.
+func (n *injection) crashAfter(d int64, kind string, s *store) {
+	boot := s.boots
+	n.after(d, kind, func() {
+		if s.boots == boot {
+			n.crash(s)
+		}
+	})
 }
 
 func (n *injection) crashOne() { n.crash(n.pickStore()) }
@@ -59,12 +69,7 @@ func (n *injection) retire() {
 			s.withCore(id, func(c *replica.Core) { _, _ = c.HandOver(id, nil) })
 		}
 	}
-	boot := s.boots
-	n.c.k.after(between(n.r, 0, 300*ms), 0, "retire", func() {
-		if !n.stopped && s.boots == boot {
-			n.crash(s)
-		}
-	})
+	n.crashAfter(between(n.r, 0, 300*ms), "retire", s)
 }
 
 func (n *injection) pause() {
@@ -92,7 +97,7 @@ func (n *injection) wipe() {
 // clockJump moves a store's wall clock forwards or back, by up to ten minutes.
 func (n *injection) clockJump() {
 	s := n.pickStore()
-	limit := []int64{100 * ms, sec, 30 * sec, 600 * sec}[n.r.IntN(4)]
+	limit := oneOf[int64](n.r, 100*ms, sec, 30*sec, 600*sec)
 	d := between(n.r, -limit, limit)
 	s.clock.jump(d)
 	n.c.k.logf("store %d: the clock jumps by %.3f s", s.id, float64(d)/1e9)
@@ -104,14 +109,14 @@ func (n *injection) clockWrong() {
 	if !n.require(len(wrong) > 0, "no remaining store may have a wrong clock") {
 		return
 	}
-	s := wrong[n.r.IntN(len(wrong))]
+	s := oneOf(n.r, wrong...)
 	if n.r.IntN(3) == 0 {
 		s.clock.stoppedAtMs = s.wallMs()
 		n.c.k.logf("store %d: the clock stops", s.id)
 		n.undoAfter(between(n.r, sec, 20*sec), func() { s.clock.stoppedAtMs = 0 })
 		return
 	}
-	limit := []int64{3600 * sec, 100 * 3600 * sec, 20 * 365 * 24 * 3600 * sec}[n.r.IntN(3)]
+	limit := oneOf[int64](n.r, 3600*sec, 100*3600*sec, 20*365*24*3600*sec)
 	d := between(n.r, -limit, limit)
 	s.clock.offset = d
 	n.c.k.logf("store %d: the clock is off by %v", s.id, time.Duration(d))

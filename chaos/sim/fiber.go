@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/wait"
@@ -48,10 +49,6 @@ type waiter struct {
 
 // killed is the panic value that unwinds a fiber after its process has ended.
 type killed struct{}
-
-func newProcess(k *kernel, r *rand.Rand, after func(int64, string, func())) *process {
-	return &process{k: k, r: r, after: after}
-}
 
 // runDelay draws the delay until a runnable fiber gets the processor.
 func (p *process) runDelay() int64 { return between(p.r, 0, 50*us) }
@@ -105,20 +102,13 @@ func (p *process) park() {
 
 // poll wakes the fibers whose channels are ready. It must be called after code that may have made a channel ready.
 func (p *process) poll() {
-	open := p.waits[:0]
-	for _, w := range p.waits {
-		if w.done {
-			continue
-		}
-		if tryReceive(w.ready) {
+	p.waits = slices.DeleteFunc(p.waits, func(w *waiter) bool {
+		if !w.done && tryReceive(w.ready) {
 			w.done, w.signalled = true, true
 			p.after(p.runDelay(), "wake", func() { p.run(w.f) })
-			continue
 		}
-		open = append(open, w)
-	}
-	clear(p.waits[len(open):])
-	p.waits = open
+		return w.done
+	})
 }
 
 func tryReceive(ready <-chan struct{}) bool {

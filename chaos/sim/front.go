@@ -50,7 +50,7 @@ type front struct {
 // assembles the node at once.
 func newFront(s *store) *front {
 	f := &front{s: s, services: services{}, answered: map[uint64]bool{}, sealers: map[proto.TenantID]mvcc.Sealer{}}
-	f.proc = newProcess(s.c.k, s.r, s.after)
+	f.proc = &process{k: s.c.k, r: s.r, after: s.after}
 	f.log = slog.New(&logHandler{f.proc, s})
 	config := &s.c.o.Core
 	f.calls = raftstore.NewCalls(raftstore.CallsConfig{

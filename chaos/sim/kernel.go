@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
+	"slices"
+	"sort"
 )
 
 // Virtual time is in nanoseconds since the start of the run.
@@ -17,50 +19,16 @@ const (
 // they were scheduled.
 type event struct {
 	at   int64  // virtual time
-	seq  uint64 // orders the events of the same moment
 	node int    // the store or client that the event belongs to; 0: the simulation itself
 	kind string // a label, which goes into kernel.trace
 	run  func()
-}
-
-func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
-
-// eventHeap is a binary heap with the next event first. container/heap would allocate each event.
-type eventHeap []event
-
-func (h *eventHeap) push(e event) {
-	*h = append(*h, e)
-	h.siftUp(len(*h)-1, e)
-}
-
-// siftUp inserts e at the free slot i, or above it if the heap order requires that.
-func (h eventHeap) siftUp(i int, e event) {
-	for ; i > 0 && e.before(&h[(i-1)/2]); i = (i - 1) / 2 {
-		h[i] = h[(i-1)/2]
-	}
-	h[i] = e
-}
-
-func (h *eventHeap) pop() event {
-	all, last, free := *h, len(*h)-1, 0
-	first := all[0]
-	for child := 1; child < last; child = 2*free + 1 {
-		if child+1 < last && all[child+1].before(&all[child]) {
-			child++
-		}
-		all[free], free = all[child], child
-	}
-	all.siftUp(free, all[last])
-	all[last], *h = event{}, all[:last]
-	return first
 }
 
 // kernel executes events in the order of their virtual times, in one goroutine.
 type kernel struct {
 	seed     uint64
 	now      int64
-	seq      uint64 // number of events scheduled
-	events   eventHeap
+	events   []*event                         // pending events, sorted so that the next one is last
 	executed uint64                           // number of events executed
 	trace    uint64                           // hash over all events so far, in order
 	failure  error                            // the first failure; it ends the run
@@ -91,14 +59,17 @@ func (k *kernel) rng(purpose string, n int) *rand.Rand {
 // after schedules run in d ns. node is the store or client that it belongs to; 0 is for events of the simulation
 // itself.
 func (k *kernel) after(d int64, node int, kind string, run func()) {
-	k.seq++
-	k.events.push(event{at: k.now + max(d, 0), seq: k.seq, node: node, kind: kind, run: run})
+	e := &event{at: k.now + max(d, 0), node: node, kind: kind, run: run}
+	// e goes before the events of the same moment, and so runs after them.
+	i := sort.Search(len(k.events), func(i int) bool { return k.events[i].at <= e.at })
+	k.events = slices.Insert(k.events, i, e)
 }
 
 // runUntil executes events up to the time end, or until done returns true.
 func (k *kernel) runUntil(end int64, done func() bool) {
-	for k.failure == nil && len(k.events) > 0 && k.events[0].at <= end {
-		e := k.events.pop()
+	for k.failure == nil && len(k.events) > 0 && k.events[len(k.events)-1].at <= end {
+		e := k.events[len(k.events)-1]
+		k.events = k.events[:len(k.events)-1]
 		k.now = e.at
 		k.executed++
 		k.mix(uint64(e.at))

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -39,26 +40,12 @@ func (c *cluster) whyCannotLose(s *store) (why string) {
 // also requires that d loses at most one replica, learners included, because the driver may promote a learner before it
 // notices that the learner is lost.
 func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
-	var all, left [2]int
-	lost := 0
-	for _, p := range d.Replicas {
-		o := c.stores[p.StoreId-1]
-		intact := o != s && !o.lost
-		if !intact {
-			lost++
-		}
-		for half, jointRole := range []internalpb.ReplicaRole{
-			internalpb.ReplicaRole_VOTER_INCOMING, internalpb.ReplicaRole_VOTER_OUTGOING} {
-			if p.Role != internalpb.ReplicaRole_VOTER && p.Role != jointRole {
-				continue
-			}
-			all[half]++
-			if intact {
-				left[half]++
-			}
-		}
-	}
-	return lost <= 1 && left[0] > all[0]/2 && left[1] > all[1]/2
+	intact := slices.DeleteFunc(slices.Clone(d.Replicas), func(r *internalpb.Replica) bool {
+		return c.stores[r.StoreId-1] == s || c.stores[r.StoreId-1].lost
+	})
+	return len(d.Replicas)-len(intact) <= 1 &&
+		countVoters(intact, incoming) > countVoters(d.Replicas, incoming)/2 &&
+		countVoters(intact, outgoing) > countVoters(d.Replicas, outgoing)/2
 }
 
 // lose removes a store for good: its id never comes back. A new store replaces it.
@@ -70,17 +57,15 @@ func (c *cluster) lose(s *store, why string) {
 	s.lost = true
 	s.status = nil
 	c.count("stores lost for good")
-	c.toReplace++
 	c.maybeAddStore()
 }
 
 // maybeAddStore starts a new store if a replacement is due and no other store is joining.
 func (c *cluster) maybeAddStore() {
 	last := c.stores[len(c.stores)-1]
-	if c.toReplace == 0 || !last.lost && (last.front == nil || !last.front.joined) {
+	if len(c.remaining()) >= c.o.Stores || !last.lost && (last.front == nil || !last.front.joined) {
 		return
 	}
-	c.toReplace--
 	n := newStore(c, len(c.stores)+1)
 	c.stores = append(c.stores, n)
 	n.boot()

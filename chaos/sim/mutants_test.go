@@ -82,7 +82,8 @@ func TestShrinkMutant(t *testing.T) {
 		}
 		res = run(t, seed, nil)
 	}
-	less, failed := Shrink(res, 20, func(o Options) Result { return runOptions(t, o, nil) }, t.Logf)
+	failed := Shrink(res, 20, func(o Options) Result { return runOptions(t, o, nil) }, t.Logf)
+	less := failed.Options
 	if failed.Err == nil || failed.Checker != res.Checker || len(less.Plan) >= len(res.Plan) {
 		t.Fatalf("%d faults of %d: %s: %v", len(less.Plan), len(res.Plan), failed.Checker, failed.Err)
 	}

@@ -142,7 +142,7 @@ func (n *nemesis) stop() {
 // pickStore picks a store that is not lost.
 func (n *injection) pickStore() *store {
 	for {
-		if s := n.c.stores[n.r.IntN(len(n.c.stores))]; !s.lost {
+		if s := oneOf(n.r, n.c.stores...); !s.lost {
 			return s
 		}
 	}
@@ -186,12 +186,7 @@ func (n *nemesis) crashPoint(s *store, eventName string) {
 	}
 	n.record(e)
 	in.count(crashPointClass)
-	exits := s.exits
-	n.c.k.after(between(in.r, 0, 3*ms), 0, "crash", func() {
-		if !n.stopped && s.exits == exits {
-			in.crash(s)
-		}
-	})
+	in.crashAfter(between(in.r, 0, 3*ms), "crash", s)
 }
 
 // shouldCrash tells whether a crash follows the call of crashPoint that point identifies (see Entry.Point).
@@ -214,5 +209,5 @@ func (n *injection) pickFollower(l leaderStatus) proto.StoreID {
 	if len(others) == 0 {
 		return l.store.id
 	}
-	return others[n.r.IntN(len(others))]
+	return oneOf(n.r, others...)
 }

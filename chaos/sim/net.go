@@ -87,9 +87,7 @@ func (n *network) keep(m message) {
 // delay draws the latency of a message. Messages on a link arrive in order, except for a few that come late.
 func (n *network) delay(l *link, size int) int64 {
 	d := drawDelay(n.r, n.o.LatencyLo, n.o.LatencyHi) + int64(size)*(10+n.perByte) // 100 MB/s
-	if l.cloggedUntil > n.k.now {
-		d += l.cloggedUntil - n.k.now
-	}
+	d += max(0, l.cloggedUntil-n.k.now)
 	if chance(n.r, n.o.Reorder) {
 		return d + between(n.r, 0, 20*n.o.LatencyHi)
 	}

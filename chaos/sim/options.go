@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"math/rand/v2"
 
 	"github.com/vipkv/vipkv/proto/fault"
@@ -51,8 +50,6 @@ type Options struct {
 	Planned bool
 }
 
-func (o *Options) String() string { return fmt.Sprintf("%+v", *o) }
-
 // DrawOptions draws the options of a seed. Each run gets a random subset of the fault classes, and limits are often set
 // to extreme values.
 func DrawOptions(seed uint64) Options {
@@ -60,17 +57,17 @@ func DrawOptions(seed uint64) Options {
 	o := Options{
 		Seed:     seed,
 		Duration: between(r, 20, 40) * sec,
-		Stores:   []int{3, 4, 4, 5, 5}[r.IntN(5)],
-		TickNS:   []int64{50, 100}[r.IntN(2)] * ms,
+		Stores:   oneOf(r, 3, 4, 4, 5, 5),
+		TickNS:   oneOf[int64](r, 50, 100) * ms,
 
 		LatencyLo: 100 * us,
-		LatencyHi: []int64{1, 5, 20}[r.IntN(3)] * ms,
-		Loss:      []float64{0, 0, 0.005, 0.03}[r.IntN(4)],
-		Duplicate: []float64{0, 0, 0.02}[r.IntN(3)],
-		Reorder:   []float64{0, 0, 0.001, 0.01}[r.IntN(4)],
+		LatencyHi: oneOf[int64](r, 1, 5, 20) * ms,
+		Loss:      oneOf(r, 0, 0, 0.005, 0.03),
+		Duplicate: oneOf(r, 0, 0, 0.02),
+		Reorder:   oneOf(r, 0, 0, 0.001, 0.01),
 
 		Think:            between(r, 5, 40) * ms,
-		DelayedProposals: []float64{0, 0.01, 0.04}[r.IntN(3)],
+		DelayedProposals: oneOf(r, 0, 0.01, 0.04),
 		WrongClocks:      0.1,
 		SlowDisks:        chance(r, 0.3),
 
@@ -80,7 +77,7 @@ func DrawOptions(seed uint64) Options {
 		Core: drawCore(r),
 	}
 	o.Upper = drawUpper(seed)
-	o.ClockSpread = []int64{0, 10 * ms, sec, 3600 * sec}[r.IntN(4)]
+	o.ClockSpread = oneOf[int64](r, 0, 10*ms, sec, 3600*sec)
 	o.Quirks = fault.Draw(seed)
 	for _, f := range faultClasses() {
 		if chance(r, 0.7) {

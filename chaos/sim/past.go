@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -32,45 +31,32 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 	for i, state := range states {
 		s.c.count("collections of garbage")
 		after := s.visibleVersions(state)
-		for _, key := range slices.Sorted(maps.Keys(before[i])) {
-			ts, safe := before[i][key], proto.Timestamp(state.Past.GetSafePoint())
-			deleted := after[key] == 0 && writesDeletion(b, key, ts, safe)
-			if after[key] != ts && !writesVersion(b, key, after[key]) && !deleted {
+		all := maps.Clone(before[i])
+		maps.Copy(all, after)
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			from, to, safe := before[i][key], after[key], proto.Timestamp(state.Past.GetSafePoint())
+			if from != to && !writesChange(b, key, from, to, safe) {
 				s.c.k.failCheck(Past,
-					"store %d: range %d: garbage collection changed the version of %q from %s to %s",
-					s.id, state.Desc.RangeId, key, ts, after[key])
-			}
-		}
-		for _, key := range slices.Sorted(maps.Keys(after)) {
-			if _, was := before[i][key]; !was && !writesVersion(b, key, after[key]) {
-				s.c.k.failCheck(Past, "store %d: range %d: garbage collection brought the deleted key %q back",
-					s.id, state.Desc.RangeId, key)
+					"store %d: range %d: garbage collection changed %q from version %d to %d (0: absent)",
+					s.id, state.Desc.RangeId, key, from, to)
 			}
 		}
 	}
 	return nil
 }
 
-// writesVersion tells whether b writes the given version. Such a version may legally change the data at the safe point:
-// a slow write can be applied after the safe point has passed its timestamp, and reads at the safe point wait for that
-// write.
-func writesVersion(b *storage.Batch, key string, ts proto.Timestamp) bool {
-	version := keys.Version([]byte(key), ts)
-	for op := range b.Ops {
-		if op.Kind == storage.OpSet && bytes.Equal(op.Key, version) {
-			return true
-		}
-	}
-	return false
-}
-
-// writesDeletion tells whether b deletes key: whether it writes a tombstone or an expired value with a timestamp in
-// (after, safe]. Such a change is legal for the same reason as in writesVersion.
-func writesDeletion(b *storage.Batch, key string, after, safe proto.Timestamp) bool {
+// writesChange tells whether a write in b explains why the version of key at the safe point has changed. Version 0
+// means that the key is absent. Either b writes the version to, or b deletes the key with a tombstone or an expired
+// value in (from, safe]. Such a change is legal: a slow write can be applied after the safe point has passed its
+// timestamp, and reads at the safe point wait for that write.
+func writesChange(b *storage.Batch, key string, from, to, safe proto.Timestamp) bool {
 	for op := range b.Ops {
 		k, ts, err := keys.ParseData(op.Key)
-		if err == nil && op.Kind == storage.OpSet && string(k) == key && after < ts && ts <= safe &&
-			!isLive(op.Value, safe.Physical()) {
+		if err != nil || op.Kind != storage.OpSet || string(k) != key {
+			continue
+		}
+		deletes := from < ts && ts <= safe && !isLive(op.Value, safe.Physical())
+		if to == 0 && deletes || to != 0 && ts == to {
 			return true
 		}
 	}

@@ -53,7 +53,7 @@ func (h *operator) observe(d *internalpb.Descriptor) {
 	for _, r := range d.Replicas {
 		has[r.Role] = true
 	}
-	if has[internalpb.ReplicaRole_VOTER_INCOMING] && has[internalpb.ReplicaRole_VOTER_OUTGOING] {
+	if has[incoming] && has[outgoing] {
 		h.c.count("moves")
 	}
 	h.c.k.logf("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)

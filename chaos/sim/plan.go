@@ -42,7 +42,7 @@ func drawPlan(k *kernel, o *Options) (plan []Entry) {
 		return nil
 	}
 	for at := 3 * sec; at < o.Duration; at += between(r, o.FaultGap/4, 2*o.FaultGap) {
-		plan = append(plan, Entry{At: at, Class: pick[r.IntN(len(pick))], Seed: r.Uint64()})
+		plan = append(plan, Entry{At: at, Class: oneOf(r, pick...), Seed: r.Uint64()})
 	}
 	return plan
 }

@@ -1,10 +1,8 @@
 package sim
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto/fault"
@@ -88,25 +86,6 @@ func (r *Report) Add(o *Report) {
 			r.Counts.add(column, row, n)
 		}
 	}
-}
-
-// Save writes the report to a file, for Add in another process.
-func (r *Report) Save(path string) error {
-	b, err := json.MarshalIndent(r, "", " ")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(path, b, 0o600)
-}
-
-// LoadReport reads a report that Save wrote.
-func LoadReport(path string) (*Report, error) {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	r := NewReport()
-	return r, json.Unmarshal(b, r)
 }
 
 // unreachableProbes lists the probes that no run can reach yet, each with the reason.

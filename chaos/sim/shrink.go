@@ -10,37 +10,31 @@ import (
 type shrinker struct {
 	run      func(Options) Result
 	log      func(string, ...any)
-	checker  string
-	runsLeft int     // number of runs that the shrinker may still make
-	best     Options // the smallest failing options so far
-	failed   Result  // the result of best
+	runsLeft int    // number of runs that the shrinker may still make
+	best     Result // the smallest failing run so far
 }
 
 // Shrink looks for a smaller run that fails with the same checker as res: fewer faults (ddmin: Zeller and
 // Hildebrandt, 2002), quirks, workloads and clients, and less time. It calls run at most maxRuns times, and
-// returns the smallest options that fail, with their result.
-func Shrink(
-	res Result, maxRuns int, run func(Options) Result, log func(string, ...any),
-) (Options, Result) {
-	s := &shrinker{
-		run: run, log: log, checker: res.Checker, runsLeft: maxRuns, best: res.Options, failed: res,
-	}
-	s.best.Planned, s.best.Plan = true, res.Plan
-	if !s.fails(s.best) {
+// returns the smallest run that fails.
+func Shrink(res Result, maxRuns int, run func(Options) Result, log func(string, ...any)) Result {
+	res.Options.Planned, res.Options.Plan = true, res.Plan
+	s := &shrinker{run: run, log: log, runsLeft: maxRuns, best: res}
+	if !s.fails(res.Options) {
 		log("the run does not fail when its plan is replayed, so it cannot be shrunk")
-		return s.best, s.failed
+		return res
 	}
 	s.cutEnd()
 	shorten(s, func(o *Options) *[]Entry { return &o.Plan })
 	shorten(s, func(o *Options) *[]fault.Quirk { return &o.Quirks })
 	shorten(s, func(o *Options) *[]string { return &o.Upper.Workloads })
-	for o := s.best; o.Upper.Clients > 1; {
+	for o := s.best.Options; o.Upper.Clients > 1; {
 		if o.Upper.Clients--; !s.fails(o) {
 			break
 		}
 	}
 	s.cutEnd()
-	return s.best, s.failed
+	return s.best
 }
 
 // fails runs o, and keeps it as the best so far if the same checker fails.
@@ -50,10 +44,10 @@ func (s *shrinker) fails(o Options) bool {
 	}
 	s.runsLeft--
 	r := s.run(o)
-	if r.Err == nil || r.Checker != s.checker {
+	if r.Err == nil || r.Checker != s.best.Checker {
 		return false
 	}
-	s.best, s.failed = o, r
+	s.best = r
 	s.log("%d faults, %d quirks, %d workloads of %d clients, %.1f s: %v", len(o.Plan), len(o.Quirks),
 		len(o.Upper.Workloads), o.Upper.Clients, float64(o.Duration)/1e9, r.Err)
 	return true
@@ -61,9 +55,9 @@ func (s *shrinker) fails(o Options) bool {
 
 // cutEnd shortens the run so that it ends soon after the failure.
 func (s *shrinker) cutEnd() {
-	all := s.best.Duration
-	for _, d := range []int64{s.failed.Time, s.failed.Time + 2*sec, all / 2, all * 3 / 4} {
-		o := s.best
+	all := s.best.Options.Duration
+	for _, d := range []int64{s.best.Time, s.best.Time + 2*sec, all / 2, all * 3 / 4} {
+		o := s.best.Options
 		if d >= o.Duration {
 			continue
 		}
@@ -77,11 +71,11 @@ func (s *shrinker) cutEnd() {
 
 // shorten removes items from one list of the options by ddmin.
 func shorten[T any](s *shrinker, list func(*Options) *[]T) {
-	for n := 2; len(*list(&s.best)) > 0; {
-		items, shrunk := *list(&s.best), false
+	for n := 2; len(*list(&s.best.Options)) > 0; {
+		items, shrunk := *list(&s.best.Options), false
 		size := (len(items) + n - 1) / n
 		for from := 0; from < len(items) && !shrunk; from += size {
-			o := s.best
+			o := s.best.Options
 			*list(&o) = slices.Delete(slices.Clone(items), from, min(from+size, len(items)))
 			shrunk = s.fails(o)
 		}

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -98,17 +100,17 @@ func TestSeeds(t *testing.T) {
 // single carries out one run and logs its events. With -shrink it then reduces a failed run.
 func single(t *testing.T, o Options) {
 	r := runOptions(t, o, t.Logf)
-	t.Logf("%v\n%v\ntrace %016x, %d events", &r.Options, r.Counts[happened], r.Trace, r.Events)
+	t.Logf("%+v\n%v\ntrace %016x, %d events", r.Options, r.Counts[happened], r.Trace, r.Events)
 	if r.Err == nil {
 		return
 	}
 	save(t, &r)
 	t.Errorf("seed %d: %s: %v", o.Seed, r.Checker, r.Err)
 	if *shrink {
-		less, failed := Shrink(r, 300, func(o Options) Result { return runOptions(t, o, nil) }, t.Logf)
-		path := savePlan(t, &less, &failed)
-		t.Logf("%d faults of %d are enough: go test ./chaos/sim -run TestSeeds -count=1 -v -plan=%s", len(less.Plan),
-			len(r.Plan), path)
+		failed := Shrink(r, 300, func(o Options) Result { return runOptions(t, o, nil) }, t.Logf)
+		path := savePlan(t, &failed.Options, &failed)
+		t.Logf("%d faults of %d are enough: go test ./chaos/sim -run TestSeeds -count=1 -v -plan=%s",
+			len(failed.Options.Plan), len(r.Plan), path)
 	}
 }
 
@@ -122,8 +124,8 @@ func many(t *testing.T) {
 		case r.Err != nil:
 			save(t, &r)
 			report.Failed = append(report.Failed, fmt.Sprintf("seed %d: %s: %v", seed, r.Checker, r.Err))
-			t.Errorf("seed %d: %s: %v\n%v\n%v\nreplay: go test %s./chaos/sim -run TestSeeds -count=1 -v -seed=%d\n"+
-				"reduce it to fewer faults: the same with -shrink", seed, r.Checker, r.Err, &r.Options, r.Counts[happened], tags(), seed)
+			t.Errorf("seed %d: %s: %v\n%+v\n%v\nreplay: go test %s./chaos/sim -run TestSeeds -count=1 -v -seed=%d\n"+
+				"reduce it to fewer faults: the same with -shrink", seed, r.Checker, r.Err, r.Options, r.Counts[happened], tags(), seed)
 		case r.Counts[happened]["operations that succeed"] < okMin:
 			idle++
 			t.Logf("seed %d proves little: %v", seed, r.Counts[happened])
@@ -140,9 +142,7 @@ func many(t *testing.T) {
 	}
 	t.Logf("in %v", time.Since(begin))
 	if *saveTo != "" {
-		if err := report.Save(*saveTo); err != nil {
-			t.Fatal(err)
-		}
+		writeJSON(t, *saveTo, report)
 		return
 	}
 	t.Log(report)
@@ -167,17 +167,41 @@ func TestMerge(t *testing.T) {
 	}
 	sum := NewReport()
 	for _, path := range paths {
-		r, err := LoadReport(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sum.Add(r)
+		var r Report
+		readJSON(t, path, &r)
+		sum.Add(&r)
 	}
 	fmt.Print(sum)
 	for _, f := range sum.Failed {
 		t.Error(f)
 	}
 	guard(t, sum)
+}
+
+// readJSON decodes a file into v. It returns false if the file does not exist.
+func readJSON(t *testing.T, path string, v any) bool {
+	b, err := os.ReadFile(path)
+	if os.IsNotExist(err) {
+		return false
+	}
+	if err := errors.Join(err, json.Unmarshal(b, v)); err != nil {
+		t.Fatalf("%s: %v", path, err)
+	}
+	return true
+}
+
+// writeJSON replaces a file in one step, since the process may be interrupted.
+func writeJSON(t *testing.T, path string, v any) {
+	b, err := json.MarshalIndent(v, "", " ")
+	if err == nil {
+		err = os.WriteFile(path+".new", append(b, '\n'), 0o644)
+	}
+	if err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // okMin is the number of operations that must succeed in nearly all runs: the faults of a few leave time for less.

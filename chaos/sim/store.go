@@ -29,9 +29,8 @@ type store struct {
 	disk *engine.MemDisk
 	r    *rand.Rand // draws the delays of the store's disk and processor
 
-	up          bool   // the process is running, or paused
-	boots       int    // number of boots; events scheduled in an earlier boot are dropped
-	exits       uint64 // number of crashes and failed boots
+	up          bool // the process is running, or paused
+	boots       int  // number of boots; events scheduled in an earlier boot are dropped
 	paused      bool
 	lost        bool     // its disk is gone for good
 	corrupted   bool     // a bit on its disk was flipped
@@ -142,7 +141,6 @@ func (s *store) crash(keep int, reordered bool) {
 	s.disk.CrashTorn(keep, reordered)
 	s.up, s.deferred = false, nil
 	s.front.proc.kill()
-	s.exits++
 	s.c.count("crashes")
 }
 
@@ -174,11 +172,11 @@ func (w *exitingEngine) Commit(b *storage.Batch, sync bool) error {
 	return err
 }
 
-// scheduleBoot boots the store after a delay, unless it has crashed or failed to boot again meanwhile.
+// scheduleBoot boots the store after a delay, unless another boot was attempted meanwhile.
 func (s *store) scheduleBoot() {
-	exits := s.exits
+	boot := s.boots
 	s.c.k.after(between(s.r, 200*ms, 2*sec), 0, "restart", func() {
-		if s.exits == exits {
+		if s.boots == boot {
 			s.boot()
 		}
 	})
@@ -188,7 +186,6 @@ func (s *store) scheduleBoot() {
 // disk, the store is lost. Any other error fails the run.
 func (s *store) openFailed(err error) {
 	s.up = false
-	s.exits++
 	switch {
 	case errors.Is(err, engine.ErrDiskFull):
 		s.scheduleBoot()

@@ -36,15 +36,15 @@ func drawUpper(seed uint64) UpperOptions {
 	names = names[:min(len(names), 3+r.IntN(2))]
 	return UpperOptions{
 		Workloads: names, Clients: 12 / len(names), KeyOps: 60 + r.IntN(120),
-		HeartbeatNS: []int64{200, 500}[r.IntN(2)] * ms,
-		WindowMs:    []int64{200, 1000, tso.DefaultWindowMs}[r.IntN(3)],
-		FlushMax:    []int{1, 256}[r.IntN(2)],
-		IDBlock:     []uint64{1, 1000}[r.IntN(2)],
-		AttemptNS:   []int64{300, 1000}[r.IntN(2)] * ms,
-		SplitBytes:  []uint64{0, 40 << 10, 100 << 10}[r.IntN(3)],
-		HistoryNS:   []int64{6, 12, 900}[r.IntN(3)] * sec,
+		HeartbeatNS: oneOf[int64](r, 200, 500) * ms,
+		WindowMs:    oneOf[int64](r, 200, 1000, tso.DefaultWindowMs),
+		FlushMax:    oneOf(r, 1, 256),
+		IDBlock:     oneOf[uint64](r, 1, 1000),
+		AttemptNS:   oneOf[int64](r, 300, 1000) * ms,
+		SplitBytes:  oneOf[uint64](r, 0, 40<<10, 100<<10),
+		HistoryNS:   oneOf[int64](r, 6, 12, 900) * sec,
 		SplitEarly:  r.IntN(2) == 0,
-		Script:      scriptNames()[r.IntN(len(scriptNames()))],
+		Script:      oneOf(r, scriptNames()...),
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 // testProcess returns a process in a kernel of its own.
 func testProcess() (*kernel, *process) {
 	k := &kernel{seed: 1}
-	return k, newProcess(k, k.rng("test", 0), func(d int64, kind string, run func()) { k.after(d, 1, kind, run) })
+	after := func(d int64, kind string, run func()) { k.after(d, 1, kind, run) }
+	return k, &process{k: k, r: k.rng("test", 0), after: after}
 }
 
 func TestFibersWaitInVirtualTime(t *testing.T) {
