@@ -16,7 +16,7 @@ import (
 
 // clusterChecker checks the layers above the replicas. It fails the run unless:
 //
-//   - each timestamp is greater than all timestamps that any node had received before requesting it
+//   - each timestamp is greater than all timestamps that any node had received before it was requested
 //   - the oracle's time is near the true time, even if a minority of the clocks is wrong
 //   - no version has a timestamp that the oracle has not handed out
 //   - a range that had three voters never has fewer
@@ -25,7 +25,7 @@ import (
 type clusterChecker struct {
 	c        *cluster
 	greatest proto.Timestamp // greatest timestamp received by any node
-	marks    [][]byte        // texts that occur only in values; checkEncrypted searches for them
+	markers  [][]byte        // texts that occur only in clients' values; see checkEncrypted
 }
 
 // checkedFetch wraps a node's calls to the timestamp oracle and checks the timestamps that they return.
@@ -40,7 +40,8 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 			t.c.k.failCheck(Timestamps, "got timestamp %d, but %d was received before the request",
 				first, before)
 		}
-		if off := first.Physical() - wallTime(t.c.k.now).UnixMilli(); max(off, -off) > timeErrorMaxMS {
+		off := first.Physical() - wallTime(t.c.k.now).UnixMilli()
+		if max(off, -off) > timeErrorMaxMS {
 			t.c.k.failCheck(Time, "the oracle's time is %d s off, but most clocks are within %d s",
 				off/1000, clockErrorMaxMS/1000)
 		}
@@ -54,7 +55,7 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 // clocks.
 const timeErrorMaxMS = clockErrorMaxMS + 60*1000
 
-// checkVoters fails the run if a change of replicas takes a range below wantVoters.
+// checkVoters fails the run if a change of replicas leaves a range with fewer than wantVoters voters.
 func (t *clusterChecker) checkVoters(from, to *internalpb.Descriptor) {
 	was, is := countVoters(from.Replicas, incoming), countVoters(to.Replicas, incoming)
 	if was >= wantVoters && is < wantVoters {
@@ -102,19 +103,19 @@ func (t *clusterChecker) whyNotConverged() string {
 		}
 	}
 	if !coverAll(mapped) || len(mapped) != len(leaders) {
-		return fmt.Sprintf("the driver's map has a hole or an overlap: %v", mapped)
+		return fmt.Sprintf("the driver's map has a gap or an overlap: %v", mapped)
 	}
 	return ""
 }
 
-// addCanary registers the prefix of all values of a tenant, so that checkEncrypted searches for it.
+// addCanary makes checkEncrypted search for the canary of a tenant: a fixed prefix of the tenant's values.
 func (t *clusterChecker) addCanary(tenant string) {
-	t.marks = append(t.marks, []byte(check.CanaryValue(tenant, "")))
+	t.markers = append(t.markers, []byte(check.CanaryValue(tenant, "")))
 }
 
-// checkEncrypted fails the run if b contains an unencrypted value.
+// checkEncrypted fails the run if b contains an unencrypted value. where and store name the source of b in the failure.
 func (t *clusterChecker) checkEncrypted(b []byte, where string, store proto.StoreID) {
-	for _, m := range t.marks {
+	for _, m := range t.markers {
 		if bytes.Contains(b, m) {
 			t.c.k.failCheck(ClearText, "a value with %q is unencrypted in %s of store %d",
 				m, where, store)

@@ -28,13 +28,13 @@ import (
 type replicaChecker struct {
 	c       *cluster
 	leaders map[[2]uint64]proto.StoreID // the leader, by range and term
-	hashes  map[hashKey]hashSeen        // the first hash seen for each entry and state
+	hashes  map[hashKey]hashSeen        // the first hash seen for each log entry and replica state
 	removed map[replicaOfProcess]bool   // replicas that were removed
 
-	terms         map[proto.RangeID]uint64 // the greatest term with a leader
+	terms         map[proto.RangeID]uint64 // the greatest term that has had a leader
 	committed     map[proto.RangeID]uint64 // the greatest commit index of any replica
 	leaderApplied map[proto.RangeID]uint64 // the greatest index that a leader has applied
-	probeCommits  []uint64                 // for each call of probeRead, the commit index at that time
+	probeCommits  []uint64                 // the range's commit index at each call of probeRead
 }
 
 // hashKey identifies the data that a hash covers. If checker is LogMatching, that is a log entry. If it is
@@ -58,7 +58,7 @@ const compareEvery = 4
 // replicaOfProcess identifies a replica within one process. The removal of a replica is not synced, so after a crash
 // the replica may legally be back in the next process.
 type replicaOfProcess struct {
-	process *front
+	process *front // each process has a front of its own
 	id      proto.RangeID
 	replica proto.ReplicaID
 }
@@ -101,9 +101,10 @@ func (o *replicaChecker) checkStatus(s *store, st *replica.Status) {
 	}
 }
 
+// checkLeader checks that a term has only one leader, and that a new leader supersedes no lease that is still valid.
 func (o *replicaChecker) checkLeader(s *store, st *replica.Status) {
 	term := [2]uint64{uint64(st.Range), st.Term}
-	switch had, ok := o.leaders[term]; {
+	switch known, ok := o.leaders[term]; {
 	case !ok:
 		o.leaders[term] = s.id
 		o.c.count("leaders")
@@ -112,9 +113,9 @@ func (o *replicaChecker) checkLeader(s *store, st *replica.Status) {
 		for _, other := range o.c.stores {
 			o.checkLeases(other, other.ranges(), leaderStatus{st, s})
 		}
-	case had != s.id:
+	case known != s.id:
 		o.c.k.failCheck(OneLeader, "range %d has two leaders in term %d: stores %d and %d",
-			st.Range, st.Term, had, s.id)
+			st.Range, st.Term, known, s.id)
 	}
 }
 
@@ -127,12 +128,12 @@ func (o *replicaChecker) maybeCompare(s *store, id proto.RangeID) {
 }
 
 // compareState compares a replica's data and state with those of other replicas at the same applied index. It returns
-// the sum of the lengths of the keys and values.
+// the size of the replica's data: the sum of the lengths of its keys and values.
 func (o *replicaChecker) compareState(s *store, state *internalpb.RangeState) (size int64) {
 	h, row := xxhash.New(), storage.Batch{}
 	for key, value := range s.rows(keys.DataSpan(state.Desc.Start, state.Desc.End)) {
 		row.Reset()
-		row.Set(key, value) // encodes the lengths too
+		row.Set(key, value) // the encoding includes the lengths, so rows cannot run together
 		h.Write(row.Bytes())
 		size += int64(len(key) + len(value))
 	}
@@ -158,7 +159,7 @@ func (o *replicaChecker) compareHash(s *store, key hashKey, hash uint64) (compar
 	return compared
 }
 
-// checkedSpans is a SpanTable that checks after each change that no two ranges hold the same key.
+// checkedSpans is a SpanTable that checks after each change that no two ranges on the store overlap.
 type checkedSpans struct {
 	*replica.SpanTable
 	s    *store
@@ -172,16 +173,16 @@ func newCheckedSpans(s *store) *checkedSpans {
 // Set implements replica.Spans.
 func (t *checkedSpans) Set(id proto.RangeID, start, end []byte) {
 	t.SpanTable.Set(id, start, end)
-	t.hold(id, start, end)
+	t.record(id, start, end)
 }
 
 // Split implements replica.Spans.
 func (t *checkedSpans) Split(left, right proto.RangeID, key []byte) {
 	t.SpanTable.Split(left, right, key)
 	whole := t.held[left]
-	t.hold(left, whole.GetStart(), key)
+	t.record(left, whole.GetStart(), key)
 	if right != 0 {
-		t.hold(right, key, whole.GetEnd())
+		t.record(right, key, whole.GetEnd())
 	}
 }
 
@@ -191,7 +192,8 @@ func (t *checkedSpans) Remove(id proto.RangeID) {
 	delete(t.held, id)
 }
 
-func (t *checkedSpans) hold(id proto.RangeID, start, end []byte) {
+// record notes the new span of a range, and fails the run if it overlaps the span of another range.
+func (t *checkedSpans) record(id proto.RangeID, start, end []byte) {
 	t.held[id] = &internalpb.Descriptor{Start: start, End: end}
 	for _, other := range slices.Sorted(maps.Keys(t.held)) {
 		if other != id && overlap(t.held[id], t.held[other]) {
@@ -233,7 +235,7 @@ func (o *replicaChecker) whyNotConverged() string {
 	return ""
 }
 
-// coverAll tells whether the ranges, in this order, hold each key exactly once.
+// coverAll tells whether the ranges, in the given order, cover the whole key space without gaps or overlaps.
 func coverAll(ranges []*internalpb.Descriptor) bool {
 	var next []byte
 	for i, d := range ranges {

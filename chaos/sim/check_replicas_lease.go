@@ -20,9 +20,9 @@ func (o *replicaChecker) checkRenewedLeases(s *store) {
 	}
 }
 
-// checkLeases fails the run if holder has a lease on one of the ranges ids although l, a leader on another running
-// store, supersedes that lease. l supersedes a lease if it leads the same range in a later term, or an overlapping
-// range that results from a later split.
+// checkLeases fails the run if holder has a lease on one of the ranges ids, and l supersedes that lease. To supersede a
+// lease, l must be on another running store and lead either the same range in a later term, or an overlapping range
+// that results from a later split.
 func (o *replicaChecker) checkLeases(holder *store, ids []proto.RangeID, l leaderStatus) {
 	if holder == l.store || !holder.up || !l.store.up || !l.Leads || l.Descriptor == nil {
 		return
@@ -49,8 +49,8 @@ func overlap(a, b *internalpb.Descriptor) bool {
 		(len(b.End) == 0 || bytes.Compare(a.Start, b.End) < 0)
 }
 
-// checkLeaseIndex fails the run if a store has a lease although it has not applied a write that an earlier leader may
-// have answered.
+// checkLeaseIndex fails the run if a store has a lease before it has applied all entries that earlier leaders applied.
+// Those leaders may have acknowledged the writes in these entries, so a read under the lease would be stale.
 func (o *replicaChecker) checkLeaseIndex(s *store, st *replica.Status) {
 	if !st.Leads {
 		return
@@ -66,8 +66,8 @@ func (o *replicaChecker) checkLeaseIndex(s *store, st *replica.Status) {
 // firstProbeReadID is the id of the first read of probeRead. The production code uses lower ids for its reads.
 const firstProbeReadID = 1 << 62
 
-// probeRead asks a leader to confirm a read by a quorum round. Leaders answer most reads of clients under a lease, so
-// quorum rounds would otherwise rarely be tested. These reads are unrelated to the probes of package fault.
+// probeRead asks a leader to confirm an extra read by a quorum round. Leaders answer most reads of clients under a
+// lease, so quorum rounds would otherwise rarely be tested. The name is unrelated to the probes of package fault.
 func (o *replicaChecker) probeRead(s *store, id proto.RangeID) {
 	read := firstProbeReadID + uint64(len(o.probeCommits))
 	o.probeCommits = append(o.probeCommits, o.committed[id])
@@ -85,7 +85,7 @@ func (o *replicaChecker) checkRead(s *store, r *replica.ReadOutcome) {
 	}
 }
 
-// stepDownTimeouts is the number of election timeouts within which a leader that hears nothing must step down. An idle
+// stepDownTimeouts is the number of election timeouts within which an isolated leader must step down. An idle
 // range takes up to two timeouts to wake up, raft's check of the quorum takes two, a leadership transfer in progress
 // takes one, and one is a margin.
 const stepDownTimeouts = 6

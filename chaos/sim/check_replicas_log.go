@@ -55,7 +55,7 @@ func (o *replicaChecker) compareEntry(s *store, st *replica.Status, index uint64
 	}
 }
 
-// checkTerm fails the run if an encoded entry has a write that was evaluated in another term.
+// checkTerm fails the run if the encoded entry holds a write that was evaluated in a term other than the entry's.
 func (o *replicaChecker) checkTerm(st *replica.Status, entry []byte) {
 	e, cmd := &raftpb.Entry{}, &internalpb.Command{}
 	if gproto.Unmarshal(entry, e) != nil || e.GetType() != raftpb.EntryNormal ||

@@ -27,7 +27,7 @@ const (
 	Voters          = "voters"              // no range that had three voters is left with fewer
 	ClearText       = "clear-text"          // no disk and no message contains an unencrypted value
 	Panic           = "panic"               // the code does not panic
-	Past            = "past"                // garbage collection changes nothing that can be read
+	Past            = "past"                // garbage collection changes no readable data
 	Script          = "script"              // a script gets the answers that it expects
 	Invariant       = "invariant"           // any other condition
 )

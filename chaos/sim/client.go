@@ -17,19 +17,19 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// simClient is one client of a workload: a separate process that uses the production client library. It carries out one
-// operation at a time and records the result.
+// simClient is one client of a workload: a simulated process that uses the production client library. It carries out
+// one operation at a time and records the result.
 type simClient struct {
 	c         *cluster
 	workload  workload.Workload
 	index     int // index among the clients of the workload; -1 for a script
 	node      int // the client's number in the network; at least clientBase
-	id        int // number in the history; replaced after each unknown outcome
+	id        int // client number in the history; a new one follows each unknown outcome
 	r         *rand.Rand
 	proc      *process
 	clock     clock                     // of the client's machine
 	clockRand *rand.Rand                // draws the clock's errors
-	byTenant  map[string]*client.Client // by tenant name
+	byTenant  map[string]*client.Client // by the workload's name for the tenant
 }
 
 const (
@@ -49,7 +49,7 @@ func newClient(c *cluster, w workload.Workload, index int) *simClient {
 	cl.id = c.newClientID()
 	after := func(d int64, kind string, run func()) { c.k.after(d, cl.node, kind, run) }
 	cl.proc = &process{k: c.k, r: cl.r, after: after}
-	first := must(client.Open(context.Background(), client.Options{
+	base := must(client.Open(context.Background(), client.Options{
 		Endpoints: c.addresses(), Credential: credential(simTenant), Timeout: time.Duration(opTimeout),
 		AttemptTimeout: time.Duration(c.o.Upper.AttemptNS),
 		World: &client.World{
@@ -58,9 +58,9 @@ func newClient(c *cluster, w workload.Workload, index int) *simClient {
 			Clock: func() time.Time { return time.Unix(0, cl.clock.wall()) },
 			Draw:  func(n int64) int64 { return between(cl.r, 0, n) },
 		}}))
-	cl.byTenant = map[string]*client.Client{"": first}
+	cl.byTenant = map[string]*client.Client{"": base}
 	for i, name := range workload.Tenants(w) {
-		cl.byTenant[name] = first.WithCredential(credential(simTenant + 1 + proto.TenantID(i)))
+		cl.byTenant[name] = base.WithCredential(credential(simTenant + 1 + proto.TenantID(i)))
 		c.clusterChecker.addCanary(name)
 	}
 	return cl
@@ -90,18 +90,18 @@ func (cl *simClient) work() {
 	}
 }
 
-// reuseRequestID carries out a write, and at the same time a write of another value with the same request id, as a
-// client with a bug does. At most one of them may take effect.
+// reuseRequestID imitates a client with a bug: it sends the write op and, at the same time, a write of another value
+// with the same request id. At most one of the two writes may take effect.
 func (cl *simClient) reuseRequestID(op *history.Op) {
-	store := cl.byTenant[op.Tenant]
-	id, err := store.NewRequestID(context.Background())
+	tenant := cl.byTenant[op.Tenant]
+	id, err := tenant.NewRequestID(context.Background())
 	if err != nil {
 		return
 	}
 	other, otherClient := *op, cl.c.newClientID()
 	other.Arg += "-other"
-	cl.proc.Go(func() { cl.send(fixedIDClient{store, id}, otherClient, &other) })
-	cl.send(fixedIDClient{store, id}, cl.id, op)
+	cl.proc.Go(func() { cl.send(fixedIDClient{tenant, id}, otherClient, &other) })
+	cl.send(fixedIDClient{tenant, id}, cl.id, op)
 }
 
 // fixedIDClient is a client that gives all its puts one request id.
@@ -139,9 +139,9 @@ func (cl *simClient) send(s workload.Store, id int, op *history.Op) {
 		len(op.List), op.Type, op.Err)
 }
 
-// runToSuccess makes the first client of each workload w run ops(w), retrying each operation until it succeeds. It
-// fails the run if that takes longer than finalTimeout.
-func (c *cluster) runToSuccess(what string, ops func(workload.Workload) []history.Op) {
+// runToSuccess makes the first client of each workload w run ops(w), retrying each operation until it succeeds. If that
+// takes longer than finalTimeout, it fails the run with a message that begins with phase.
+func (c *cluster) runToSuccess(phase string, ops func(workload.Workload) []history.Op) {
 	left := len(c.o.Upper.Workloads)
 	for _, cl := range c.clients {
 		if cl.index != 0 {
@@ -155,7 +155,7 @@ func (c *cluster) runToSuccess(what string, ops func(workload.Workload) []histor
 	}
 	c.k.runUntil(c.k.now+finalTimeout, func() bool { return left == 0 })
 	if left > 0 {
-		c.k.failCheck(FinalRead, "%s of %d workloads took over %d s", what, left, finalTimeout/sec)
+		c.k.failCheck(FinalRead, "%s of %d workloads took over %d s", phase, left, finalTimeout/sec)
 	}
 }
 

@@ -15,7 +15,7 @@ type clock struct {
 	rate        float64 // seconds counted per true second
 	rateSince   int64   // virtual time of the last change of rate
 	offset      int64   // difference from the true time at rateSince, in ns
-	stoppedAtMs int64   // the time that a store's stopped clock shows, in ms since 1970; 0: it runs
+	stoppedAtMs int64   // the time at which a store's clock stopped, in ms since 1970; 0 if running
 	faulty      bool    // the clock may show any time; true for a minority of the stores
 }
 
@@ -42,8 +42,8 @@ func (s *store) wallMs() int64 {
 	}
 }
 
-// clockErrorMaxMS is the largest error, in either direction, of a clock that is not marked faulty. Two such clocks then
-// differ by less than the ten minutes for which the cluster accepts a request id.
+// clockErrorMaxMS is the largest error, in either direction, of a clock that is not marked faulty. Two such clocks
+// differ by at most eight minutes, which is less than the ten minutes for which a request id is valid.
 const clockErrorMaxMS = 4 * 60 * 1000
 
 // setRate changes the rate from now on, without a jump.
@@ -52,8 +52,8 @@ func (c *clock) setRate(rate float64) {
 	c.rateSince, c.rate = c.k.now, rate
 }
 
-// randomize sets the clock to the true time or up to 50 years away from it, and gives it a new rate, which may be 0. It
-// is used for the clocks of clients, on which the production code must not rely.
+// randomize sets the clock to the true time or up to 50 years away from it, and gives it a new rate, which may be 0.
+// Only clients' clocks are randomized, to show that the production code does not rely on them.
 func (c *clock) randomize(r *rand.Rand) {
 	limit := oneOf[int64](r, 0, 2*60*sec, 3600*sec, 50*365*24*3600*sec)
 	c.setRate(oneOf(r, 0, 0.5, 0.99, 1, 1, 2))
@@ -78,7 +78,7 @@ const tickRateMax = 1.5
 // ended.
 const tickRateMin = 0.02
 
-// trueInterval converts a duration on this clock to true time.
+// trueInterval converts a tick interval on this clock to true time, with the rate kept within the two limits above.
 func (c *clock) trueInterval(d int64) int64 {
 	return int64(float64(d) / max(tickRateMin, min(c.rate, tickRateMax)))
 }

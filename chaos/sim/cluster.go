@@ -15,8 +15,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// simTenant is the tenant with which a client is opened. The tenants of a workload get the ids simTenant+1,
-// simTenant+2, and so on.
+// simTenant is the tenant whose credential opens a client. Operations use the tenants simTenant+1, simTenant+2, and so
+// on, in the order of workload.Tenants.
 const simTenant proto.TenantID = 7
 
 // clientBase is the number of the first client in the network. Stores have lower numbers.
@@ -47,7 +47,7 @@ func newCluster(o *Options, log func(string, ...any)) *cluster {
 	c := &cluster{k: &kernel{seed: o.Seed, log: log}, o: o, counts: Counts{}}
 	c.net = newNetwork(c.k, o)
 	c.replicaChecker = newReplicaChecker(c)
-	c.clusterChecker = &clusterChecker{c: c, marks: [][]byte{[]byte(workload.BodyMark)}}
+	c.clusterChecker = &clusterChecker{c: c, markers: [][]byte{[]byte(workload.BodyMark)}}
 	c.operator = newOperator(c)
 	for i := 1; i <= o.Stores; i++ {
 		c.stores = append(c.stores, newStore(c, i))
@@ -103,7 +103,7 @@ func (c *cluster) proposalDelay(s *store) int64 {
 	return drawDelay(s.r, 0, 500*us)
 }
 
-// leaders lists, for each range, the status of the replica that leads in the newest term.
+// leaders lists the leader of the newest term of each range, by range id. It ignores stores that are down or paused.
 func (c *cluster) leaders() []leaderStatus {
 	best := map[proto.RangeID]leaderStatus{}
 	for _, s := range c.stores {

@@ -15,15 +15,14 @@ import (
 
 // writeQueue is a queue of writes to the disk, which are done in order.
 type writeQueue struct {
-	kind     string // name of its kernel events
+	kind     string // label of its kernel events
 	meanJobs int    // mean number of jobs per write, if enough are queued
-	stallEnd *int64 // store.logStallEnd or applyStallEnd
+	stallEnd *int64 // points to store.logStallEnd or store.applyStallEnd
 	jobs     []replica.Job
 	busy     bool // a write is in flight
 }
 
-// latency draws the duration of a disk step. If stallEnd is in the future, the time until then
-// is added.
+// latency draws the duration of a write, with or without a sync. If stallEnd is in the future, it adds the time left.
 func (s *store) latency(sync bool, stallEnd int64) int64 {
 	lo, hi := 20*us, 300*us
 	if sync {
@@ -69,22 +68,23 @@ func (s *store) write(q *writeQueue) {
 
 // writeFailed handles the error of a write. A failed or damaged disk ends the process; any other error is a bug and
 // fails the run.
-func (s *store) writeFailed(what string, err error) {
+func (s *store) writeFailed(kind string, err error) {
 	if errors.Is(err, engine.ErrFailed) {
 		s.exit(err)
 		return
 	}
-	s.c.k.fail("store %d: %s: %w", s.id, what, err)
+	s.c.k.fail("store %d: %s: %w", s.id, kind, err)
 }
 
+// install ingests the tables of a received range snapshot into the engine.
 func (s *store) install(in *replica.Install) error {
-	got := s.inbound[in.Snapshot]
+	snap := s.inbound[in.Snapshot]
 	delete(s.inbound, in.Snapshot) // the engine removes the files
-	if got == nil || !got.received {
+	if snap == nil || !snap.received {
 		return fmt.Errorf("install of range %d: the snapshot's tables are missing", in.Range)
 	}
 	if err := s.engine.IngestAndExcise(context.Background(), engine.Ingest{
-		Tables: got.tables, Local: &in.Local,
+		Tables: snap.tables, Local: &in.Local,
 		Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd},
 	}); err != nil {
 		return fmt.Errorf("install of range %d: %w", in.Range, err)
@@ -107,7 +107,7 @@ func (s *store) rows(lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// parseData returns the replicated key and the timestamp of a row of data.
+// parseData splits the engine key of a row of data into its replicated key and its timestamp.
 func parseData(row []byte) ([]byte, proto.Timestamp) {
 	key, ts, err := keys.ParseData(row)
 	mustSucceed(err)

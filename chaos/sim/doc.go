@@ -16,14 +16,14 @@
 //
 // # Simulated parts
 //
-// The type store replaces raftstore's goroutines and queues, and conn replaces gRPC. The cluster has no registry of
-// tenants: front.sealer derives each tenant's encryption keys from the seed, and authenticator reads the tenant's id
-// from the credential. Goroutines, fsync, gRPC and Pebble are tested elsewhere, by packages engine and raftstore and by
-// the process tests.
+// Each node has one store. The type store replaces raftstore's goroutines and queues, front holds the layers above the
+// store's replicas, and conn replaces gRPC. The cluster has no registry of tenants: front.sealer derives each tenant's
+// encryption keys from the seed, and authenticator reads the tenant's id from the credential. Goroutines, fsync, gRPC
+// and Pebble are tested elsewhere, by packages engine and raftstore and by the tests that start real processes.
 //
-// The cluster takes its time from the majority of its nodes' wall clocks, so the simulator keeps a majority of them
-// within a few minutes of the true time (store.wallMs). The other nodes' clocks may jump by years or stop. Clients'
-// clocks may be off by decades, jump, and stop (clock.randomize).
+// "True time" is the simulator's virtual time, from which each machine's clock deviates. The cluster takes its time
+// from the majority of its nodes' wall clocks, so that majority stays within minutes of the true time (store.wallMs).
+// Other nodes' clocks may jump by years or stop. Clients' clocks may be off by decades, jump, and stop.
 //
 // # The life of a run
 //
@@ -37,10 +37,10 @@
 //  4. nemesis injects a plan of faults until Options.Duration (faults_*.go: processes and clocks, network, disks,
 //     ranges). A simulated operator splits and moves ranges. Each fault of the plan has its own random seed. A fault is
 //     skipped if it would destroy the data of a majority of a range's replicas (cluster.whyCannotLose).
-//  5. The liveness phase: all faults are undone, except for jumps of clocks and lost stores. The cluster must converge
-//     within healMax (replicaChecker.whyNotConverged, clusterChecker.whyNotConverged).
+//  5. The liveness phase: all faults are undone, except that clocks keep their jumps and lost stores stay lost. The
+//     cluster must converge within healMax: every range has a leader, and all its replicas have caught up.
 //  6. Clients read all data, and the cluster converges again. replicaChecker.checkFinal compares all replicas,
-//     clusterChecker.checkFinal searches the disks, and cluster.judge checks the history.
+//     clusterChecker.checkFinal checks the data on the disks, and cluster.judge checks the history of operations.
 //
 // # Invariants
 //
@@ -49,7 +49,7 @@
 //   - I2. An event of a process never happens after the process crashed (store.after). The crash unwinds the fibers of
 //     the process (process.kill).
 //   - I3. The simulator never retries a write of unknown outcome; only the production code does.
-//   - I4. Values are unique, so the checkers detect a write that takes effect twice.
+//   - I4. The workloads write unique values, so the checkers detect a write that takes effect twice.
 //   - I5. One fiber runs at a time, until it waits or ends.
 //
 // # Checks

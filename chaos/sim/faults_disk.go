@@ -49,7 +49,7 @@ func (n *injection) diskFull() {
 	n.undoAfter(between(n.r, 500*ms, 6*sec), func() { s.disk.SetRoom(-1) })
 }
 
-// lowDisk leaves one store, or all, with less free space than their reserve for a while.
+// lowDisk leaves one store, or all, with less free space than the disk reserve for a while.
 func (n *injection) lowDisk() {
 	low := []*store{n.pickStore()}
 	if n.r.IntN(3) == 0 {
@@ -78,7 +78,7 @@ func (n *injection) diskError() {
 }
 
 // rot flips a bit in the durable data of a store. The store must detect the damage at its next start, and is then lost
-// for good. If no other fault restarts the store, nemesis.stop does.
+// permanently. If no fault restarts the store, nemesis.stop does.
 func (n *injection) rot() {
 	s := n.pickStore()
 	n.skipReason = n.c.whyCannotLose(s)

@@ -36,15 +36,16 @@ func (n *injection) blockFor(d int64, links [][2]int) {
 	})
 }
 
+// cut cuts the link from one store to another, in that direction only.
 func (n *injection) cut() {
 	if a, b := n.pickStore(), n.pickStore(); n.require(a != b, "a store has no link to itself") {
 		n.block([][2]int{{int(a.id), int(b.id)}})
 	}
 }
 
-// cutPair cuts the links between two stores, in one or both directions; all others reach both. The aim is to cut a
-// leader off from the timestamp oracle: a is the leader of a range if possible, and b is usually the leader of the
-// system range, which runs the oracle. Half of the time, other faults are skipped while the cut lasts.
+// cutPair cuts the links between two stores a and b, in one or both directions. All other stores still reach both. The
+// aim is to cut a leader off from the timestamp oracle: a leads a range if possible, and b usually leads the system
+// range, which runs the oracle. Half of the time, other faults are skipped while the cut lasts.
 func (n *injection) cutPair() {
 	a, b := n.pickStore(), n.pickStore()
 	leaders := n.c.leaders()
@@ -83,7 +84,7 @@ func (n *injection) isolate() {
 	n.block(n.links(func(from, to *store) bool { return to == s && in || from == s && (out || !in) }))
 }
 
-// strand cuts a leader off from its followers in both directions, long enough for them to elect another one; clients
+// strand cuts a leader off from its followers in both directions, long enough for them to elect a new leader; clients
 // still reach it. Half of the time, strand ignores l and cuts the store that leads the most ranges off from all other
 // stores. Otherwise it cuts only the links between l and the other replicas of l's range.
 //
@@ -148,7 +149,7 @@ func (n *injection) clog() {
 	}
 }
 
-// swizzle cuts some stores off, one after the other, and reconnects them in random order (FoundationDB's swizzle-clog).
+// swizzle cuts some stores off, one after the other, and reconnects them in random order, as FoundationDB's tests do.
 func (n *injection) swizzle() {
 	some, wait := n.someStores(), int64(0)
 	n.require(len(some) > 0, "no store was chosen")
@@ -204,9 +205,9 @@ func (n *injection) loss() {
 
 // slowNet limits the bandwidth for a while, to between 10 KB/s and 1 MB/s.
 func (n *injection) slowNet() {
-	by := between(n.r, us, 100*us)
-	n.c.net.perByte += by
-	n.undoAfter(between(n.r, 300*ms, 3*sec), func() { n.c.net.perByte -= by })
+	nsPerByte := between(n.r, us, 100*us)
+	n.c.net.perByte += nsPerByte
+	n.undoAfter(between(n.r, 300*ms, 3*sec), func() { n.c.net.perByte -= nsPerByte })
 }
 
 // replay delivers old raft messages again.

@@ -21,8 +21,8 @@ func processFaults() []faultClass {
 }
 
 // crash cuts the power of a store. Its disk keeps a random part of the unsynced writes, sometimes with the last write
-// torn. The store restarts within 3 s or, one time in six, only after deadAfter, when the placement driver begins to
-// replace its replicas.
+// torn. Usually the store restarts within 3 s. One time in six it stays down for longer than deadAfter, so that the
+// placement driver begins to replace its replicas.
 func (n *injection) crash(s *store) {
 	if !s.up {
 		return
@@ -72,6 +72,7 @@ func (n *injection) retire() {
 	n.crashAfter(between(n.r, 0, 300*ms), "retire", s)
 }
 
+// pause suspends the process of a store for a while, as SIGSTOP does.
 func (n *injection) pause() {
 	s := n.pickStore()
 	if !n.require(s.up && !s.paused, "the store is not running") {
@@ -106,7 +107,7 @@ func (n *injection) clockJump() {
 // clockWrong makes one of the clocks marked faulty jump by hours or years, or stop for a while.
 func (n *injection) clockWrong() {
 	wrong := slices.DeleteFunc(n.c.remaining(), func(s *store) bool { return !s.clock.faulty })
-	if !n.require(len(wrong) > 0, "no remaining store may have a wrong clock") {
+	if !n.require(len(wrong) > 0, "no remaining store has a clock marked faulty") {
 		return
 	}
 	s := oneOf(n.r, wrong...)

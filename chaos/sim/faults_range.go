@@ -8,7 +8,7 @@ import (
 )
 
 // rangeFaults returns the classes that split and move ranges and transfer leadership. Most of them are normal
-// operations, but they make other faults hit a cluster in transition.
+// operations, but they let other faults hit the cluster while its ranges change.
 func rangeFaults() []faultClass {
 	return []faultClass{
 		{"lag", 4, atLeader((*injection).lag)},
@@ -34,7 +34,7 @@ func (n *injection) lag(l leaderStatus) {
 
 func (n *injection) transfer(l leaderStatus) { n.transferTo(l, 0) }
 
-// transferTo transfers leadership to the replica on the target store, or to a random replica if target is 0.
+// transferTo transfers leadership to the replica on the target store, or to a random replica if that store has none.
 func (n *injection) transferTo(l leaderStatus, target proto.StoreID) {
 	r := cmp.Or(replicaOn(l.Descriptor, target), oneOf(n.r, l.Descriptor.Replicas...))
 	id := proto.ReplicaID(r.ReplicaId)
@@ -61,7 +61,7 @@ func (n *injection) pingPong(l leaderStatus) {
 
 func (n *injection) split(l leaderStatus) { n.c.operator.split(l) }
 
-// splitCrash splits a range and crashes one of its stores at about the time when it applies the split.
+// splitCrash splits a range and crashes one of its stores at about the time when that store applies the split.
 func (n *injection) splitCrash(l leaderStatus) {
 	if n.c.operator.split(l) {
 		s := n.c.store(proto.StoreID(oneOf(n.r, l.Descriptor.Replicas...).StoreId))
@@ -84,11 +84,12 @@ func (n *injection) splitBehind(l leaderStatus) {
 	if !n.require(n.c.operator.split(l), "the range can't be split") {
 		return
 	}
-	left := n.r.IntN(3) == 0
+	moveLeft := n.r.IntN(3) == 0
 	n.c.k.after(between(n.r, 300*ms, 2*sec), 0, "move", func() {
 		for _, cur := range n.c.leaders() { // the right half ends where the whole range did
-			right := cur.Range != l.Range && string(cur.Descriptor.End) == string(end)
-			if (right && !left || cur.Range == l.Range && left) && replicaOn(cur.Descriptor, s.id) != nil {
+			isRight := cur.Range != l.Range && string(cur.Descriptor.End) == string(end)
+			if (moveLeft && cur.Range == l.Range || !moveLeft && isRight) &&
+				replicaOn(cur.Descriptor, s.id) != nil {
 				n.c.operator.move(cur, s.id)
 			}
 		}

@@ -19,7 +19,7 @@ func wallTime(at int64) time.Time { return time.Unix(0, epochMS*ms+at).UTC() }
 type process struct {
 	k     *kernel
 	r     *rand.Rand
-	after func(d int64, kind string, run func()) // schedules an event of the process (I2)
+	after func(d int64, kind string, run func()) // schedules an event of the process (doc.go, I2)
 	dead  bool                                   // kill was called
 
 	fibers []*fiber  // in the order of their creation
@@ -29,8 +29,8 @@ type process struct {
 
 var _ wait.Scheduler = (*process)(nil)
 
-// fiber is a coroutine that stands in for a goroutine. resume and stop come from iter.Pull, and yield suspends the
-// fiber.
+// fiber is a coroutine that runs one goroutine of the production code at a time. resume and stop come from iter.Pull,
+// and yield suspends the fiber.
 type fiber struct {
 	p      *process
 	work   func()
@@ -57,13 +57,13 @@ func (p *process) runDelay() int64 { return between(p.r, 0, 50*us) }
 func (p *process) Go(f func()) {
 	p.after(p.runDelay(), "go", func() {
 		if len(p.idle) == 0 {
-			b := &fiber{p: p}
-			b.resume, b.stop = iter.Pull(b.loop)
-			p.fibers, p.idle = append(p.fibers, b), append(p.idle, b)
+			fb := &fiber{p: p}
+			fb.resume, fb.stop = iter.Pull(fb.loop)
+			p.fibers, p.idle = append(p.fibers, fb), append(p.idle, fb)
 		}
-		b := p.idle[len(p.idle)-1]
-		b.work, p.idle = f, p.idle[:len(p.idle)-1]
-		p.run(b)
+		fb := p.idle[len(p.idle)-1]
+		fb.work, p.idle = f, p.idle[:len(p.idle)-1]
+		p.run(fb)
 	})
 }
 
@@ -82,10 +82,10 @@ func (f *fiber) loop(yield func(struct{}) bool) {
 
 // run resumes a fiber until it waits or has done its work.
 func (p *process) run(f *fiber) {
-	before := p.k.current
+	previous := p.k.current
 	p.k.current = f
 	f.resume()
-	p.k.current = before
+	p.k.current = previous
 	p.poll()
 }
 
@@ -93,7 +93,7 @@ func (p *process) run(f *fiber) {
 func (p *process) park() {
 	f := p.k.current
 	if f == nil || f.p != p {
-		panic("sim: a wait was called outside the fibers of its process")
+		panic("sim: Await or Sleep was called outside the fibers of its process")
 	}
 	if p.dead || !f.yield(struct{}{}) {
 		panic(killed{})
@@ -124,12 +124,12 @@ func tryReceive(ready <-chan struct{}) bool {
 func (p *process) kill() {
 	p.dead = true
 	p.waits = nil
-	before := p.k.current
+	previous := p.k.current
 	for _, f := range p.fibers {
 		p.k.current = f
 		f.stop()
 	}
-	p.k.current = before
+	p.k.current = previous
 	p.fibers, p.idle = nil, nil
 }
 

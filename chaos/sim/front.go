@@ -46,8 +46,8 @@ type front struct {
 	log      *slog.Logger
 }
 
-// newFront starts the front of a new process: it joins the cluster if the disk has no identity, and otherwise
-// assembles the node at once.
+// newFront starts the front of a new process: if the disk has no identity yet, the store joins the cluster first.
+// Otherwise newFront assembles the node at once.
 func newFront(s *store) *front {
 	f := &front{s: s, services: services{}, answered: map[uint64]bool{}, sealers: map[proto.TenantID]mvcc.Sealer{}}
 	f.proc = &process{k: s.c.k, r: s.r, after: s.after}
@@ -103,7 +103,7 @@ func nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
 		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id)}
 }
 
-// publicKey returns a fixed key for a store. The cluster recognises a repeated request to join by its key.
+// publicKey returns a fixed key for a store. The cluster uses the key to recognise a repeated join request.
 func publicKey(id proto.StoreID) []byte {
 	scalar := binary.BigEndian.AppendUint64(make([]byte, 24), uint64(id))
 	return must(authority.PublicKey(must(ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar))))
@@ -146,21 +146,21 @@ func (f *front) assemble(id engine.Identity) {
 	s.c.lastJoined = max(s.c.lastJoined, s.id)
 	info := member.StoreInfo{Identity: id, BootCount: uint64(s.boots)}
 	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id)))
-	ac := admission.DefaultConfig()
-	ac.Authenticator = authenticator{}
-	ac.Active = func(context.Context, proto.TenantID) error { return nil }
-	ac.Logger, ac.Registerer, ac.Wait = f.log, prometheus.NewRegistry(), f.proc
+	admit := admission.DefaultConfig()
+	admit.Authenticator = authenticator{}
+	admit.Active = func(context.Context, proto.TenantID) error { return nil }
+	admit.Logger, admit.Registerer, admit.Wait = f.log, prometheus.NewRegistry(), f.proc
 	g := gateway.New(gateway.Config{Router: f.member.Router(),
 		Commits: f.member.Commits(), NowMs: f.member.ClusterMs, Wait: f.proc})
 	f.member.Register(registrar{f.services, nil})
-	g.Register(registrar{f.services, gateway.Unary(admission.New(ac))})
+	g.Register(registrar{f.services, gateway.Unary(admission.New(admit))})
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })
 	for _, loop := range f.member.Loops() {
 		f.proc.Go(func() { mustSucceed(loop(context.Background())) })
 	}
 }
 
-// offer hands an event to the core that owns the range, after proposalDelay.
+// offer calls event with the core that owns the range, after proposalDelay. It always accepts the event (returns true).
 func (f *front) offer(id proto.RangeID, event func(*replica.Core)) bool {
 	f.s.after(f.s.c.proposalDelay(f.s), "offer", func() {
 		f.s.withCore(id, event)
@@ -195,7 +195,7 @@ func (f *front) checkAnswer(id uint64) {
 	f.answered[id] = true
 }
 
-// authenticator accepts the credentials that the function credential makes. It implements admission.Authenticator.
+// authenticator implements admission.Authenticator. It accepts credentials of the form "tenant-ID".
 type authenticator struct{}
 
 func credential(t proto.TenantID) string { return fmt.Sprintf("tenant-%d", t) }
@@ -210,7 +210,7 @@ func (t authenticator) AuthenticateCached(secret string) (p authz.Principal, err
 func (authenticator) Authenticate(_ context.Context, secret string) (authz.Principal, error) {
 	t, err := strconv.ParseUint(strings.TrimPrefix(secret, "tenant-"), 10, 32)
 	if err != nil {
-		return authz.Principal{}, grpcstatus.Error(codes.Unauthenticated, "no credential")
+		return authz.Principal{}, grpcstatus.Error(codes.Unauthenticated, "malformed credential")
 	}
 	return authz.NewPrincipal(proto.TenantID(t), authz.RoleTenant)
 }

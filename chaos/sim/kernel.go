@@ -30,10 +30,10 @@ type kernel struct {
 	now      int64
 	events   []*event                         // pending events, sorted so that the next one is last
 	executed uint64                           // number of events executed
-	trace    uint64                           // hash over all events so far, in order
+	trace    uint64                           // hash of all events so far, for comparing runs
 	failure  error                            // the first failure; it ends the run
 	current  *fiber                           // the running fiber; nil in events outside of fibers
-	checker  string                           // name of the checker that reported failure
+	checker  string                           // name of the checker that reported the failure
 	log      func(format string, args ...any) // nil: quiet
 }
 
@@ -65,7 +65,8 @@ func (k *kernel) after(d int64, node int, kind string, run func()) {
 	k.events = slices.Insert(k.events, i, e)
 }
 
-// runUntil executes events up to the time end, or until done returns true.
+// runUntil executes events until the virtual time end, a failure, or an event after which done returns true. If done is
+// nil and the run has not failed, the time then advances to end.
 func (k *kernel) runUntil(end int64, done func() bool) {
 	for k.failure == nil && len(k.events) > 0 && k.events[len(k.events)-1].at <= end {
 		e := k.events[len(k.events)-1]

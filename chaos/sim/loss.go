@@ -7,7 +7,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// lostMax is the number of stores that a run may lose for good.
+// lostMax is the number of stores that a run may lose permanently.
 const lostMax = 2
 
 // whyCannotLose returns why store s must not lose its data now, or "" if it may. The rule is that every range must keep
@@ -36,9 +36,9 @@ func (c *cluster) whyCannotLose(s *store) (why string) {
 	return ""
 }
 
-// survives tells whether the old and the new voters of d each keep a majority without s and the stores lost before. It
-// also requires that d loses at most one replica, learners included, because the driver may promote a learner before it
-// notices that the learner is lost.
+// survives tells whether the range d can bear the loss of s, in addition to the stores lost earlier. The old and the
+// new voters must each keep a majority. Also, d may lose at most one replica, learners included, because the driver may
+// promote a learner before it notices that the learner is lost.
 func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 	intact := slices.DeleteFunc(slices.Clone(d.Replicas), func(r *internalpb.Replica) bool {
 		return c.stores[r.StoreId-1] == s || c.stores[r.StoreId-1].lost
@@ -48,7 +48,7 @@ func (c *cluster) survives(d *internalpb.Descriptor, s *store) bool {
 		countVoters(intact, outgoing) > countVoters(d.Replicas, outgoing)/2
 }
 
-// lose removes a store for good: its id never comes back. A new store replaces it.
+// lose removes a store permanently; its id is never used again. A new store replaces it.
 func (c *cluster) lose(s *store, why string) {
 	c.k.logf("store %d is lost: %s", s.id, why)
 	if s.up {
@@ -60,7 +60,7 @@ func (c *cluster) lose(s *store, why string) {
 	c.maybeAddStore()
 }
 
-// maybeAddStore starts a new store if a replacement is due and no other store is joining.
+// maybeAddStore starts a new store if a lost store is not replaced yet and no other store is joining.
 func (c *cluster) maybeAddStore() {
 	last := c.stores[len(c.stores)-1]
 	if len(c.remaining()) >= c.o.Stores || !last.lost && (last.front == nil || !last.front.joined) {

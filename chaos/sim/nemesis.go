@@ -15,7 +15,7 @@ type nemesis struct {
 	c           *cluster
 	stopped     bool           // the phase with faults is over
 	quietUntil  int64          // faults of the plan that are due before this time are skipped
-	undo        []func()       // one idempotent function for each fault, which undoes it
+	undo        []func()       // idempotent functions that undo the faults
 	plan        []Entry        // faults injected so far
 	crashPoints map[string]int // number of calls of crashPoint, by event and store
 }
@@ -48,6 +48,7 @@ func classOf(name string) *faultClass {
 	return nil
 }
 
+// newNemesis also makes the stores' clocks imprecise, and marks a minority of them as faulty.
 func newNemesis(c *cluster) *nemesis {
 	n := &nemesis{c: c, crashPoints: map[string]int{}}
 	r := c.k.rng("clocks", 0)
@@ -68,13 +69,13 @@ func (n *nemesis) start() {
 		plan = drawPlan(n.c.k, n.c.o)
 	}
 	for _, e := range plan {
-		if e.Class == crashPointClass {
+		if e.Class == crashPointClass { // crashPoint injects these
 			continue
 		}
 		n.after(e.At-n.c.k.now, "fault", func() {
 			n.record(e)
 			in := &injection{nemesis: n, r: rand.New(rand.NewPCG(e.Seed, 0))}
-			if in.require(n.c.k.now >= n.quietUntil, "an earlier fault must run undisturbed") {
+			if in.require(n.c.k.now >= n.quietUntil, "an earlier fault must run alone") {
 				classOf(e.Class).run(in)
 			}
 			in.count(e.Class)
@@ -166,10 +167,10 @@ func atLeader(run func(*injection, leaderStatus)) func(*injection) {
 	}
 }
 
-// crashPoint is called when a rare event, such as the installation of a snapshot, begins or ends on a store. If the run
-// has the fault class "crash", one call in 25 crashes the store within 3 ms, so that a disk is sometimes left with the
-// event half done. Whether a call crashes the store depends only on the seed, the event, the store and the number of
-// the call.
+// crashPoint is called when a rare multi-step operation, such as the installation of a range snapshot, reaches the step
+// eventName on a store. If the run has the fault class "crash", one call in 25 crashes the store within 3 ms, so that
+// the operation is sometimes left half done. Whether a call crashes the store depends only on the seed, eventName, the
+// store and the number of the call.
 func (n *nemesis) crashPoint(s *store, eventName string) {
 	if n.stopped {
 		return

@@ -2,8 +2,8 @@ package sim
 
 import "math/rand/v2"
 
-// network carries messages between nodes: stores are numbered from 1, and clients from clientBase. Each direction
-// between two nodes is a link with its own faults.
+// network carries messages between machines: stores are numbered from 1, and clients from clientBase. Each direction
+// between two machines is a link with its own faults.
 type network struct {
 	k     *kernel
 	o     *Options
@@ -26,7 +26,7 @@ type message struct {
 // replayableMax bounds the number of messages kept for replays.
 const replayableMax = 256
 
-// link is one direction of the connection between two nodes.
+// link is one direction of the connection between two machines.
 type link struct {
 	cuts         int   // number of faults that cut it
 	cloggedUntil int64 // messages sent before this time arrive after it
@@ -46,8 +46,8 @@ func (n *network) link(from, to int) *link {
 	return l
 }
 
-// send delivers data after a delay, or never. Messages between stores may also be lost at random or duplicated. A
-// client's message is lost only on a cut link or through burstLoss.
+// send delivers data after a delay. Any message is lost on a cut link or through burstLoss. Messages between stores are
+// also lost and duplicated at the rates of Options.Loss and Options.Duplicate.
 func (n *network) send(from, to int, kind string, data []byte, deliver func([]byte)) {
 	n.sent++
 	l := n.link(from, to)

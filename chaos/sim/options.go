@@ -27,13 +27,13 @@ type Options struct {
 	// Clients.
 	Think            int64   // think time: mean pause between a client's operations, in ns
 	DelayedProposals float64 // chance that a proposal is delayed by up to 3 s
-	// WrongClocks is the chance, before each operation, that the client's clock jumps. 0: clients' clocks are right.
+	// WrongClocks is the chance that a client's clock jumps before an operation. If it is 0, clients' clocks are exact.
 	WrongClocks float64
 	// ProbeReads makes each leader confirm an extra read by a quorum round whenever its commit index advances
 	// (replicaChecker.probeRead).
 	ProbeReads bool
 
-	// RangesMax is the number of ranges, besides the system range, at which the nemesis stops splitting.
+	// RangesMax limits splits by the nemesis: it stops at this many ranges, not counting the system range.
 	RangesMax int
 	Faults    []string // enabled fault classes
 	FaultGap  int64    // approximate mean time between two faults, in ns

@@ -34,29 +34,29 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 		all := maps.Clone(before[i])
 		maps.Copy(all, after)
 		for _, key := range slices.Sorted(maps.Keys(all)) {
-			from, to, safe := before[i][key], after[key], proto.Timestamp(state.Past.GetSafePoint())
-			if from != to && !writesChange(b, key, from, to, safe) {
+			prev, next, safe := before[i][key], after[key], proto.Timestamp(state.Past.GetSafePoint())
+			if prev != next && !writesChange(b, key, prev, next, safe) {
 				s.c.k.failCheck(Past,
-					"store %d: range %d: garbage collection changed %q from version %d to %d (0: absent)",
-					s.id, state.Desc.RangeId, key, from, to)
+					"store %d: range %d: garbage collection changed %q from version %d to %d",
+					s.id, state.Desc.RangeId, key, prev, next)
 			}
 		}
 	}
 	return nil
 }
 
-// writesChange tells whether a write in b explains why the version of key at the safe point has changed. Version 0
-// means that the key is absent. Either b writes the version to, or b deletes the key with a tombstone or an expired
-// value in (from, safe]. Such a change is legal: a slow write can be applied after the safe point has passed its
-// timestamp, and reads at the safe point wait for that write.
-func writesChange(b *storage.Batch, key string, from, to, safe proto.Timestamp) bool {
+// writesChange tells whether b itself changes the version of key at the safe point, from prev to next (0: the key is
+// absent). Either b writes the version next, or b deletes the key with a tombstone or an expired value in (prev, safe].
+// Such a change is legal: a slow write can be applied after the safe point has passed its timestamp, and reads at the
+// safe point wait for that write.
+func writesChange(b *storage.Batch, key string, prev, next, safe proto.Timestamp) bool {
 	for op := range b.Ops {
 		k, ts, err := keys.ParseData(op.Key)
 		if err != nil || op.Kind != storage.OpSet || string(k) != key {
 			continue
 		}
-		deletes := from < ts && ts <= safe && !isLive(op.Value, safe.Physical())
-		if to == 0 && deletes || to != 0 && ts == to {
+		deletes := prev < ts && ts <= safe && !isLive(op.Value, safe.Physical())
+		if next == 0 && deletes || next != 0 && ts == next {
 			return true
 		}
 	}
@@ -119,7 +119,7 @@ func (s *store) visibleVersions(state *internalpb.RangeState) map[string]proto.T
 }
 
 // isLive tells whether a stored version is readable at atMs. It reads the header that docs/formats.md describes:
-// kind 2 is a tombstone, flag 1 an expiry.
+// byte 0 is 2 in a tombstone, and if the lowest bit of byte 1 is set, bytes 10 to 17 hold the expiry time in ms.
 func isLive(version []byte, atMs int64) bool {
 	expired := version[1]&1 != 0 && int64(binary.BigEndian.Uint64(version[10:])) <= atMs
 	return version[0] != 2 && !expired

@@ -36,53 +36,53 @@ func newOperator(c *cluster) *operator {
 // newer tells whether epoch a is later than epoch b of the same range.
 func newer(a, b *internalpb.Epoch) bool { return a.Version+a.Conf > b.Version+b.Conf }
 
-// observe receives every descriptor that a store has applied.
-func (h *operator) observe(d *internalpb.Descriptor) {
+// observe is called with every descriptor that a store applies. It records the newest, and checks changes of replicas.
+func (o *operator) observe(d *internalpb.Descriptor) {
 	id := proto.RangeID(d.RangeId)
-	had := h.latest[id]
-	if had != nil && !newer(d.Epoch, had.Epoch) {
+	prev := o.latest[id]
+	if prev != nil && !newer(d.Epoch, prev.Epoch) {
 		return
 	}
-	h.latest[id] = d
-	if had == nil || had.Epoch.Conf == d.Epoch.Conf {
+	o.latest[id] = d
+	if prev == nil || prev.Epoch.Conf == d.Epoch.Conf {
 		return
 	}
-	h.c.count("changes of membership")
-	h.c.clusterChecker.checkVoters(had, d)
+	o.c.count("changes of membership")
+	o.c.clusterChecker.checkVoters(prev, d)
 	has := map[internalpb.ReplicaRole]bool{}
 	for _, r := range d.Replicas {
 		has[r.Role] = true
 	}
 	if has[incoming] && has[outgoing] {
-		h.c.count("moves")
+		o.c.count("moves")
 	}
-	h.c.k.logf("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)
+	o.c.k.logf("range %d c%d: %v", d.RangeId, d.Epoch.Conf, d.Replicas)
 }
 
 // reconfigure asks the leader's node to carry out one step of a membership change. It returns the new descriptor, or
 // nil if the step failed.
-func (h *operator) reconfigure(
+func (o *operator) reconfigure(
 	l leaderStatus, d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep,
 ) *internalpb.Descriptor {
 	ctx, cancel := l.store.front.proc.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	resp, err := l.store.front.member.Ranges().AdminRange(ctx, &internalpb.AdminRangeRequest{
 		RangeId: uint64(l.Range), Epoch: d.Epoch, Step: &internalpb.AdminRangeRequest_Change{Change: step}})
-	h.c.k.logf("range %d: %v: %v", l.Range, step, err)
+	o.c.k.logf("range %d: %v: %v", l.Range, step, err)
 	return resp.GetDesc()
 }
 
-// split splits a range at one of its keys. It returns false if the range can't be split.
-func (h *operator) split(l leaderStatus) bool {
+// split starts to split l's range, or a random range if l leads the system range. It returns true if a split starts.
+func (o *operator) split(l leaderStatus) bool {
 	if l.Range == proto.SystemRange { // the system range is never split
-		l = oneOf(h.r, h.c.leaders()...)
+		l = oneOf(o.r, o.c.leaders()...)
 	}
-	if l.Range == proto.SystemRange || len(h.latest) >= 1+h.c.o.RangesMax || !l.store.front.joined {
+	if l.Range == proto.SystemRange || len(o.latest) >= 1+o.c.o.RangesMax || !l.store.front.joined {
 		return false
 	}
-	key := h.pickSplitKey(l, nil)
+	key := o.pickSplitKey(l, nil)
 	if key != nil {
-		h.splitAt(l, key)
+		o.splitAt(l, key)
 	}
 	return key != nil
 }
@@ -92,30 +92,30 @@ const streamSplitRangesMax = 6
 
 // splitWorkloadKeys splits a range at one of workload.SplitKeys or, if all of these keys are range boundaries already,
 // between two streams.
-func (h *operator) splitWorkloadKeys() {
-	leaders := slices.DeleteFunc(h.c.leaders(),
+func (o *operator) splitWorkloadKeys() {
+	leaders := slices.DeleteFunc(o.c.leaders(),
 		func(l leaderStatus) bool { return !l.store.front.joined })
 	for _, border := range workload.SplitKeys("") {
 		key := keys.Plain(simTenant+1, border)
 		for _, l := range leaders {
 			if d := l.Descriptor; keys.Within(key, d.Start, d.End) && !bytes.Equal(key, d.Start) {
-				h.splitAt(l, key)
+				o.splitAt(l, key)
 				return
 			}
 		}
 	}
-	if len(h.latest) > streamSplitRangesMax {
+	if len(o.latest) > streamSplitRangesMax {
 		return
 	}
 	for _, l := range leaders {
-		if key := h.pickSplitKey(l, []byte{byte(keys.SpaceStreams)}); key != nil && h.r.IntN(2) == 0 {
-			h.splitAt(l, key)
+		if key := o.pickSplitKey(l, []byte{byte(keys.SpaceStreams)}); key != nil && o.r.IntN(2) == 0 {
+			o.splitAt(l, key)
 			return
 		}
 	}
 }
 
-func (h *operator) splitAt(l leaderStatus, key []byte) {
+func (o *operator) splitAt(l leaderStatus, key []byte) {
 	f := l.store.front
 	f.proc.Go(func() {
 		ctx, cancel := f.proc.WithTimeout(context.Background(), 10*time.Second)
@@ -123,17 +123,17 @@ func (h *operator) splitAt(l leaderStatus, key []byte) {
 		resp, err := f.member.Ranges().AdminRange(ctx, &internalpb.AdminRangeRequest{
 			RangeId: uint64(l.Range), Epoch: l.Descriptor.Epoch,
 			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: key}}})
-		h.c.k.logf("split range %d at %q: %v %v", l.Range, key, resp.GetDesc().GetEpoch(), err)
+		o.c.k.logf("split range %d at %q: %v %v", l.Range, key, resp.GetDesc().GetEpoch(), err)
 	})
 }
 
-// splitCandidatesMax is the number of keys among which pickSplitKey chooses.
+// splitCandidatesMax is the number of keys among which pickSplitKey chooses, at most.
 const splitCandidatesMax = 3000
 
 // pickSplitKey draws a split key, or returns nil if there is no candidate. The candidates are the range's keys whose
 // routing form (keys.Routing) begins with prefix. The first such key is left out, so that the left half is not empty.
 // Only the first splitCandidatesMax candidates are considered.
-func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
+func (o *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 	n, first := 0, []byte(nil)
 	for row := range l.store.rows(keys.DataSpan(l.Descriptor.Start, l.Descriptor.End)) {
 		switch replicated, _ := parseData(row); {
@@ -142,8 +142,8 @@ func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 		case !bytes.HasPrefix(keys.Routing(replicated), prefix):
 		case first == nil:
 			first = bytes.Clone(replicated)
-		case !bytes.Equal(first, replicated):
-			if n++; h.r.IntN(n) == 0 {
+		case !bytes.Equal(first, replicated): // reservoir sampling
+			if n++; o.r.IntN(n) == 0 {
 				key = bytes.Clone(replicated)
 			}
 		}
@@ -151,33 +151,33 @@ func (h *operator) pickSplitKey(l leaderStatus, prefix []byte) (key []byte) {
 	return key
 }
 
-// move moves the replica on the source store, which may be the leader, to another store. It takes the same steps as the
+// move moves a replica, perhaps the leader, from the source store to another store. It takes the same steps as the
 // placement driver. If a step fails, move gives up, and the driver repairs the range.
-func (h *operator) move(l leaderStatus, source proto.StoreID) {
-	free := slices.DeleteFunc(h.c.remaining(), func(s *store) bool {
+func (o *operator) move(l leaderStatus, source proto.StoreID) {
+	free := slices.DeleteFunc(o.c.remaining(), func(s *store) bool {
 		return !s.up || !s.front.joined || replicaOn(l.Descriptor, s.id) != nil
 	})
 	if len(free) == 0 || !l.store.front.joined {
 		return
 	}
-	to := oneOf(h.r, free...).id
+	to := oneOf(o.r, free...).id
 	f := l.store.front
 	f.proc.Go(func() {
-		d := h.reconfigure(l, l.Descriptor, &internalpb.ChangeReplicasStep{AddLearnerStore: uint64(to)})
+		d := o.reconfigure(l, l.Descriptor, &internalpb.ChangeReplicasStep{AddLearnerStore: uint64(to)})
 		learner, victim := replicaOn(d, to), replicaOn(d, source)
 		if learner == nil || victim == nil {
 			return
 		}
-		for range 40 {
+		for range 40 { // the learner has 4 s to catch up
 			_ = f.proc.Sleep(context.Background(), 100*time.Millisecond)
-			if h.caughtUp(l, learner.ReplicaId) {
-				d = h.reconfigure(l, d, &internalpb.ChangeReplicasStep{EnterJoint: &internalpb.JointStep{
+			if o.caughtUp(l, learner.ReplicaId) {
+				d = o.reconfigure(l, d, &internalpb.ChangeReplicasStep{EnterJoint: &internalpb.JointStep{
 					PromoteReplicas: []uint64{learner.ReplicaId}, RemoveReplicas: []uint64{victim.ReplicaId}}})
 				break
 			}
 		}
-		if d != nil && replica.InJoint(d) && h.r.IntN(2) == 0 {
-			h.reconfigure(l, d, &internalpb.ChangeReplicasStep{LeaveJoint: true})
+		if d != nil && replica.InJoint(d) && o.r.IntN(2) == 0 { // otherwise the driver finishes the move
+			o.reconfigure(l, d, &internalpb.ChangeReplicasStep{LeaveJoint: true})
 		}
 	})
 }
@@ -193,7 +193,7 @@ func replicaOn(d *internalpb.Descriptor, id proto.StoreID) *internalpb.Replica {
 
 // caughtUp tells whether the replica with this id is active, and at most 20 entries behind the commit index of the
 // leader l.
-func (h *operator) caughtUp(l leaderStatus, id uint64) bool {
+func (o *operator) caughtUp(l leaderStatus, id uint64) bool {
 	st := l.store.status[l.Range]
 	if st == nil {
 		return false

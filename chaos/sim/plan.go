@@ -17,8 +17,8 @@ type Entry struct {
 	At    int64  // ns since the start
 	Class string // name of a faultClass, or crashPointClass
 	Seed  uint64
-	// Point identifies the call of nemesis.crashPoint after which a store crashes: event, store, and the number of the
-	// call. It is empty for other faults.
+	// Point identifies the call of nemesis.crashPoint after which a store crashes, in the form event/store/n for the
+	// nth such call. It is empty for other faults.
 	Point string
 }
 
@@ -32,22 +32,22 @@ const crashPointClass = "moment"
 // drawPlan draws the faults of a run.
 func drawPlan(k *kernel, o *Options) (plan []Entry) {
 	r := k.rng("plan", 0)
-	var pick []string
+	var weighted []string // each enabled class, as many times as its weight
 	for _, f := range faultClasses() {
 		if slices.Contains(o.Faults, f.name) {
-			pick = append(pick, slices.Repeat([]string{f.name}, f.weight)...)
+			weighted = append(weighted, slices.Repeat([]string{f.name}, f.weight)...)
 		}
 	}
-	if len(pick) == 0 {
+	if len(weighted) == 0 {
 		return nil
 	}
 	for at := 3 * sec; at < o.Duration; at += between(r, o.FaultGap/4, 2*o.FaultGap) {
-		plan = append(plan, Entry{At: at, Class: oneOf(r, pick...), Seed: r.Uint64()})
+		plan = append(plan, Entry{At: at, Class: oneOf(r, weighted...), Seed: r.Uint64()})
 	}
 	return plan
 }
 
-// WritePlan writes a plan in the form that ReadPlan reads: the seed, and the options that a plan may change.
+// WritePlan writes a plan in the form that ReadPlan reads: the comment, the seed, a few options, and the faults.
 func WritePlan(w io.Writer, o *Options, plan []Entry, comment string) error {
 	b := bufio.NewWriter(w)
 	for _, line := range strings.Split(strings.TrimSpace(comment), "\n") {

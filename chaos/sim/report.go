@@ -15,7 +15,7 @@ type Counts map[string]map[string]int
 // The columns of Counts. Each history.Type is a column too, with a row for each workload.
 const (
 	happened = "happened"  // events, by description
-	verdicts = "verdicts"  // verdicts, by "pass" or by outcome, workload and checker
+	verdicts = "verdicts"  // verdicts on histories: "pass", or else the outcome, workload and checker
 	injected = "injected"  // faults by class
 	noEffect = "no effect" // faults that found nothing to break or were not allowed, by class
 	reached  = "reached"   // times that each probe (see proto/fault) was reached; needs the tag chaos
@@ -41,7 +41,7 @@ func (c Counts) addProbesAndQuirks(probes map[fault.Probe]int, quirks map[fault.
 	}
 }
 
-// table formats the given columns as a table. It shows the rows that the first column has.
+// table formats the given columns as a table. Only the rows that occur in the first column are shown.
 func (c Counts) table(title string, columns ...string) string {
 	text := fmt.Sprintf("%-46s", title)
 	for _, column := range columns {
@@ -92,15 +92,15 @@ func (r *Report) Add(o *Report) {
 func unreachableProbes() map[fault.Probe]string {
 	return map[fault.Probe]string{
 		"applied-in-other-term": "Propose refuses such a command; the check at apply is a backstop",
-		"change-of-other-epoch": "a leader proposes a change only after applying all earlier terms",
-		"foreign-proposal-id":   "a leader evaluates only after applying all earlier terms",
+		"change-of-other-epoch": "a leader applies entries of earlier terms before any change",
+		"foreign-proposal-id":   "a leader evaluates only after applying entries of earlier terms",
 		"committed-after-all":   "routers repeat a commit until they hear the answer",
 		"oracle-save-late":      "simulated clients take too few timestamps to reach the saved bound",
 	}
 }
 
-// rareSeeds is the minimum number of runs after which the probes in rareProbes must have been reached too. Only one run
-// in several hundred reaches such a probe.
+// rareSeeds is the number of runs from which NeverReached also demands rareProbes. Only one run in several hundred
+// reaches such a probe.
 const rareSeeds = 1000
 
 func rareProbes() []fault.Probe {
@@ -123,10 +123,10 @@ func (r *Report) NeverReached() (names []string) {
 // String returns the report as a table.
 func (r *Report) String() string {
 	c := r.Counts
-	text := fmt.Sprintf("%d seeds, %.2f simulated hours, %d events; %d seeds run twice, all alike\n",
+	text := fmt.Sprintf("%d seeds, %.2f simulated hours, %d events; %d seeds run twice, same trace\n",
 		r.Seeds, float64(r.Simulated)/3600e9, r.Events, r.Replayed)
 	text += c.table("events", happened) + c.table("operations", "ok", "fail", "info") +
-		c.table("histories (void and undecided prove nothing)", verdicts) +
+		c.table("verdicts (void, undecided: nothing proven)", verdicts) +
 		c.table("faults", injected, noEffect)
 	if fault.Built {
 		text += c.table("probes", reached, inSeeds) + c.table("quirks", fired)

@@ -21,7 +21,7 @@ import (
 // services are the RPC handlers of a process, by method name.
 type services map[string]func(ctx context.Context, decode func(any) error) (any, error)
 
-// registrar adds the methods of gRPC services to services. interceptor may be nil.
+// registrar adds the methods of gRPC services to a map of handlers. interceptor may be nil.
 type registrar struct {
 	services    services
 	interceptor grpc.UnaryServerInterceptor
@@ -49,7 +49,7 @@ func marshal(m any) []byte {
 	return must(gproto.MarshalOptions{Deterministic: true}.Marshal(m.(gproto.Message)))
 }
 
-// conn is a connection of a process to a store's process. It implements grpc.ClientConnInterface.
+// conn is a connection from the process p to a store. It implements grpc.ClientConnInterface.
 type conn struct {
 	c    *cluster
 	p    *process
@@ -80,7 +80,7 @@ func (n *conn) Invoke(
 		return grpcstatus.FromContextError(err).Err()
 	}
 	for _, o := range opts {
-		if p, ok := o.(grpc.PeerCallOption); ok { // tells the caller that the request was sent
+		if p, ok := o.(grpc.PeerCallOption); ok { // a peer address shows that the request was sent
 			p.PeerAddr.Addr = &net.TCPAddr{Port: addressBase + int(n.to.id)}
 		}
 	}
@@ -109,7 +109,7 @@ func (n *conn) send(ctx context.Context, method string, data []byte, r *reply) {
 		}
 		delivered = true
 		if !n.to.up {
-			if n.p.r.IntN(4) > 0 {
+			if n.p.r.IntN(4) > 0 { // otherwise the caller times out
 				n.respond(r, nil, grpcstatus.Error(codes.Unavailable, "connection refused"))
 			}
 			return
@@ -173,7 +173,7 @@ func (c *cluster) addresses() (all []string) {
 	return all
 }
 
-// connect returns a connection from a process on a node to an address. If no store has the address, it returns
+// connect returns a connection from p, whose number in the network is node, to addr. If no store has addr, it returns
 // Unavailable, as the first call on a real connection would.
 func (c *cluster) connect(p *process, node int, addr string) (grpc.ClientConnInterface, error) {
 	for _, s := range c.stores {

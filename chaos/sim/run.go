@@ -11,7 +11,7 @@ import (
 // Result is the result of a run.
 type Result struct {
 	Options Options
-	Err     error  // nil: no checker has failed
+	Err     error  // nil if all checks passed
 	Checker string // the checker that found the failure; see checkers.go
 	Trace   uint64 // hash of all events; a replay must give the same hash
 	Events  uint64 // number of events executed
@@ -24,7 +24,7 @@ type Result struct {
 // healMax is the longest time that a cluster may take to converge after the last fault.
 const healMax = 90 * sec
 
-// joinMax is the longest time until all stores of a new cluster have joined.
+// joinMax is the time within which all stores of a new cluster must have joined.
 const joinMax = 30 * sec
 
 // Run carries out one run. If log is not nil, it receives the events of the run. The options determine the run,

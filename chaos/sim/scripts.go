@@ -15,8 +15,7 @@ import (
 
 // script is a client that repeats a fixed sequence of calls, called a round, and checks the results itself. Scripts
 // cover the commands that the history checkers do not model: those that remove data, and those that update a value
-// without reading it. The keys of a script lie on different sides of workload.SplitKeys, so that they can be in
-// different ranges.
+// without reading it. The keys of a script are separated by workload.SplitKeys, so they can be in different ranges.
 type script struct {
 	*client.Client
 	c    *cluster
@@ -24,7 +23,7 @@ type script struct {
 
 	rounds int64 // rounds begun by all fibers of the script
 	// For the script "ledger": acked counts the acknowledged entries, possible counts the entries that were sent and not
-	// refused, and greatest is the greatest number of an acknowledged entry.
+	// refused, and greatest is the highest entry number that was acknowledged.
 	acked, possible, greatest int64
 
 	writes []ackedWrite // recorded by script.overwrite
@@ -90,7 +89,7 @@ func (s *script) resend(ctx context.Context, n int64) error {
 
 // sweep writes two keys and then a third, and calls DeleteRange at the timestamp of the first write. Only the third key
 // must remain. Before the deletion, sweep also sends a transaction that requires one of the keys to be absent. The
-// store must refuse that transaction, and must not commit it later, when the deletion has made the condition true.
+// cluster must refuse that transaction. It must not commit it later either, after the deletion has removed the key.
 func (s *script) sweep(ctx context.Context, n int64) error {
 	// The span contains one of workload.SplitKeys, and no keys of workloads.
 	start, end := []byte("e~"), []byte("f!")
@@ -112,7 +111,7 @@ func (s *script) sweep(ctx context.Context, n int64) error {
 	s.expect(err != nil, "%q exists, but a commit that requires its absence succeeded",
 		t.Conditions[0].Key)
 	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown && n%2 == 0 {
-		return err // a correct store may still commit it after the deletion
+		return err // the outcome is open, so a commit after the deletion would be legal
 	}
 	_, err = s.DeleteRange(ctx, start, end, client.DeleteRangeOptions{At: written.Version})
 	if err != nil {
@@ -129,7 +128,7 @@ const (
 	ledgerTotal   = "a/ledger/total" // number of entries ever made
 	ledgerEntries = "m/ledger/"      // prefix of the entries
 	ledgerOpen    = "z/ledger/open"  // number of entries that exist
-	ledgerMax     = "z/ledger/max"   // greatest number of any entry ever made
+	ledgerMax     = "z/ledger/max"   // highest entry number ever used
 )
 
 // addEntry adds entry number n to the ledger, and updates the ledger's three counters without reading them.
@@ -151,7 +150,7 @@ func (s *script) addEntry(ctx context.Context, n int64) error {
 
 // audit compares the ledger's counters with its entries and with the results of addEntry. Then it deletes all entries
 // and sets ledgerOpen to 0, in one transaction. That transaction reads no counter, so it conflicts with a concurrent
-// addEntry only through the span that it scanned. If the store misses that conflict, ledgerOpen becomes wrong.
+// addEntry only through the span that it scanned. If that conflict is missed, ledgerOpen becomes wrong.
 func (s *script) audit(ctx context.Context, _ int64) error {
 	acked, greatest := s.acked, s.greatest
 	start, end := []byte(ledgerEntries), client.PrefixEnd([]byte(ledgerEntries))

@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// ackedWrite is an acknowledged write of the scripts "followers" and "barrier".
+// ackedWrite is an acknowledged write of the scripts "followers" and "barrier", which read at past timestamps.
 type ackedWrite struct {
 	version uint64
 	time    int64 // virtual time of the acknowledgement, in ns
@@ -91,10 +91,10 @@ func (s *script) writeAndReadFollower(ctx context.Context, n int64) error {
 	return errors.Join(s.overwrite(ctx, n), s.readFollower(ctx, n))
 }
 
-// holdBarrier sets a barrier, which holds back garbage collection, at the version of the first write. If that fails, as
-// it does once the version is below the safe point, it uses the newest write. Leaders and followers must then return
-// the same data at the barrier for 8 s. That is longer than the smallest UpperOptions.HistoryNS, so without the barrier
-// the data could be collected.
+// holdBarrier sets a barrier, which holds back garbage collection, at the version of the first write. Once that version
+// is below the safe point, this fails, and holdBarrier uses the newest write instead. Leaders and followers must then
+// return the same data at the barrier for 8 s. That is longer than the smallest UpperOptions.HistoryNS, so without the
+// barrier the data could be collected.
 func (s *script) holdBarrier(ctx context.Context, n int64) error {
 	if len(s.writes) == 0 {
 		return errors.New("nothing is written yet")
@@ -112,7 +112,7 @@ func (s *script) holdBarrier(ctx context.Context, n int64) error {
 		_, refused := errors.AsType[*rpcerr.BelowSafePointError](err)
 		first = cmp.Or(first, got)
 		s.expect(!refused && (err != nil || got == first),
-			"a read at the barrier %d has shown %s, and now %s: %v", at, first, got, err)
+			"reads at the barrier %d returned first %s, then %s: %v", at, first, got, err)
 		_ = s.proc.Sleep(ctx, time.Second/2)
 	}
 	// The pause lets the safe point pass the first write.

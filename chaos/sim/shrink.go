@@ -14,9 +14,8 @@ type shrinker struct {
 	best     Result // the smallest failing run so far
 }
 
-// Shrink looks for a smaller run that fails with the same checker as res: fewer faults (ddmin: Zeller and
-// Hildebrandt, 2002), quirks, workloads and clients, and less time. It calls run at most maxRuns times, and
-// returns the smallest run that fails.
+// Shrink looks for a smaller run that fails with the same checker as res: one with fewer faults, quirks, workloads and
+// clients, and a shorter duration. It calls run at most maxRuns times, and returns the smallest run that fails.
 func Shrink(res Result, maxRuns int, run func(Options) Result, log func(string, ...any)) Result {
 	res.Options.Planned, res.Options.Plan = true, res.Plan
 	s := &shrinker{run: run, log: log, runsLeft: maxRuns, best: res}
@@ -69,7 +68,8 @@ func (s *shrinker) cutEnd() {
 	}
 }
 
-// shorten removes items from one list of the options by ddmin.
+// shorten removes items from one list of the options, as long as the run still fails. It uses the algorithm ddmin
+// (Zeller and Hildebrandt, 2002): it tries to remove each of n parts of the list, and then smaller parts.
 func shorten[T any](s *shrinker, list func(*Options) *[]T) {
 	for n := 2; len(*list(&s.best.Options)) > 0; {
 		items, shrunk := *list(&s.best.Options), false

@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// inbound is a range snapshot on the receiver's side, from its offer until the core installs or drops it. Its tables
+// inbound is a range snapshot at the receiver, from its offer until the core installs or drops it. Its tables
 // lie in the store's temporary file system, which a crash empties.
 type inbound struct {
 	message  *internalpb.RaftMessage
@@ -22,15 +22,15 @@ type inbound struct {
 	received bool                      // all tables have arrived
 }
 
-// snapshotTimeout is the time after which either side gives up a snapshot.
+// snapshotTimeout is the time after which the sender or the receiver abandons a range snapshot.
 const snapshotTimeout = 4 * sec
 
 // tableBytes is the target size of one table (a file of sorted keys) in a range snapshot. It is small, so that a range
 // snapshot has several tables.
 const tableBytes = 4 << 10
 
-// sendSnapshot makes a range snapshot and offers it to the receiver. It makes the tables at once, and sends them when
-// the receiver accepts.
+// sendSnapshot makes a range snapshot and offers it to the receiver. It builds the tables immediately, but sends them
+// only after the receiver has accepted.
 func (s *store) sendSnapshot(send replica.SendSnapshot) {
 	ended := false
 	end := func(ok bool) { // reports the result to the core, once
@@ -80,7 +80,7 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 	})
 }
 
-// receiveOffer asks the core for a reservation for an offered snapshot.
+// receiveOffer asks the core to reserve the span of an offered range snapshot. answer receives the core's decision.
 func (s *store) receiveOffer(header []byte, answer func(replica.Reservation)) {
 	if !s.front.joined { // as in store.receive, a store accepts nothing before it has joined
 		answer(replica.Reservation{Reason: "the store is not open"})
@@ -114,7 +114,7 @@ func (s *store) answerOffer(r replica.Reservation) {
 	})
 }
 
-// receiveTables writes the tables to files and hands the range snapshot to the core.
+// receiveTables writes the tables to files and hands the snapshot to the core. It returns false if none is expected.
 func (s *store) receiveTables(snapshot uint64, data []byte) bool {
 	in := s.inbound[snapshot]
 	if in == nil || in.received {

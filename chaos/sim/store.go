@@ -22,17 +22,17 @@ import (
 // (replica.Handoff).
 const coresPerStore = 2
 
-// store is one process and its disk. A boot replaces everything but the disk.
+// store is one process and its disk. Only the data on the disk survives a restart of the process.
 type store struct {
 	c    *cluster
 	id   proto.StoreID
 	disk *engine.MemDisk
 	r    *rand.Rand // draws the delays of the store's disk and processor
 
-	up          bool // the process is running, or paused
-	boots       int  // number of boots; events scheduled in an earlier boot are dropped
-	paused      bool
-	lost        bool     // its disk is gone for good
+	up          bool     // the process is running, or paused
+	boots       int      // number of boots; events scheduled in an earlier boot are dropped
+	paused      bool     // the process is suspended
+	lost        bool     // its disk is gone permanently
 	corrupted   bool     // a bit on its disk was flipped
 	lowDisk     bool     // the free disk space is below the reserve
 	failing     bool     // its engine has failed, and its process is about to exit
@@ -40,7 +40,7 @@ type store struct {
 	clock       clock
 	silentTicks int // ticks since the last raft message arrived
 
-	// Writes to the log, and applies, do not complete before these times.
+	// Log writes do not complete before logStallEnd, and applies do not complete before applyStallEnd.
 	logStallEnd, applyStallEnd int64
 	proposalStallEnd           int64 // most proposals are delayed until after this time
 
@@ -133,9 +133,8 @@ func (s *store) boot() {
 	s.after(between(s.r, 0, s.c.o.TickNS), "tick", s.tick)
 }
 
-// crash stops the process. Its disk keeps all synced data and the first keep bytes of the unsynced data. The write in
-// which these bytes end may be torn. If reordered is true, the writes after that one are kept too (see
-// MemDisk.CrashTorn).
+// crash stops the process. Its disk keeps all synced data and the first keep bytes of the unsynced data, so the last
+// write may be torn. If a write is torn and reordered is true, later writes are kept too (see MemDisk.CrashTorn).
 func (s *store) crash(keep int, reordered bool) {
 	s.c.k.logf("crash store %d, keep %d of %d bytes", s.id, keep, s.disk.UnsyncedBytes())
 	s.disk.CrashTorn(keep, reordered)
@@ -155,19 +154,19 @@ func (s *store) exit(err error) {
 	s.scheduleBoot()
 }
 
-// exitingEngine is an engine that ends the process when a commit fails, including a commit by the layers above the
-// replicas, which bypass store.commit.
+// exitingEngine is an engine that ends the process when a commit fails. Unlike store.commit, it also sees the commits
+// of the layers above the replicas.
 type exitingEngine struct {
 	engine.Engine
 	s *store
 }
 
 // Commit implements engine.Engine.
-func (w *exitingEngine) Commit(b *storage.Batch, sync bool) error {
-	err := w.Engine.Commit(b, sync)
-	if errors.Is(err, engine.ErrFailed) && !w.s.failing {
-		w.s.failing = true
-		w.s.after(0, "exit", func() { w.s.exit(err) })
+func (e *exitingEngine) Commit(b *storage.Batch, sync bool) error {
+	err := e.Engine.Commit(b, sync)
+	if errors.Is(err, engine.ErrFailed) && !e.s.failing {
+		e.s.failing = true
+		e.s.after(0, "exit", func() { e.s.exit(err) })
 	}
 	return err
 }
@@ -197,12 +196,13 @@ func (s *store) openFailed(err error) {
 	}
 }
 
+// resume ends a pause, and runs the events that were deferred.
 func (s *store) resume() {
 	s.paused = false
 	deferred := s.deferred
 	s.deferred = nil
-	for _, w := range deferred {
-		w()
+	for _, run := range deferred {
+		run()
 	}
 }
 
@@ -265,7 +265,7 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 	}
 	s.front.calls.Dispatch(e, raftstore.Outlets{Write: write, Send: s.send, Handoff: s.handoff,
 		Reserved: s.answerOffer, Snapshot: s.sendSnapshot,
-		Dropped: func(id uint64) { delete(s.inbound, id) }, // its tables may still be in flight
+		Dropped: func(id uint64) { delete(s.inbound, id) }, // tables that arrive later are ignored
 	})
 }
 
@@ -279,7 +279,7 @@ func (s *store) handoff(h replica.Handoff) {
 	s.after(d, "handoff", func() { s.withCore(h.To, func(c *replica.Core) { c.Handoff(h) }) })
 }
 
-// ranges lists the replicas of the store in the order of their range ids.
+// ranges lists the ids of the ranges that have a replica on the store, in ascending order.
 func (s *store) ranges() []proto.RangeID { return slices.Sorted(maps.Keys(s.status)) }
 
 // observe passes the statuses and answers in e to the checkers.

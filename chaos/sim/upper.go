@@ -20,7 +20,7 @@ type UpperOptions struct {
 	FlushMax    int    // see placement.Config
 	IDBlock     uint64 // see placement.Config
 	SplitBytes  uint64 // see raftstore.CallsConfig
-	AttemptNS   int64  // how long clients and routers wait for one node
+	AttemptNS   int64  // how long clients and routers wait for one node's answer
 	HistoryNS   int64  // see txn.Config.History
 	// SplitEarly splits ranges soon after the start, so that the workloads' transactions span several ranges
 	// (operator.splitWorkloadKeys).
@@ -54,7 +54,7 @@ func (u *UpperOptions) oracle() tso.Config {
 	return c
 }
 
-// placement returns the driver's configuration, with timeouts that fit a run of a minute.
+// placement returns the driver's configuration, with timeouts short enough for a run of about a minute.
 func (u *UpperOptions) placement() placement.Config {
 	c := placement.DefaultConfig()
 	c.FlushMax, c.IDBlock = u.FlushMax, u.IDBlock
