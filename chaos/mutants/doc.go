@@ -1,13 +1,13 @@
-// Package mutants holds the mutants: seeded bugs that the simulator and its checkers must find. The product's source
-// has none of them. Each mutant is a list of edits to that source. Write makes copies of the edited files for the flag
-// -overlay of the go command, so that one build with the tag chaos contains all mutants, each turned off until
-// fault.Enable turns it on:
+// Package mutants holds the mutants: deliberate bugs that the simulator (chaos/sim) and its checkers must find. A
+// checker that finds a mutant is said to kill it. The product's source contains no mutants. Each mutant is a list of
+// edits to that source. Write makes edited copies of the files, for the flag -overlay of the go command. One build with
+// the tag chaos then contains all mutants, and each is off until fault.Enable turns it on:
 //
 //	go test -tags chaos -overlay "$(go run ./chaos/mutants/overlay)" ./chaos/sim -run TestMutants/two-changes
 //
 // To add a mutant, add a row to one of the tables of this package and run go test ./chaos/mutants. An edit names a
-// function, a text that occurs once in it, and the text to compile instead. In the new text MUTANT stands for "this
-// mutant is on":
+// function, a text that occurs once in it, and the text to compile instead. In the new text, MUTANT is a boolean
+// expression that is true while this mutant is on:
 //
 //	{
 //		Name:    "skip-condition",
@@ -21,7 +21,7 @@
 //	},
 //
 // Keep the old text short, so that changes to nearby code rarely break the edit. The edits of different mutants must
-// not overlap. A new text without line breaks keeps the line numbers of the file. The new text can use package fault
+// not overlap. Prefer a new text without line breaks, which keeps the line numbers. The new text can use package fault
 // and the packages that its file imports.
 //
 // If a change to the product removes the text of an edit, make lint fails and names the mutant, the function and the

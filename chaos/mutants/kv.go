@@ -5,7 +5,7 @@ func kvMutants() []Mutant {
 	return []Mutant{
 		{
 			Name:    "unconfirmed-timestamps",
-			Does:    "hands out timestamps without confirming the leadership with a quorum",
+			Does:    "hands out timestamps before a quorum has confirmed the leadership",
 			Breaks:  "kv/member I2: a timestamp is confirmed by a quorum",
 			Killers: []string{timestamps, history, invariant},
 			Focus:   "fork strand",

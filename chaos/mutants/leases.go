@@ -60,7 +60,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "lease-of-other-epoch",
-			Does:    "counts a promise for an epoch of support that has ended",
+			Does:    "relies on a promise whose epoch of support has ended",
 			Breaks:  "I15: a promise belongs to one epoch",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -90,7 +90,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "answer-after-giving-up",
-			Does:    "accepts a late answer to a heartbeat after giving up that store's support",
+			Does:    "accepts a store's late answer to a heartbeat after giving up its support",
 			Breaks:  "raftstore/support I3: answers to earlier heartbeats are ignored",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -150,7 +150,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "promise-before-split",
-			Does:    "lets a replica make a promise that a split will drop",
+			Does:    "lets an uninitialised replica make a promise, which a split then discards",
 			Breaks:  "I15: a promise lasts as long as its epoch",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -160,7 +160,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name:    "follow-without-support",
-			Does:    "follows a leader from whose store it has withdrawn its support",
+			Does:    "follows a leader after withdrawing support from the leader's store",
 			Breaks:  "ADR 0031: a leader that has lost its support is replaced at once",
 			Killers: []string{ownTest},
 			Edits: []Edit{

@@ -2,18 +2,19 @@ package mutants
 
 import "slices"
 
-// Mutant is one seeded bug.
+// Mutant is one deliberate bug.
 type Mutant struct {
-	Name   string
-	Does   string // the wrong behaviour
-	Breaks string // the broken invariant; a number (I5) without a package refers to raftstore/replica
+	Name string
+	Does string // the wrong behaviour
+	// Breaks is the broken invariant. A label such as I5 refers to the doc.go of the named package, or else to that of
+	// raftstore/replica.
+	Breaks string
 	// Killers lists the checkers of chaos/sim that can find the bug. If another checker fails first, the bug does not
-	// count as found. If only a rare sequence of events shows the bug, Killers holds only ownTest, and the package with
-	// the bug has a test for it.
+	// count as found. For a bug that is too rare for the simulator, Killers is just ownTest.
 	Killers []string
 	// Focus names the workloads, script, faults, quirks and settings of chaos/sim that expose the bug, separated by
-	// spaces. The search for the bug uses short runs that have only these (docs/mutants.md). If Focus is empty, it uses
-	// ordinary runs.
+	// spaces. The search for the bug uses short runs with only these features (docs/mutants.md). If Focus is empty, the
+	// search uses ordinary runs.
 	Focus string
 	Edits []Edit // the changes to the source that introduce the bug
 }
@@ -36,11 +37,11 @@ func Simulated() []Mutant {
 	return slices.DeleteFunc(All(), func(m Mutant) bool { return slices.Contains(m.Killers, ownTest) })
 }
 
-// ownTest in Mutant.Killers means that the simulator does not have to find the bug. TestMutants in the package with the
-// bug finds it.
+// ownTest in Mutant.Killers means that the simulator does not have to find the bug. Instead, the test TestMutants of
+// the mutated package must find it.
 const ownTest = "own-test"
 
-// The names of the checkers of chaos/sim. "history" stands for the checkers of all workloads.
+// The names of the checkers of chaos/sim. "history" matches the checker of any workload.
 const (
 	boot         = "boot"
 	clearText    = "clear-text"

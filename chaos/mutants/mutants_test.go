@@ -58,8 +58,8 @@ func TestErrors(t *testing.T) {
 		{[]Edit{{"x/y.T.a", "n > 1", "n > 1 && !MUTANT"}}, `if n > 1 && !fault.On("m") {`},
 		{[]Edit{{"x/y.b", "return", "if MUTANT {}; return"}}, `package x; import "github.com`},
 		{[]Edit{{"x/y.T.a", "n > 1", "n > 2"}}, "has no MUTANT"},
-		{[]Edit{{"x/y.T.a", "n > 2", "MUTANT"}}, `mutant m: x/y.T.a: the text "n > 2" must occur once in it, and occurs 0 times`},
-		{[]Edit{{"x/y.b", "n +", "MUTANT"}, {"x/y.b", " n", "MUTANT"}}, "occurs 2 times"},
+		{[]Edit{{"x/y.T.a", "n > 2", "MUTANT"}}, `mutant m: x/y.T.a: the text "n > 2" must occur once in the function, not 0 times`},
+		{[]Edit{{"x/y.b", "n +", "MUTANT"}, {"x/y.b", " n", "MUTANT"}}, "not 2 times"},
 		{[]Edit{{"x/y.T.b", "n", "MUTANT"}}, "mutant m: x/y.T.b: x/y has no function T.b"},
 		{[]Edit{{"x/y.T.a", "n > 1", "MUTANT"}, {"x/y.T.a", "1 {", "MUTANT"}}, "x/y/z.go overlap"},
 	} {

@@ -53,7 +53,7 @@ func Write(root, dir string) (overlay string, err error) {
 	return overlay, os.WriteFile(overlay, b, 0o644)
 }
 
-// apply returns the edited files by their path from root.
+// apply returns the texts of the edited files, by their paths relative to root.
 func apply(root string, mutants []Mutant) (map[string]string, error) {
 	t := tree{root: root, folders: map[string][]*file{}}
 	var errs []error
@@ -93,14 +93,15 @@ type tree struct {
 	folders map[string][]*file
 }
 
+// file is a parsed source file, with the changes that the mutants make to it.
 type file struct {
-	path    string // from the root, with slashes
+	path    string // relative to the root, with slashes
 	text    string
 	ast     *ast.File
 	changes []change
 }
 
-// change replaces text[from:to].
+// change is an Edit that has been located in its file: it replaces file.text[from:to] with newText.
 type change struct {
 	mutant   string
 	from, to int
@@ -126,7 +127,7 @@ func (t *tree) add(mutant string, e Edit) error {
 		}
 		body := f.text[from:to]
 		if n := strings.Count(body, e.Old); n != 1 {
-			return fmt.Errorf("the text %q must occur once in it, and occurs %d times (%s)",
+			return fmt.Errorf("the text %q must occur once in the function, not %d times (%s)",
 				e.Old, n, f.path)
 		}
 		from += strings.Index(body, e.Old)
@@ -166,7 +167,7 @@ func (t *tree) files(folder string) ([]*file, error) {
 	return files, nil
 }
 
-// findFunction returns the byte offsets of a function, or of a method with a name such as type.method.
+// findFunction returns the byte offsets of the start and end of a function. A method is named type.method.
 func (f *file) findFunction(name string) (from, to int, ok bool) {
 	for _, d := range f.ast.Decls {
 		if d, ok := d.(*ast.FuncDecl); ok && nameOf(d) == name {

@@ -38,7 +38,7 @@ func pastReadMutants() []Mutant {
 		},
 		{
 			Name:    "ignore-staleness",
-			Does:    "reads at a closed timestamp of any age",
+			Does:    "lets a follower read at a closed timestamp, however old",
 			Breaks:  "a follower read is no older than the caller allows",
 			Killers: []string{script},
 			Focus:   "followers",
@@ -49,7 +49,7 @@ func pastReadMutants() []Mutant {
 		},
 		{
 			Name:    "ignore-barriers",
-			Does:    "collects garbage above a barrier",
+			Does:    "lets garbage collection advance past a barrier",
 			Breaks:  "a read at a barrier is answered",
 			Killers: []string{script},
 			Focus:   "barrier short-history",

@@ -52,7 +52,7 @@ func replicaMutants() []Mutant {
 		},
 		{
 			Name:    "drop-delayed-commit",
-			Does:    "never sends a commit index that it has held back",
+			Does:    "delays sending a commit index to followers, and then never sends it",
 			Breaks:  "followers of a busy range learn the commit index within a tick",
 			Killers: []string{ownTest},
 			Edits: []Edit{
@@ -193,8 +193,8 @@ func replicaMutants() []Mutant {
 		},
 		{
 			Name: "count-withheld",
-			Does: "counts entries as acknowledged by a replica that never received them " +
-				"for lack of disk space",
+			Does: "withholds entries from a replica that is low on disk space, but " +
+				"counts them as acknowledged",
 			Breaks: "I12: only a replica's own acknowledgements count for a quorum",
 			Killers: []string{completeness, matching, leader, equality, history, fatal, boot,
 				invariant, reads},

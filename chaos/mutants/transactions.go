@@ -1,6 +1,7 @@
 package mutants
 
-// transactionMutants lists mutants of isolation, the commit protocol, and the commands in the simulator's scripts.
+// transactionMutants lists the mutants of isolation, of the commit protocol, and of the commands that the simulator's
+// scripts test. To push a transaction means to force it to commit above the timestamp of a read.
 func transactionMutants() []Mutant {
 	return []Mutant{
 		{
@@ -41,7 +42,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "abort-without-mark",
-			Does:    "leaves no mark of an abort, so that late prewrites succeed",
+			Does:    "does not record an abort (no mark), so that late prewrites succeed",
 			Breaks:  "txn/coordinator C5: a mark refuses a late prewrite",
 			Killers: []string{script},
 			Focus:   "sweep fast command-again prewrite-again",
@@ -63,7 +64,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "intent-below-reads",
-			Does:    "gives an intent its transaction's start timestamp, below later reads",
+			Does:    "dates an intent at its transaction's start, below reads made since then",
 			Breaks:  "txn/coordinator C1: an intent takes its timestamp under its latches",
 			Killers: []string{history},
 			Focus:   "bank snapshot fast",
@@ -104,7 +105,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "push-committed",
-			Does:    "pushes a transaction that has committed below the read",
+			Does:    "lets a read push a transaction that has already committed below it",
 			Breaks:  "txn/coordinator: a pushed transaction commits above the push",
 			Killers: []string{history},
 			Focus:   "bank fast small-batches",
@@ -185,7 +186,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "stale-own-write",
-			Does:    "shows a transaction the stored value of a key that it has written",
+			Does:    "returns a key's stored value to a transaction that has overwritten it",
 			Breaks:  "kv/client: a transaction reads its own writes",
 			Killers: []string{history},
 			Focus:   "list-append",
@@ -196,7 +197,7 @@ func transactionMutants() []Mutant {
 		},
 		{
 			Name:    "snapshot-unchecked",
-			Does:    "checks no conflicts under snapshot isolation",
+			Does:    "skips the check for write conflicts under snapshot isolation",
 			Breaks:  "kv/client: snapshot isolation loses no update",
 			Killers: []string{history},
 			Focus:   "snapshot",

@@ -1,6 +1,6 @@
 package mutants
 
-// evaluationMutants lists the mutants of the evaluation of commands.
+// evaluationMutants lists the mutants in the code that evaluates commands. A busy key is a key that is written often.
 func evaluationMutants() []Mutant {
 	return []Mutant{
 		{
@@ -58,7 +58,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "get-overtakes-write",
-			Does:    "reads the newest state without waiting for writers that have their timestamps",
+			Does:    "reads the newest state without waiting for writes that have a timestamp",
 			Breaks:  "txn I12: a read of the newest state agrees with the order of timestamps",
 			Killers: []string{history},
 			Focus:   "register",
@@ -69,7 +69,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "skip-read-epoch",
-			Does:    "reads keys that the range no longer has",
+			Does:    "reads keys that a split has moved to another range",
 			Breaks:  "I5: a key is read in the range that has it",
 			Killers: []string{history, finalRead},
 			Focus:   "set split unsplit",
@@ -99,7 +99,7 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "join-other-request",
-			Does:    "answers a write with the outcome of another one that has the same request id",
+			Does:    "answers a write with the outcome of another write with the same request id",
 			Breaks:  "txn: a retry joins the write in flight only if it is the same request",
 			Killers: []string{history},
 			Focus:   "register",
