@@ -20,7 +20,7 @@ import (
 // offer is an incoming range snapshot that this replica has accepted.
 type offer struct {
 	id       uint64 // the driver's id: see ReserveSnapshot
-	received bool   // all tables have arrived, and the MsgSnap was passed to raft
+	received bool   // all tables have arrived (SnapshotReceived)
 }
 
 // SnapshotHeader returns the header of a range snapshot. It completes template, which is SendSnapshot.Template, with
@@ -186,11 +186,16 @@ func (c *Core) SnapshotReceived(snapshot uint64, m *internalpb.RaftMessage) {
 			return
 		}
 		r.snapshot.received = true
+		c.markDirty(r)
+		if len(r.applyQueue) > 0 {
+			// Raft would adopt the snapshot's membership at once, and a queued change of membership would later be
+			// applied on top of it (I9). So leave the snapshot to dropIgnoredSnapshot. The leader sends another one.
+			return
+		}
 		r.senderStores[m.FromReplica] = m.FromStore
 		if err := r.node.Step(rm); err != nil {
 			c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 		}
-		c.markDirty(r)
 	})
 }
 
@@ -204,8 +209,7 @@ func (c *Core) SnapshotAborted(id proto.RangeID, snapshot uint64) {
 	})
 }
 
-// dropIgnoredSnapshot discards a received range snapshot if raft has ignored it, that is, if raft has not asked for it
-// to be written.
+// dropIgnoredSnapshot discards a received range snapshot unless raft has asked for it to be written.
 func (r *replica) dropIgnoredSnapshot() {
 	if !r.snapshot.received || r.installing {
 		return
