@@ -127,3 +127,21 @@ func TestBrokenSnapshotIsNotInstalled(t *testing.T) {
 		})
 	}
 }
+
+// When a store fails, ReceiveSnapshot returns and forgets its tables at once. The log writer may just have begun the
+// installation, with a context that has not ended yet. It must not replace the range's data by nothing.
+func TestSnapshotIsNotInstalledWithoutItsTables(t *testing.T) {
+	run(t, "forgotten", func(t *testing.T) {
+		c := raftstoretest.New(t, raftstoretest.Options{Stores: 1})
+		key := raftstoretest.Key("a")
+		c.MustPut(key, []byte("value"))
+		in := &replica.Install{Snapshot: 1, Range: userRange}
+		in.ExciseStart, in.ExciseEnd = keys.DataSpan(raftstoretest.UserStart, nil)
+		if err := c.Node(1).Store().Install(t.Context(), in); err == nil {
+			t.Error("the installation succeeded")
+		}
+		if _, found := c.MustGet(key); !found {
+			t.Error("the range has lost its data")
+		}
+	})
+}

@@ -25,3 +25,6 @@ func (s *Store) Block(id proto.RangeID, release <-chan struct{}) {
 
 // Withdrawals returns how often this store has withdrawn its support.
 func (s *Store) Withdrawals() uint64 { return s.liveness.withdrawals.Load() }
+
+// Install exports install.
+func (s *Store) Install(ctx context.Context, in *replica.Install) error { return s.install(ctx, in) }

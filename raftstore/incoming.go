@@ -79,13 +79,6 @@ func (in *incoming) reserved(r replica.Reservation) {
 	}
 }
 
-func (in *incoming) tables(id uint64) []string {
-	if dl := in.get(id); dl != nil {
-		return dl.tables
-	}
-	return nil
-}
-
 // finish reports the result of a range snapshot to the ReceiveSnapshot call that waits for it. Only the first result
 // counts.
 func (in *incoming) finish(id uint64, err error) {

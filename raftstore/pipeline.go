@@ -76,7 +76,11 @@ var errInstallCancelled = errors.New("the store is stopping")
 
 // install atomically replaces a range's data with the tables of a received range snapshot.
 func (s *Store) install(ctx context.Context, in *replica.Install) error {
-	err := s.cfg.Engine.IngestAndExcise(ctx, engine.Ingest{Tables: s.incoming.tables(in.Snapshot),
+	dl := s.incoming.get(in.Snapshot)
+	if dl == nil { // the store has stopped, and ReceiveSnapshot has removed the tables
+		return errInstallCancelled
+	}
+	err := s.cfg.Engine.IngestAndExcise(ctx, engine.Ingest{Tables: dl.tables,
 		Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd}, Local: &in.Local})
 	switch {
 	case err == nil:
