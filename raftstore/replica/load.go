@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 
 	"go.etcd.io/raft/v3"
@@ -26,7 +27,7 @@ func Ranges(r storage.Reader) (ids []proto.RangeID, err error) {
 		k, _ := it.Item()
 		id, kind, err := keys.ParseLocal(k)
 		if err != nil {
-			return nil, fmt.Errorf("%w (%w)", err, it.Close())
+			return nil, errors.Join(err, it.Close())
 		}
 		if kind == keys.KindApplied {
 			ids = append(ids, id)
